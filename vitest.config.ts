@@ -27,7 +27,10 @@ const config: ViteUserConfig = {
         test: {
           ...common,
           name: 'unit',
-          include: ['{lib,proto,manager,agent,node,cli,test,bench,deploy}/**/*.test.ts'],
+          include: [
+            '{lib,proto,manager,agent,node,cli,test,bench,deploy}/**/*.test.ts',
+            'ui/**/*.test.js',
+          ],
           exclude: ['test/e2e/**'],
           testTimeout: 60_000,
           hookTimeout: 60_000,

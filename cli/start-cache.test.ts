@@ -27,7 +27,7 @@ describe('start-up cache', () => {
   beforeEach(() => {
     root = mkdtempSync(join(tmpdir(), 'tsswarm-start-cache-'))
     cache = join(root, '.cache', 'start')
-    for (const folder of ['lib', 'proto', 'manager', 'agent', 'node', 'cli'])
+    for (const folder of ['lib', 'proto', 'manager', 'agent', 'node', 'cli', 'ui'])
       mkdirSync(join(root, folder))
     mkdirSync(cache, { recursive: true })
     put('package.json', '{"type":"module","version":"1.2.3"}')

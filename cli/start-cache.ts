@@ -49,7 +49,7 @@ export type StrippedFile = { readonly path: string; readonly text: string }
 
 /**
  * Returns the files that are needed to run the program in `root`: a `.js` file for each `.ts` file
- * except tests, and package.json.
+ * except tests, the files of the dashboard, and package.json.
  */
 export function stripSources(root: string): readonly StrippedFile[] {
   const sources = FOLDERS.flatMap((folder) =>
@@ -61,10 +61,14 @@ export function stripSources(root: string): readonly StrippedFile[] {
     path: endingJs(path),
     text: stripFile(root, path),
   }))
-  return [
-    ...stripped,
-    { path: 'package.json', text: readFileSync(join(root, 'package.json'), 'utf8') },
-  ]
+  const dashboard = readdirSync(join(root, 'ui'), { recursive: true, encoding: 'utf8' })
+    .filter((path) => /\.(?:js|css|html|svg)$/.test(path) && !path.endsWith('.test.js'))
+    .map((path) => `ui/${path}`)
+  const copied = [...dashboard.sort(), 'package.json'].map((path) => ({
+    path,
+    text: readFileSync(join(root, path), 'utf8'),
+  }))
+  return [...stripped, ...copied]
 }
 
 function stripFile(root: string, path: string): string {

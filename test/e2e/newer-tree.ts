@@ -9,7 +9,7 @@ import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'nod
 import { join } from 'node:path'
 
 const ROOT = join(import.meta.dirname, '..', '..')
-const PARTS = ['lib', 'proto', 'manager', 'agent', 'node', 'cli', 'package.json']
+const PARTS = ['lib', 'proto', 'manager', 'agent', 'node', 'cli', 'ui', 'package.json']
 
 type Edit = { readonly path: string; readonly from: string; readonly to: string }
 

@@ -59,6 +59,7 @@ test('package is small and contains neither sources nor tests', () => {
   expect(statSync(archive).size).toBeLessThan(ARCHIVE_BYTES_MAX)
   expect(files.filter((path) => /\.ts$|\.test\.|^test|^bench/.test(path))).toEqual([])
   expect(files).toContain('dist/cli/main.js')
+  expect(files).toContain('dist/ui/page.html')
 })
 
 test('package runs a daemon, forms a swarm and starts a service', async () => {

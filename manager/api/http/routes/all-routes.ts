@@ -7,6 +7,7 @@ import { attachRoutes, attachTakeovers } from './attach.ts'
 import { buildRoutes } from './builds.ts'
 import { commitRoutes } from './commits.ts'
 import { containerRoutes } from './containers.ts'
+import { dashboardRoutes } from './dashboard.ts'
 import { diskUsageRoutes } from './disk-usage.ts'
 import { eventRoutes } from './events.ts'
 import { examineRoutes } from './examine.ts'
@@ -59,6 +60,7 @@ const DESCRIBED_ROUTES: readonly Route[] = [
   ...reservationRoutes,
   ...stackRoutes,
   ...servicePlanRoutes,
+  ...dashboardRoutes,
 ]
 
 export const ROUTES: readonly Route[] = [...DESCRIBED_ROUTES, newOpenApiRoute(DESCRIBED_ROUTES)]

@@ -1,0 +1,79 @@
+/**
+ * Serves the web dashboard under `/ui/` (docs/dashboard.md). Its files contain no data of the
+ * cluster: the page gets all data through the API, with the rights of its user.
+ */
+import { randomBytes } from 'node:crypto'
+import { Readable } from 'node:stream'
+import { SwarmError } from '../../../../lib/errors.ts'
+import { findDashboardFile, readDashboardPage } from '../dashboard-files.ts'
+import { acceptsGzip } from '../gzip.ts'
+import type { Answer, Api, Ask, Route } from '../route.ts'
+
+const NONCE_BYTES = 18
+const HEADERS = {
+  'X-Content-Type-Options': 'nosniff',
+  'Cross-Origin-Resource-Policy': 'same-origin',
+  'Referrer-Policy': 'no-referrer',
+}
+
+export const dashboardRoutes: readonly Route[] = [
+  { method: 'GET', path: '/ui', answer: redirectToPage },
+  { method: 'GET', path: '/ui/*', answer: showFile },
+]
+
+async function redirectToPage(_api: Api, { query }: Ask): Promise<Answer> {
+  const headers = { Location: query.size === 0 ? '/ui/' : `/ui/?${query}` }
+  return { kind: 'text', status: 302, contentType: 'text/plain', text: '', headers }
+}
+
+async function showFile(_api: Api, ask: Ask): Promise<Answer> {
+  const path = ask.params['*'] ?? ''
+  if (path === '') return showPage()
+  const file = await findDashboardFile(path)
+  if (file === undefined) throw new SwarmError('not-found', 'page not found')
+  const { contentType, text, gzipped, etag } = file
+  // With `no-cache`, browsers check their copy at each visit, so they notice an upgrade.
+  const headers = { ...HEADERS, ETag: etag, 'Cache-Control': 'no-cache', Vary: 'Accept-Encoding' }
+  if (ask.headers['if-none-match'] === etag)
+    return { kind: 'text', status: 304, contentType, text: '', headers }
+  if (!acceptsGzip(ask)) return { kind: 'text', status: 200, contentType, text, headers }
+  return {
+    kind: 'stream',
+    contentType,
+    headers: { ...headers, 'Content-Encoding': 'gzip', 'Content-Length': String(gzipped.length) },
+    open: () => Readable.from([gzipped]),
+  }
+}
+
+async function showPage(): Promise<Answer> {
+  const nonce = randomBytes(NONCE_BYTES).toString('base64')
+  return {
+    ...{ kind: 'text', status: 200, contentType: 'text/html; charset=utf-8' },
+    text: (await readDashboardPage()).replaceAll('{{nonce}}', nonce),
+    headers: {
+      ...HEADERS,
+      'Content-Security-Policy': formatPolicy(nonce),
+      'Cross-Origin-Opener-Policy': 'same-origin',
+      'Cache-Control': 'no-store',
+    },
+  }
+}
+
+/** The nonce permits the import map and the style elements of the terminal. */
+function formatPolicy(nonce: string): string {
+  return [
+    "default-src 'none'",
+    `script-src 'self' 'nonce-${nonce}'`,
+    `style-src 'self' 'nonce-${nonce}'`,
+    // The terminal sets style attributes for 24-bit colours. They cannot load or run anything.
+    "style-src-attr 'unsafe-inline'",
+    "img-src 'self'",
+    "connect-src 'self'",
+    "base-uri 'none'",
+    "form-action 'none'",
+    "frame-ancestors 'none'",
+    // Browsers then refuse `innerHTML` and all other functions that turn a string into markup.
+    "require-trusted-types-for 'script'",
+    "trusted-types 'none'",
+  ].join('; ')
+}
