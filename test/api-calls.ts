@@ -274,6 +274,16 @@ export const CALLS: Readonly<Record<string, Calls>> = {
     ...{ id: 'new', body: { Services: [{ Spec: { Name: 'new_a', TaskTemplate: IMAGE } }] } },
     also: { 400: { body: { Services: [{}] } } },
   },
+  'GET /tsswarm/v1/stacks/{name}/file': { id: 'shop', also: { 404: { id: 'none' } } },
+  ...Object.fromEntries(
+    ['plan', 'deploy'].map((action): [string, Calls] => [
+      `POST /tsswarm/v1/stacks/{name}/file/${action}`,
+      {
+        ...{ id: 'new', body: { File: 'services: { a: { image: app } }' } },
+        also: { 400: { body: { File: 'services: 1' } } },
+      },
+    ]),
+  ),
   'POST /tsswarm/v1/stacks/{name}/rollback': {
     id: 'shop',
     also: { 400: { query: 'revision=x' }, 404: { id: 'none' } },

@@ -1,6 +1,6 @@
 /**
  * The commands `tsswarm stack …`. A stack is an application that a Compose file describes.
- * `lib/compose` reads the files, and `cli/stack` converts them to objects of the cluster.
+ * `lib/compose` reads the files, and `lib/stack` converts them to objects of the cluster.
  */
 import { type Json, listAt, numberAt, textAt } from '../../lib/json.ts'
 import { encodeFilters } from '../client.ts'
@@ -55,7 +55,7 @@ const configCommand: CommandSpec = {
       throw usageError(`invalid argument "${format}" for "--format": use yaml or json`)
     const { project } = await readProject({ flags, world }, flags.text('project-name'))
     if (flags.has('quiet')) return
-    const { formatModel } = await import('../stack/print-model.ts')
+    const { formatModel } = await import('../../lib/compose/format-model.ts')
     world.print(formatModel(project.model, format))
   },
 }

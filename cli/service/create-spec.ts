@@ -3,11 +3,11 @@
  * flag are omitted, so that the server's defaults apply, as in Docker.
  */
 
+import { chooseCapabilities } from '../../lib/capability-lists.ts'
 import { compact, type Json, type JsonObject } from '../../lib/json.ts'
 import { type Flags, nameOfFlag } from '../command.ts'
 import { parseChoice, parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
-import { chooseCapabilities } from './capability.ts'
 import { SETTING_FLAGS } from './flags.ts'
 import { applyHostOptions } from './host-options.ts'
 import { type Environment, parseLabels, readEnv } from './label.ts'

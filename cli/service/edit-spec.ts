@@ -3,10 +3,10 @@
  * unchanged and in order, including unknown fields, because any difference would restart all tasks.
  */
 
+import { editCapabilities } from '../../lib/capability-lists.ts'
 import { type Json, listAt, numberAt, setAt, textsAt, at as valueAt } from '../../lib/json.ts'
 import type { Flags } from '../command.ts'
 import { parseChoice, parseCount } from '../text/units.ts'
-import { editCapabilities } from './capability.ts'
 import { splitWords } from './csv.ts'
 import { applyHostOptions } from './host-options.ts'
 import { type Environment, editEnv, editLabels } from './label.ts'

@@ -5,14 +5,14 @@
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { at, compact, type Json, type JsonObject, listAt, setAt, textAt } from '../../lib/json.ts'
+import { mapProject, type StackObjects } from '../../lib/stack/map-project.ts'
+import { formatNotes, type Notes } from '../../lib/stack/mapping.ts'
 import type { Client } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { pinImage } from '../service/image-digest.ts'
 import { findRegistryAuth } from '../service/registry-auth.ts'
 import { parseChoice, parseCount } from '../text/units.ts'
 import { changeStack } from './change-stack.ts'
-import { mapProject, type StackObjects } from './map-project.ts'
-import { formatNotes, type Notes } from './mapping.ts'
 import { readProject } from './project-flags.ts'
 
 type Given = Pick<Invocation, 'args' | 'flags' | 'world' | 'client'>
@@ -35,8 +35,6 @@ export async function deployStack(
   const stack = args[0] ?? project.name
   const notes: Notes = new Map()
   const objects = mapProject({ project, stack, notes, read })
-  if (objects.Services.length === 0)
-    throw new SwarmError('invalid-argument', 'the Compose files have no active service')
   for (const text of formatNotes(notes)) world.warn(`note: ${text}`)
   const body = compact({
     ...objects,

@@ -3,159 +3,16 @@
  * the file, the command then asks the manager what a deployment of this file would change. Each
  * such change is a setting that the file does not contain, and is printed as a note.
  */
-import { loadProject } from '../../lib/compose/project.ts'
-import {
-  at,
-  compact,
-  type Json,
-  type JsonObject,
-  listAt,
-  objectAt,
-  textAt,
-} from '../../lib/json.ts'
-import type { Client } from '../client.ts'
+import { listAt } from '../../lib/json.ts'
+import { exportProject, listOmissions } from '../../lib/stack/export-project.ts'
+import { mapText } from '../../lib/stack/map-text.ts'
 import type { Invocation } from '../command.ts'
-import type { VolumeSections } from './export-mounts.ts'
-import { stripStack } from './export-names.ts'
-import { exportService } from './export-service.ts'
-import { mapProject } from './map-project.ts'
-import { STACK_LABEL, unlessEmpty } from './mapping.ts'
-import { formatModel } from './print-model.ts'
-
-const PROJECT_NAME = /^[a-z0-9][a-z0-9_-]*$/
-const FILE_NAME = 'compose.yaml'
 
 export async function exportStack({ args, flags, world, client }: Invocation): Promise<void> {
   const stack = args[0] ?? ''
-  const objects = await client.get(`/tsswarm/v1/stacks/${encodeURIComponent(stack)}`)
-  const text = formatModel(toModel(stack, objects), 'yaml')
-  world.print(flags.has('json') ? JSON.stringify({ Name: stack, File: `${text}\n` }) : text)
-  for (const note of await listDifferences(client, stack, text)) world.warn(`note: ${note}`)
-}
-
-function toModel(stack: string, objects: Json): JsonObject {
-  const services = listAt(objects, 'Services').map((service) => at(service, 'Spec'))
-  const volumes: VolumeSections = new Map()
-  const serviceNames = new Set(services.map((spec) => textAt(spec, 'Name')))
-  const used = (kind: 'Secret' | 'Config'): readonly string[] =>
-    services.flatMap((spec) =>
-      listAt(spec, 'TaskTemplate', 'ContainerSpec', `${kind}s`).map((each) =>
-        textAt(each, `${kind}Name`),
-      ),
-    )
-  const networks = services
-    .flatMap((spec) => listAt(spec, 'TaskTemplate', 'Networks').map((at) => textAt(at, 'Target')))
-    .filter((name) => name !== 'host')
-  const sources = services.flatMap((spec) =>
-    listAt(spec, 'TaskTemplate', 'ContainerSpec', 'Mounts').map((mount) => textAt(mount, 'Source')),
-  )
-  const all = new Set([...networks, ...sources, ...used('Secret'), ...used('Config')])
-  // If a stack `shop` uses both `shop_data` and an external `data`, only the latter gets the short key.
-  const keyOf = (name: string): string => {
-    const key = stripStack(name, stack)
-    return all.has(key) ? name : key
-  }
-  const named = services.map((spec) => {
-    const service = stripStack(textAt(spec, 'Name'), stack)
-    const names = { stack, service, services: serviceNames, keyOf }
-    return [service, exportService(spec, names, volumes)] as const
-  })
-  const section = (
-    names: readonly string[],
-    own: readonly Json[],
-    convert: (object: Json) => JsonObject | undefined,
-  ): JsonObject | undefined => {
-    const present = new Set([...own.map((object) => textAt(object, 'Name')), ...names])
-    const entries = [...present].sort().map((name) => {
-      const object = own.find((each) => textAt(each, 'Name') === name)
-      const settings = object === undefined ? undefined : convert(object)
-      return [keyOf(name), { name, ...(settings ?? { external: true }) }] as const
-    })
-    return unlessEmpty(Object.fromEntries(entries))
-  }
-  return compact({
-    name: PROJECT_NAME.test(stack) ? stack : undefined,
-    services: Object.fromEntries(named),
-    networks: section(networks, listAt(objects, 'Networks'), exportNetwork),
-    volumes: unlessEmpty(Object.fromEntries([...volumes].sort(([a], [b]) => (a < b ? -1 : 1)))),
-    // The API never returns the data of secrets. The exported file therefore contains only their
-    // names and marks them as external.
-    secrets: section(used('Secret'), [], () => undefined),
-    configs: section(used('Config'), listAt(objects, 'Configs'), exportConfig),
-  })
-}
-
-function withoutStack(labels: Json): JsonObject | undefined {
-  const { [STACK_LABEL]: _stack, ...rest } = objectAt(labels)
-  return unlessEmpty(rest)
-}
-
-function exportNetwork(network: Json): JsonObject {
-  const config = listAt(network, 'IPAM', 'Config').map((pool) =>
-    compact({
-      subnet: at(pool, 'Subnet'),
-      ip_range: at(pool, 'IPRange'),
-      gateway: at(pool, 'Gateway'),
-      aux_addresses: at(pool, 'AuxiliaryAddresses'),
-    }),
-  )
-  return compact({
-    driver: textAt(network, 'Driver') || 'overlay',
-    driver_opts: at(network, 'Options'),
-    internal: at(network, 'Internal'),
-    attachable: at(network, 'Attachable'),
-    enable_ipv6: at(network, 'EnableIPv6'),
-    ipam: config.length === 0 ? undefined : { config },
-    labels: withoutStack(at(network, 'Labels')),
-  })
-}
-
-/**
- * Converts a config. If its data is not text, this returns undefined, and the exported file only
- * refers to the config.
- */
-function exportConfig(config: Json): JsonObject | undefined {
-  const data = Buffer.from(textAt(config, 'Data'), 'base64')
-  const content = data.toString('utf8')
-  if (!Buffer.from(content).equals(data) || content.includes('\0')) return undefined
-  return compact({
-    content,
-    template_driver: at(config, 'Templating', 'Name'),
-    labels: withoutStack(at(config, 'Labels')),
-  })
-}
-
-/**
- * Compares the exported Compose file with the running stack. Returns a message for each setting
- * that would change if the file was deployed.
- */
-async function listDifferences(
-  client: Client,
-  stack: string,
-  text: string,
-): Promise<readonly string[]> {
-  const path = `/${FILE_NAME}`
-  const read = (asked: string): Uint8Array | undefined =>
-    asked === path ? Buffer.from(text) : undefined
-  const request = {
-    folder: '/',
-    files: [path],
-    variableFiles: [],
-    profiles: [],
-    name: stack,
-    isStack: true,
-  }
-  const project = loadProject({ ...request, environment: new Map() }, read)
-  const { Services, ...objects } = mapProject({ project, stack, notes: new Map(), read })
-  const body = { ...objects, Services: Services.map((Spec) => ({ Spec })) }
-  const plan = await client.post(`/tsswarm/v1/stacks/${encodeURIComponent(stack)}`, {
-    ...{ body, query: { plan: '1' } },
-  })
-  return listAt(plan, 'Changes')
-    .filter((change) => textAt(change, 'Action') !== 'none')
-    .map((change) => {
-      const paths = [...new Set(listAt(change, 'Fields').map((field) => textAt(field, 'Path')))]
-      const what = `${textAt(change, 'Kind')} ${textAt(change, 'Name')}`
-      return `the file does not describe ${what} completely: a deployment would change ${paths.join(', ') || 'it'}`
-    })
+  const path = `/tsswarm/v1/stacks/${encodeURIComponent(stack)}`
+  const text = exportProject(stack, await client.get(path))
+  world.print(flags.has('json') ? JSON.stringify({ Name: stack, File: text }) : text.trimEnd())
+  const plan = await client.post(path, { body: mapText(stack, text).objects, query: { plan: '1' } })
+  for (const note of listOmissions(listAt(plan, 'Changes'))) world.warn(`note: ${note}`)
 }

@@ -4,6 +4,7 @@
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { flagAt, type Json, listAt, textAt } from '../../lib/json.ts'
+import { STACK_LABEL } from '../../lib/stack/mapping.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import { type Invocation, messageOf } from '../command.ts'
 import { readFrames, readLines, STDERR } from '../frames.ts'
@@ -12,7 +13,6 @@ import { fetchNames, taskName } from '../task-table.ts'
 import { escapeLine } from '../text/control-characters.ts'
 import { parseMoment } from '../text/units.ts'
 import { exitWith } from '../usage-error.ts'
-import { STACK_LABEL } from './mapping.ts'
 import { mergeSorted } from './merge-sorted.ts'
 
 const SYSTEM_ERROR = 3

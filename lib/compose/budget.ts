@@ -22,7 +22,16 @@ export const FILE_BYTES_MAX: number = 2 * 1024 * 1024
 const NODE_COST = 40
 
 export class Budget {
-  #left = BUDGET
+  #left: number
+
+  constructor(characters: number = BUDGET) {
+    this.#left = characters
+  }
+
+  /** Returns whether this many values still fit into the budget. */
+  hasNodes(count: number): boolean {
+    return count * NODE_COST <= this.#left
+  }
 
   spendText(characters: number): void {
     this.#left -= characters

@@ -23,6 +23,7 @@ import { type Loading, newSubstitution, readDocuments } from './read-file.ts'
 import { type Environment, resolveEnvironment } from './resolve-environment.ts'
 import { resolvePaths } from './resolve-paths.ts'
 import { PROJECT_SHAPE } from './schema.ts'
+import { checkSelfContained } from './self-contained.ts'
 import { removeRepeated } from './unique.ts'
 import { validateObjects } from './validate.ts'
 
@@ -47,6 +48,8 @@ export function loadFiles(files: Files, loading: Loading): MapNode {
   for (const path of files.paths) project = addFile(project, path, files, loading)
   const complete = addDefaults(project, loading.budget)
   validateObjects(complete)
+  // Only the long form of a mount shows whether its source is a relative path.
+  if (loading.isSelfContained) checkSelfContained(complete)
   const absolute = resolvePaths(complete, { folder: files.folder, home: loading.home })
   return expectMap(resolveEnvironment(absolute, files.environment))
 }
@@ -55,6 +58,7 @@ function addFile(before: MapNode, path: string, files: Files, loading: Loading):
   let project = before
   for (const document of readDocuments(path, loading)) {
     const file = expectMap(interpolate(document, newSubstitution(files.environment, loading)))
+    if (loading.isSelfContained) checkSelfContained(file)
     const including = { ...files, includedBy: [...files.includedBy, path] }
     const whole = addIncludes(file, including, loading, (included) => loadFiles(included, loading))
     const extended = extendServices(whole, {

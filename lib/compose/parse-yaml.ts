@@ -11,6 +11,7 @@ import {
   isSeq,
   LineCounter,
   parseAllDocuments,
+  stringify,
   type YAMLMap,
   type YAMLSeq,
   type Scalar as YamlScalar,
@@ -46,6 +47,8 @@ export function parseYaml(text: string, file: string, budget: Budget): readonly 
   const separators = text.match(/[,[{\n]/g)?.length ?? 0
   if (separators > SEPARATORS_MAX)
     throw refuseAt({ file, line: 1 }, `too large: more than ${SEPARATORS_MAX} lines and values`)
+  if (!budget.hasNodes(separators))
+    throw refuseAt({ file, line: 1 }, `too large: it has ${separators} lines and values`)
   const lines = new LineCounter()
   try {
     const documents = parseAllDocuments(text, {
@@ -75,6 +78,11 @@ export function parseYaml(text: string, file: string, budget: Budget): readonly 
       throw refuseAt({ file, line: 1 }, 'its values are nested too deeply', error)
     throw error
   }
+}
+
+/** Writes plain data as YAML. Words such as `yes` get quotes, because YAML 1.1 reads them as booleans. */
+export function formatYaml(value: unknown): string {
+  return stringify(value, { compat: 'yaml-1.1', lineWidth: 0 })
 }
 
 function explain(code: string, message: string): string {

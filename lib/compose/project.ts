@@ -6,7 +6,7 @@
 import { SwarmError } from '../errors.ts'
 import { Budget } from './budget.ts'
 import { at, checkConsistency, entriesAt } from './consistency.ts'
-import { folderOf, isAbsolute, joinPath, nameOf } from './host-path.ts'
+import { folderOf, isAbsolute, joinPath, nameOf, showPath } from './host-path.ts'
 import { readVariables } from './include.ts'
 import { interpolate, parseBoolean } from './interpolate.ts'
 import { loadFiles } from './load-files.ts'
@@ -85,14 +85,48 @@ export function loadProject(request: ProjectRequest, read: FileReader): Project 
     notices: new Set(),
     shownFrom: request.folder,
     home: request.environment.get('HOME'),
+    isSelfContained: false,
     parsed: new Map(),
   }
-  const { paths, folder, environment } = locateProject(request, loading)
+  return loadLocated(request, locateProject(request, loading), loading)
+}
+
+export type TextRequest = {
+  /** The name of the stack. */
+  readonly name: string
+  readonly text: string
+  readonly budget: Budget
+}
+
+/**
+ * Loads a project from the text of one Compose file, which errors call `compose.yaml`. No variables
+ * are set, and keys that refer to files are refused.
+ */
+export function loadText({ name, text, budget }: TextRequest): Project {
+  const path = '/compose.yaml'
+  const loading: Loading = {
+    read: (asked) => (asked === path ? new TextEncoder().encode(text) : undefined),
+    budget,
+    notices: new Set(),
+    shownFrom: '/',
+    home: undefined,
+    isSelfContained: true,
+    parsed: new Map(),
+  }
+  const located = { paths: [path], folder: '/', environment: new Map<string, string>() }
+  const request = { ...located, files: [path], variableFiles: [], profiles: [] }
+  return loadLocated({ ...request, name, isStack: true }, located, loading)
+}
+
+function loadLocated(request: ProjectRequest, located: Located, loading: Loading): Project {
+  const { paths, folder, environment } = located
   const name = chooseName({ request, paths, folder, environment }, loading)
   const variables = new Map(environment).set('COMPOSE_PROJECT_NAME', name)
   const merged = loadFiles({ paths, folder, environment: variables, includedBy: [] }, loading)
-  if (merged.entries.size === 0)
-    throw new SwarmError('invalid-argument', `${paths.join(', ')}: the Compose file is empty`)
+  if (merged.entries.size === 0) {
+    const shown = paths.map((path) => showPath(path, loading.shownFrom))
+    throw new SwarmError('invalid-argument', `${shown.join(', ')}: the Compose file is empty`)
+  }
   if (name === '')
     throw new SwarmError('invalid-argument', 'the project has no name: set --project-name')
   const source = normalizeProject(merged, name, variables)

@@ -26,6 +26,8 @@ export type Loading = {
   /** In messages, paths are shown relative to this folder. */
   readonly shownFrom: string
   readonly home: string | undefined
+  /** Whether the project is a single text, which must not refer to files or to a folder. */
+  readonly isSelfContained: boolean
   readonly parsed: Map<string, readonly Node[]>
 }
 

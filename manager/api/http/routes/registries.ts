@@ -65,13 +65,16 @@ export const registryRoutes: readonly Route[] = [
  * only necessary for old clients, because newer ones do it themselves. Returns a warning if the
  * registry does not provide the digest.
  */
-export async function pinImage(
-  { backend }: Api,
-  { version }: Ask,
-  spec: ServiceSpec,
-): Promise<{ readonly spec: ServiceSpec; readonly warnings: readonly string[] }> {
+export async function pinImage(api: Api, { version }: Ask, spec: ServiceSpec): Promise<Pinned> {
+  return version >= PINNING_VERSION ? { spec, warnings: [] } : withDigest(api, spec)
+}
+
+type Pinned = { readonly spec: ServiceSpec; readonly warnings: readonly string[] }
+
+/** Adds the current digest to the image of a service, or returns a warning if there is none. */
+export async function withDigest({ backend }: Api, spec: ServiceSpec): Promise<Pinned> {
   const { task } = spec
-  if (version >= PINNING_VERSION || task?.container === undefined) return { spec, warnings: [] }
+  if (task?.container === undefined) return { spec, warnings: [] }
   const { image, registryAuth } = task.container
   try {
     const reference = parseReference(image)

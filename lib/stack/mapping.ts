@@ -3,10 +3,10 @@
  * spec, notes about keys that have no effect on a cluster, and errors with file and line.
  */
 
-import type { Project } from '../../lib/compose/project.ts'
-import type { FileReader } from '../../lib/compose/read-file.ts'
-import type { SwarmError } from '../../lib/errors.ts'
-import { at, type Json, type JsonObject, setAt } from '../../lib/json.ts'
+import type { Project } from '../compose/project.ts'
+import type { FileReader } from '../compose/read-file.ts'
+import type { SwarmError } from '../errors.ts'
+import { at, type Json, type JsonObject, setAt } from '../json.ts'
 
 /** A value for a field of a service's spec, together with the path of this field. */
 export type Setting = readonly [path: readonly string[], value: Json]
@@ -31,6 +31,8 @@ export type ServiceContext = StackContext & {
   /** The key of the service in the Compose file. */
   readonly name: string
   readonly service: Json
+  /** The keys of the services for whose completion other services wait. */
+  readonly awaited: ReadonlySet<string>
 }
 
 /** Converts the value of one Compose key to settings in the service's spec. */
@@ -51,7 +53,11 @@ export function refuse(
 /**
  * Adds a note that a key of the service has no effect. Notes with the same text are printed once.
  */
-export function note({ notes, name }: ServiceContext, key: string, reason: string): void {
+export function note(
+  { notes, name }: Pick<ServiceContext, 'notes' | 'name'>,
+  key: string,
+  reason: string,
+): void {
   const text = `${key} ${reason}`
   notes.set(text, (notes.get(text) ?? new Set()).add(name))
 }

@@ -1,7 +1,7 @@
 /**
  * Converts the API's spec of a service back to the keys of a Compose service. It is the opposite of
- * `map-service.ts`. Settings that Compose cannot express are left out; `export.ts` finds and names
- * them by planning a deployment of the exported file.
+ * `map-service.ts`. Settings that Compose cannot express are left out; a plan for the exported file
+ * shows them.
  */
 import {
   at,
@@ -13,7 +13,7 @@ import {
   objectAt,
   textAt,
   textsAt,
-} from '../../lib/json.ts'
+} from '../json.ts'
 import { exportMounts, type VolumeSections } from './export-mounts.ts'
 import { formatDuration, type Names, stripStack } from './export-names.ts'
 import { STACK_LABEL, unlessEmpty } from './mapping.ts'
@@ -32,7 +32,7 @@ const CONDITIONS: Readonly<Record<string, string>> = {
 export function exportService(spec: Json, names: Names, volumes: VolumeSections): JsonObject {
   const container = at(spec, ...CONTAINER)
   return compact({
-    image: textAt(container, 'Image'),
+    image: exportImage(spec),
     entrypoint: unlessEmpty(listAt(container, 'Command')),
     command: unlessEmpty(listAt(container, 'Args')),
     environment: unlessEmpty(exportEnvironment(textsAt(container, 'Env'))),
@@ -102,6 +102,17 @@ export function exportService(spec: Json, names: Names, volumes: VolumeSections)
     deploy: exportDeploy(spec),
     'x-tsswarm': unlessEmpty(exportOwn(spec, names)),
   })
+}
+
+/**
+ * Returns the image as its Compose file named it, without the digest that the deployment added.
+ * With the digest, a user who edits the tag would still get the old image.
+ */
+function exportImage(spec: Json): string {
+  const image = textAt(spec, ...CONTAINER, 'Image')
+  const written = textAt(spec, 'Labels', IMAGE_LABEL)
+  const isPinned = [`${written}@`, `${written}:latest@`].some((start) => image.startsWith(start))
+  return isPinned ? written : image
 }
 
 function withoutOwn(labels: Json): JsonObject {

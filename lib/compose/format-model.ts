@@ -3,15 +3,14 @@
  * contains the plain values. YAML output is a valid Compose file, so dollar signs are doubled and
  * empty commands are omitted.
  */
-import { stringify } from 'yaml'
-import type { Json, JsonObject } from '../../lib/json.ts'
+import type { Json, JsonObject } from '../json.ts'
+import { formatYaml } from './parse-yaml.ts'
 
 const COMMANDS = ['command', 'entrypoint']
 
 export function formatModel(model: JsonObject, format: 'json' | 'yaml'): string {
   if (format === 'json') return JSON.stringify(model, undefined, 2)
-  // Quotes words such as `yes`, because programs that follow YAML 1.1 would read them as booleans.
-  return stringify(toSource(model), { compat: 'yaml-1.1', lineWidth: 0 }).trimEnd()
+  return formatYaml(toSource(model)).trimEnd()
 }
 
 function toSource(value: Json): Json {

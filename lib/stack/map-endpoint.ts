@@ -8,7 +8,7 @@ import {
   objectAt,
   textAt,
   textsAt,
-} from '../../lib/json.ts'
+} from '../json.ts'
 import {
   nameOfObject,
   note,

@@ -2,7 +2,7 @@
  * Converts the section `deploy` of a Compose service to the API's format: replicas, updates,
  * resources and placement.
  */
-import { findNanoseconds } from '../../lib/compose/amounts.ts'
+import { findNanoseconds } from '../compose/amounts.ts'
 import {
   at,
   compact,
@@ -12,7 +12,7 @@ import {
   numberAt,
   objectAt,
   textAt,
-} from '../../lib/json.ts'
+} from '../json.ts'
 import { listGpus } from './map-gpus.ts'
 import { refuse, type ServiceContext, type Setting, unlessEmpty } from './mapping.ts'
 
@@ -23,10 +23,19 @@ const PLACEMENT = ['TaskTemplate', 'Placement']
  * Whether the service must be deployed as a job although the Compose file names no mode for it.
  * This is the case if another service waits until this one has completed.
  */
-export function isJobByUse({ project, service, name }: ServiceContext): boolean {
-  if (at(service, 'deploy', 'mode') !== undefined) return false
-  return Object.values(objectAt(project.model, 'services')).some(
-    (other) => textAt(other, 'depends_on', name, 'condition') === 'service_completed_successfully',
+export function isJobByUse({ awaited, service, name }: ServiceContext): boolean {
+  return at(service, 'deploy', 'mode') === undefined && awaited.has(name)
+}
+
+/** Returns the names of the services for whose completion other services wait. */
+export function listAwaited(model: Json): ReadonlySet<string> {
+  const dependencies = Object.values(objectAt(model, 'services')).flatMap((service) =>
+    Object.entries(objectAt(service, 'depends_on')),
+  )
+  return new Set(
+    dependencies
+      .filter(([, each]) => textAt(each, 'condition') === 'service_completed_successfully')
+      .map(([name]) => name),
   )
 }
 

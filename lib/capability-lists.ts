@@ -4,7 +4,7 @@
  * lists counts as added. If an update drops a capability that was added before, it is only removed
  * from the list of added ones, and vice versa. `RESET` clears a list first.
  */
-import { usageError } from '../usage-error.ts'
+import { SwarmError } from './errors.ts'
 
 const ALL = 'ALL'
 const RESET = 'RESET'
@@ -31,7 +31,7 @@ export function editCapabilities(before: Capabilities, change: Capabilities): Ca
 
 function normalize(name: string): string {
   const upper = name.trim().toUpperCase()
-  if (upper === '') throw usageError('a capability has no name')
+  if (upper === '') throw new SwarmError('invalid-argument', 'a capability has no name')
   return upper === ALL || upper === RESET || upper.startsWith('CAP_') ? upper : `CAP_${upper}`
 }
 

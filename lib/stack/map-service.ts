@@ -3,7 +3,9 @@
  * Compose specification. The rule converts the key, prints a note that the key has no effect on a
  * cluster, or refuses the key with its line.
  */
-import { findNanoseconds } from '../../lib/compose/amounts.ts'
+
+import { chooseCapabilities } from '../capability-lists.ts'
+import { findNanoseconds } from '../compose/amounts.ts'
 import {
   at,
   compact,
@@ -14,8 +16,7 @@ import {
   objectAt,
   textAt,
   textsAt,
-} from '../../lib/json.ts'
-import { chooseCapabilities } from '../service/capability.ts'
+} from '../json.ts'
 import { isJobByUse, mapDeploy, modeOf } from './map-deploy.ts'
 import { mapNetworkMode, mapNetworks, mapPorts } from './map-endpoint.ts'
 import { mapReferences } from './map-files.ts'

@@ -1,5 +1,5 @@
 /** Converts the volumes and the tmpfs mounts of a Compose service to the API's format. */
-import { findSize } from '../../lib/compose/amounts.ts'
+import { findSize } from '../compose/amounts.ts'
 import {
   at,
   compact,
@@ -9,7 +9,7 @@ import {
   objectAt,
   textAt,
   textsAt,
-} from '../../lib/json.ts'
+} from '../json.ts'
 import {
   nameOfObject,
   note,

@@ -1,9 +1,9 @@
 /** Converts `security_opt` of a Compose service, which has the same options as `docker run`. */
 
-import { isAbsolute, joinPath } from '../../lib/compose/host-path.ts'
-import { type Json, textsAt } from '../../lib/json.ts'
-import { parseJsonText } from '../../lib/json-text.ts'
-import { decodeText } from '../../lib/text-file.ts'
+import { isAbsolute, joinPath } from '../compose/host-path.ts'
+import { type Json, textsAt } from '../json.ts'
+import { parseJsonText } from '../json-text.ts'
+import { decodeText } from '../text-file.ts'
 import { type Rule, refuse, type ServiceContext, type Setting } from './mapping.ts'
 
 const PRIVILEGES = ['TaskTemplate', 'ContainerSpec', 'Privileges']

@@ -3,7 +3,7 @@
  * service. The service waits until its last hook has completed, so the old version continues if a
  * hook fails. The job runs again when its settings change, for example the image.
  */
-import { at, compact, type Json, type JsonObject, listAt, objectAt, setAt } from '../../lib/json.ts'
+import { at, compact, type Json, type JsonObject, listAt, objectAt, setAt } from '../json.ts'
 import { mapService } from './map-service.ts'
 import type { ServiceContext } from './mapping.ts'
 

@@ -3,25 +3,13 @@
  * For external objects, the services contain only references.
  */
 
-import { findNode, findText } from '../../lib/compose/node.ts'
-import { VALUE_KEY } from '../../lib/compose/resolve-environment.ts'
-import {
-  at,
-  compact,
-  type Json,
-  type JsonObject,
-  listAt,
-  objectAt,
-  textAt,
-} from '../../lib/json.ts'
+import { findNode, findText } from '../compose/node.ts'
+import { VALUE_KEY } from '../compose/resolve-environment.ts'
+import { SwarmError } from '../errors.ts'
+import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } from '../json.ts'
+import { listAwaited } from './map-deploy.ts'
 import { mapWithHooks } from './map-hooks.ts'
-import {
-  note,
-  type ServiceContext,
-  STACK_LABEL,
-  type StackContext,
-  unlessEmpty,
-} from './mapping.ts'
+import { note, STACK_LABEL, type StackContext, unlessEmpty } from './mapping.ts'
 
 export type StackObjects = {
   readonly Networks: readonly Json[]
@@ -39,16 +27,19 @@ const BYTES_MAX = { secrets: 512_000, configs: 1_024_000 } as const
 
 export function mapProject(context: StackContext): StackObjects {
   const { project } = context
+  if (Object.keys(objectAt(project.model, 'services')).length === 0)
+    throw new SwarmError('invalid-argument', 'the Compose files have no active service')
   const own = (section: string): readonly (readonly [string, Json])[] =>
     Object.entries(objectAt(project.model, section)).filter(
       ([, object]) => at(object, 'external') !== true,
     )
+  const awaited = listAwaited(project.model)
   return {
     Networks: own('networks').map(([key, network]) => mapNetwork(key, network, context)),
     Secrets: own('secrets').map(([key, secret]) => mapFile('secrets', key, secret, context)),
     Configs: own('configs').map(([key, config]) => mapFile('configs', key, config, context)),
     Services: Object.entries(objectAt(project.model, 'services')).flatMap(([name, service]) =>
-      mapWithHooks({ ...context, name, service }),
+      mapWithHooks({ ...context, name, service, awaited }),
     ),
   }
 }
@@ -63,7 +54,7 @@ function mapNetwork(key: string, network: Json, context: StackContext): JsonObje
       [...path, 'driver'],
       `networks of driver ${driver} are not created from files: create it with "tsswarm network create", and mark it as external`,
     )
-  const ownNote: ServiceContext = { ...context, name: `networks.${key}`, service: undefined }
+  const ownNote = { notes: context.notes, name: `networks.${key}` }
   if (driver === 'bridge')
     note(ownNote, 'driver', 'bridge becomes overlay, which reaches all nodes')
   if (driver === 'bridge' && at(network, 'driver_opts') !== undefined)

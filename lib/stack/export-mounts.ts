@@ -8,7 +8,7 @@ import {
   numberAt,
   objectAt,
   textAt,
-} from '../../lib/json.ts'
+} from '../json.ts'
 import type { Names } from './export-names.ts'
 import { STACK_LABEL, unlessEmpty } from './mapping.ts'
 

@@ -1,5 +1,5 @@
 /** Converts names and durations to the form that they have in exported Compose files. */
-import type { Json } from '../../lib/json.ts'
+import type { Json } from '../json.ts'
 
 export type Names = {
   readonly stack: string

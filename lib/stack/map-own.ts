@@ -2,8 +2,8 @@
  * Converts the section `x-tsswarm` of a Compose service, which contains settings that Docker does
  * not have.
  */
-import { findNanoseconds } from '../../lib/compose/amounts.ts'
-import { at, compact, type Json, textsAt } from '../../lib/json.ts'
+import { findNanoseconds } from '../compose/amounts.ts'
+import { at, compact, type Json, textsAt } from '../json.ts'
 import { type Rule, type ServiceContext, unlessEmpty } from './mapping.ts'
 
 const PLACEMENT = ['TaskTemplate', 'Placement']

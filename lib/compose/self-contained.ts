@@ -1,0 +1,54 @@
+/**
+ * Checks a Compose file that has no folder, such as a text that a browser sends to a manager. Such
+ * a file must not refer to other files, to relative paths or to the environment.
+ */
+import { isAbsolute } from './host-path.ts'
+import { findNode, findText, isText, type Node, type Path, refuseNode } from './node.ts'
+import { newPathTable } from './path-table.ts'
+
+/** Returns why a value is refused, or undefined if it is allowed. */
+type Check = (node: Node) => string | undefined
+
+const NO_FILES = 'this text cannot refer to other files'
+const NO_DATA = 'write the data in content, or create the object first and mark it as external'
+const NO_SECRET = 'create the secret first, and mark it as external'
+const NO_FOLDER = 'this text has no folder: write an absolute path'
+
+const CHECKS = newPathTable<Check>({
+  include: () => `${NO_FILES}: copy the services into it`,
+  'configs.*.environment': () => `this text has no environment: ${NO_DATA}`,
+  'configs.*.file': () => `${NO_FILES}: ${NO_DATA}`,
+  'secrets.*.environment': () => `this text has no environment: ${NO_SECRET}`,
+  'secrets.*.file': () => `${NO_FILES}: ${NO_SECRET}`,
+  'services.*.build': () => `${NO_FILES}: build the image first, and name it in image`,
+  'services.*.env_file': () => `${NO_FILES}: write the variables in environment`,
+  'services.*.extends.file': () => `${NO_FILES}: copy the service into it`,
+  'services.*.label_file': () => `${NO_FILES}: write the labels in labels`,
+  'services.*.security_opt.*': (node) =>
+    /^seccomp[=:](?!unconfined$)/.test(findText(node) ?? '')
+      ? `${NO_FILES}: deploy a seccomp profile with "tsswarm stack deploy"`
+      : undefined,
+  'services.*.volumes.*': (mount) =>
+    isText(findNode(mount, 'type'), 'bind') ? checkPath(findNode(mount, 'source')) : undefined,
+  'volumes.*.driver_opts': (options) =>
+    isText(findNode(options, 'o'), 'bind') ? checkPath(findNode(options, 'device')) : undefined,
+})
+
+/** The longest pattern in `CHECKS` has this many parts. */
+const DEPTH_MAX = 4
+
+/** Throws an error with the line of the first value that needs a folder or an environment. */
+export function checkSelfContained(node: Node, path: Path = []): void {
+  const reason = CHECKS.find(path)?.(node)
+  if (reason !== undefined) throw refuseNode(node, path, reason)
+  if (path.length === DEPTH_MAX || node.kind === 'value') return
+  if (node.kind === 'map')
+    for (const [name, entry] of node.entries) checkSelfContained(entry, [...path, name])
+  else
+    for (const [index, item] of node.items.entries())
+      checkSelfContained(item, [...path, `[${index}]`])
+}
+
+function checkPath(node: Node | undefined): string | undefined {
+  return isAbsolute(findText(node) ?? '/') ? undefined : NO_FOLDER
+}

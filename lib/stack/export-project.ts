@@ -1,0 +1,123 @@
+/**
+ * Writes a Compose file for the objects of a running stack, whoever deployed it. It is the opposite
+ * of `map-project.ts`.
+ */
+import { formatModel } from '../compose/format-model.ts'
+import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } from '../json.ts'
+import type { VolumeSections } from './export-mounts.ts'
+import { stripStack } from './export-names.ts'
+import { exportService } from './export-service.ts'
+import { STACK_LABEL, unlessEmpty } from './mapping.ts'
+
+const PROJECT_NAME = /^[a-z0-9][a-z0-9_-]*$/
+
+/** Returns the text of the Compose file. `objects` has the format of a deployment in the API. */
+export function exportProject(stack: string, objects: Json): string {
+  return `${formatModel(toModel(stack, objects), 'yaml')}\n`
+}
+
+/**
+ * Takes the changes that a deployment of an exported file would make. Each change is a setting that
+ * the file does not contain. Returns a message for each object with such settings.
+ */
+export function listOmissions(changes: readonly Json[]): readonly string[] {
+  return changes
+    .filter((change) => textAt(change, 'Action') !== 'none')
+    .map((change) => {
+      const paths = [...new Set(listAt(change, 'Fields').map((field) => textAt(field, 'Path')))]
+      const what = `${textAt(change, 'Kind')} ${textAt(change, 'Name')}`
+      return `the file does not describe ${what} completely: a deployment would change ${paths.join(', ') || 'it'}`
+    })
+}
+
+function toModel(stack: string, objects: Json): JsonObject {
+  const services = listAt(objects, 'Services').map((service) => at(service, 'Spec'))
+  const volumes: VolumeSections = new Map()
+  const serviceNames = new Set(services.map((spec) => textAt(spec, 'Name')))
+  const used = (kind: 'Secret' | 'Config'): readonly string[] =>
+    services.flatMap((spec) =>
+      listAt(spec, 'TaskTemplate', 'ContainerSpec', `${kind}s`).map((each) =>
+        textAt(each, `${kind}Name`),
+      ),
+    )
+  const networks = services
+    .flatMap((spec) => listAt(spec, 'TaskTemplate', 'Networks').map((at) => textAt(at, 'Target')))
+    .filter((name) => name !== 'host')
+  const sources = services.flatMap((spec) =>
+    listAt(spec, 'TaskTemplate', 'ContainerSpec', 'Mounts').map((mount) => textAt(mount, 'Source')),
+  )
+  const all = new Set([...networks, ...sources, ...used('Secret'), ...used('Config')])
+  // If a stack `shop` uses both `shop_data` and an external `data`, only the latter gets the short key.
+  const keyOf = (name: string): string => {
+    const key = stripStack(name, stack)
+    return all.has(key) ? name : key
+  }
+  const named = services.map((spec) => {
+    const service = stripStack(textAt(spec, 'Name'), stack)
+    const names = { stack, service, services: serviceNames, keyOf }
+    return [service, exportService(spec, names, volumes)] as const
+  })
+  const section = (
+    names: readonly string[],
+    own: readonly Json[],
+    convert: (object: Json) => JsonObject | undefined,
+  ): JsonObject | undefined => {
+    const present = new Set([...own.map((object) => textAt(object, 'Name')), ...names])
+    const entries = [...present].sort().map((name) => {
+      const object = own.find((each) => textAt(each, 'Name') === name)
+      const settings = object === undefined ? undefined : convert(object)
+      return [keyOf(name), { name, ...(settings ?? { external: true }) }] as const
+    })
+    return unlessEmpty(Object.fromEntries(entries))
+  }
+  return compact({
+    name: PROJECT_NAME.test(stack) ? stack : undefined,
+    services: Object.fromEntries(named),
+    networks: section(networks, listAt(objects, 'Networks'), exportNetwork),
+    volumes: unlessEmpty(Object.fromEntries([...volumes].sort(([a], [b]) => (a < b ? -1 : 1)))),
+    // The API never returns the data of secrets. The exported file therefore contains only their
+    // names and marks them as external.
+    secrets: section(used('Secret'), [], () => undefined),
+    configs: section(used('Config'), listAt(objects, 'Configs'), exportConfig),
+  })
+}
+
+function withoutStack(labels: Json): JsonObject | undefined {
+  const { [STACK_LABEL]: _stack, ...rest } = objectAt(labels)
+  return unlessEmpty(rest)
+}
+
+function exportNetwork(network: Json): JsonObject {
+  const config = listAt(network, 'IPAM', 'Config').map((pool) =>
+    compact({
+      subnet: at(pool, 'Subnet'),
+      ip_range: at(pool, 'IPRange'),
+      gateway: at(pool, 'Gateway'),
+      aux_addresses: at(pool, 'AuxiliaryAddresses'),
+    }),
+  )
+  return compact({
+    driver: textAt(network, 'Driver') || 'overlay',
+    driver_opts: at(network, 'Options'),
+    internal: at(network, 'Internal'),
+    attachable: at(network, 'Attachable'),
+    enable_ipv6: at(network, 'EnableIPv6'),
+    ipam: config.length === 0 ? undefined : { config },
+    labels: withoutStack(at(network, 'Labels')),
+  })
+}
+
+/**
+ * Converts a config. If its data is not text, this returns undefined, and the exported file only
+ * refers to the config.
+ */
+function exportConfig(config: Json): JsonObject | undefined {
+  const data = Buffer.from(textAt(config, 'Data'), 'base64')
+  const content = data.toString('utf8')
+  if (!Buffer.from(content).equals(data) || content.includes('\0')) return undefined
+  return compact({
+    content,
+    template_driver: at(config, 'Templating', 'Name'),
+    labels: withoutStack(at(config, 'Labels')),
+  })
+}

@@ -1,0 +1,180 @@
+/**
+ * Shows, plans and deploys a stack as the text of a Compose file, for clients without a Compose
+ * library, such as browsers. The server reads neither its own files nor its environment for such a
+ * text. The text becomes the same request as in `stacks.ts`. The Compose library is loaded on first
+ * use, so that an idle daemon needs no memory for it.
+ */
+import { Budget } from '../../../../lib/compose/budget.ts'
+import { SwarmError } from '../../../../lib/errors.ts'
+import { type Json, listAt } from '../../../../lib/json.ts'
+import type { StackDeploy } from '../../../../proto/gen/control.ts'
+import type { ServiceSpec } from '../../../../proto/gen/specs.ts'
+import { listRevisions, listStackServices } from '../../../model/stacks.ts'
+import type { View } from '../../../store/view.ts'
+import { type Answer, type Api, type Ask, json, type Route, readView } from '../route.ts'
+import type { JsonObject } from '../shape/objects.ts'
+import { fieldsOf, flag, integer, maybe, object, type Shape, text } from '../shape/shape.ts'
+import {
+  applyDeployment,
+  CHANGES_SCHEMA,
+  describeDeployment,
+  describeStack,
+  readDeployment,
+} from '../stack-deployment.ts'
+import { withDigest } from './registries.ts'
+
+/** The main thread does nothing else while it reads a text. These two limits keep that time short. */
+const FILE_BYTES_MAX = 256 * 1024
+const BUDGET_CHARACTERS = 800_000
+
+type Edit = {
+  readonly file: string
+  readonly expect: number | undefined
+  readonly prune: boolean
+}
+
+const of = fieldsOf<Edit>()
+const edit: Shape<Edit> = object<Edit>(
+  { file: '', expect: undefined, prune: false },
+  {
+    File: of.always('file', text),
+    Expect: of.some('expect', maybe(integer)),
+    Prune: of.some('prune', flag),
+  },
+  { required: ['File'] },
+)
+
+const NOTICES_SCHEMA = { type: 'array', items: { type: 'string' } }
+const FILE_SCHEMA: JsonObject = {
+  type: 'object',
+  required: ['File', 'Revision', 'Notices'],
+  properties: {
+    File: { type: 'string', description: 'Compose file in YAML' },
+    Revision: { type: 'integer', description: 'number of the last deployment, or 0' },
+    Notices: { ...NOTICES_SCHEMA, description: 'settings that the file does not contain' },
+  },
+}
+const RESULT_SCHEMA: JsonObject = {
+  ...CHANGES_SCHEMA,
+  required: [...CHANGES_SCHEMA.required, 'Notices'],
+  properties: {
+    ...CHANGES_SCHEMA.properties,
+    Notices: { ...NOTICES_SCHEMA, description: 'keys without effect, and other warnings' },
+  },
+}
+
+const params = { name: 'of the stack' }
+const success = { status: 200, contentType: 'application/json', schema: RESULT_SCHEMA }
+const refusals = { 400: 'the file is invalid or too large, and nothing was changed' }
+
+export const stackFileRoutes: readonly Route[] = [
+  {
+    method: 'GET',
+    path: '/tsswarm/v1/stacks/:name/file',
+    answer: showFile,
+    operation: {
+      id: 'showStackFile',
+      summary: 'A Compose file for a running stack, without the data of secrets',
+      params,
+      success: { ...success, description: 'the file', schema: FILE_SCHEMA },
+      refusals: { 404: 'there is no such stack' },
+    },
+  },
+  {
+    method: 'POST',
+    path: '/tsswarm/v1/stacks/:name/file/plan',
+    answer: planFile,
+    operation: {
+      id: 'planStackFile',
+      summary: 'What the deployment of a Compose file would change',
+      params,
+      success: { ...success, description: 'what would be changed' },
+      refusals,
+    },
+  },
+  {
+    method: 'POST',
+    path: '/tsswarm/v1/stacks/:name/file/deploy',
+    answer: deployFile,
+    operation: {
+      id: 'deployStackFile',
+      summary: 'Creates or changes a stack from a Compose file',
+      params,
+      success: { ...success, description: 'what was changed' },
+      refusals,
+    },
+  },
+]
+
+async function showFile(api: Api, ask: Ask): Promise<Answer> {
+  const name = ask.params['name'] ?? ''
+  const { exportProject, listOmissions } = await import('../../../../lib/stack/export-project.ts')
+  const view = await readView(api, ask)
+  const file = exportProject(name, toJson(describeStack(view, name)))
+  const notices = await readFile(name, { file, expect: undefined, prune: false })
+    .then(({ request }) => toJson(describeDeployment(api, view, request)))
+    .then((plan) => listOmissions(listAt(plan, 'Changes')))
+    .catch((error: unknown) => {
+      if (!(error instanceof SwarmError)) throw error
+      return [`the file cannot be deployed as it is: ${error.message}`]
+    })
+  const revision = listRevisions(view, name)[0]?.revision ?? 0
+  return json({ File: file, Revision: revision, Notices: notices })
+}
+
+async function planFile(api: Api, ask: Ask): Promise<Answer> {
+  const { request, notices } = await readRequest(api, ask)
+  const view = await api.backend.read('linearizable')
+  return json({ ...describeDeployment(api, view, request), Notices: notices })
+}
+
+async function deployFile(api: Api, ask: Ask): Promise<Answer> {
+  const { request, notices } = await readRequest(api, ask)
+  return json({ ...(await applyDeployment(api, request)), Notices: notices })
+}
+
+type Prepared = { readonly request: StackDeploy; readonly notices: readonly string[] }
+
+async function readRequest(api: Api, ask: Ask): Promise<Prepared> {
+  const prepared = await readFile(ask.params['name'] ?? '', edit.read(ask.body ?? {}, ''))
+  return pinNewImages(api, await api.backend.read('linearizable'), prepared)
+}
+
+async function readFile(name: string, { file, expect, prune }: Edit): Promise<Prepared> {
+  if (Buffer.byteLength(file) > FILE_BYTES_MAX)
+    throw new SwarmError(
+      'invalid-argument',
+      `the file is larger than ${FILE_BYTES_MAX / 1024} KiB: deploy it with "tsswarm stack deploy"`,
+    )
+  const { mapText } = await import('../../../../lib/stack/map-text.ts')
+  const { objects, notices } = mapText(name, file, new Budget(BUDGET_CHARACTERS))
+  return { request: { ...readDeployment(name, objects), prune, expectedRevision: expect }, notices }
+}
+
+/**
+ * Adds digests to the images that the edit has changed. The other services keep their digests, so
+ * an edit of one service restarts no other service.
+ */
+async function pinNewImages(
+  api: Api,
+  view: View,
+  { request, notices }: Prepared,
+): Promise<Prepared> {
+  const imageOf = (spec: ServiceSpec | undefined): string =>
+    `${spec?.annotations?.name} ${spec?.annotations?.labels.get('com.docker.stack.image')}`
+  const deployed = new Set(listStackServices(view, request.name).map(({ spec }) => imageOf(spec)))
+  const pinned = await Promise.all(
+    request.services.map((spec) =>
+      deployed.has(imageOf(spec)) ? { spec, warnings: [] } : withDigest(api, spec),
+    ),
+  )
+  return {
+    request: { ...request, services: pinned.map(({ spec }) => spec) },
+    notices: [...new Set([...notices, ...pinned.flatMap(({ warnings }) => warnings)])],
+  }
+}
+
+/** Converts a reply of the API to plain JSON, as a client would receive it. */
+function toJson(reply: JsonObject): Json {
+  return JSON.parse(JSON.stringify(reply))
+}
