@@ -42,7 +42,7 @@ test('flags are read, lists and labels too', () => {
     ...['--state-dir', '/s', '--api', 'unix:///a', '--api', 'unix:///b', '--runtime', 'process'],
     ...['--label', 'zone=a', '--label', 'flag', '--label', 'e=a=b', '--metrics', '127.0.0.1:9090'],
     ...['--node-generic-resource', 'GPU=a,GPU=b', '--node-generic-resource', 'SSD=3'],
-    ...['--reserve-cpu', '0.5', '--reserve-memory', '1g', '--image-exchange', 'on'],
+    ...['--reserve-cpu', '0.5', '--reserve-memory', '1g', '--image-exchange', 'off'],
     ...['--manager-addr', '10.0.0.1', '--manager-addr', '[fd00::1]:99'],
     ...['--registry-mirror', 'https://m', '--insecure-registry', 'r:5000', '--log-level=debug'],
     ...[
@@ -60,7 +60,7 @@ test('flags are read, lists and labels too', () => {
     ...{ metrics: '127.0.0.1:9090', logLevel: 'debug', apiVersionMin: 141, wireguardPort: 40_000 },
     managerAddrs: ['10.0.0.1:2377', '[fd00::1]:99'],
     ...{ registryMirrors: ['https://m'], insecureRegistries: ['r:5000', '10.0.0.0/8'] },
-    ...{ reserved: { nanoCpus: 5e8, memoryBytes: 2 ** 30 }, exchangesImages: true },
+    ...{ reserved: { nanoCpus: 5e8, memoryBytes: 2 ** 30 }, exchangesImages: false },
     genericResources: [
       { kind: 'GPU', name: 'a', count: 1 },
       { kind: 'GPU', name: 'b', count: 1 },

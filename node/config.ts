@@ -151,7 +151,7 @@ export function parseConfig(args: readonly string[]): Config {
     logLevel: choiceOf(values, 'log-level', LOG_LEVELS, 'info'),
     registryMirrors: listOf(values, 'registry-mirror').map(checkMirror),
     insecureRegistries: listOf(values, 'insecure-registry').map(checkRegistry),
-    exchangesImages: choiceOf(values, 'image-exchange', ['on', 'off'], 'off') === 'on',
+    exchangesImages: choiceOf(values, 'image-exchange', ['on', 'off'], 'on') === 'on',
     isRebuild: flags['rebuild'] === true,
   }
 }

@@ -99,14 +99,19 @@ async function main(config: Config, log: Log): Promise<void> {
   // which must therefore already exist.
   if (socket !== undefined && runtime.name === 'containerd') await keeper.relayApi(socket)
   if (config.metrics !== undefined) listenMetrics(config.metrics, backend, log)
-  const refresh = async (): Promise<void> => {
-    const { identity } = node
-    if (identity !== undefined) node.agent?.describe(await describe(identity))
+  let refreshed = Promise.resolve()
+  // Descriptions are sent one after another, so that an older one never replaces a newer one.
+  const refresh = (): Promise<void> => {
+    refreshed = refreshed
+      .then(async () => {
+        const { identity } = node
+        if (identity !== undefined) node.agent?.describe(await describe(identity))
+      })
+      .catch((error: unknown) => log.warn({ error: String(error) }, 'node not described'))
+    return refreshed
   }
-  const tryRefresh = (): void =>
-    void refresh().catch((error: unknown) =>
-      log.warn({ error: String(error) }, 'node not described'),
-    )
+  const tryRefresh = (): void => void refresh()
+  if (config.exchangesImages) runtime.sharing?.watchLoaded(refresh)
   setInterval(tryRefresh, DESCRIBE_MS)
   runtime.networks?.watch(tryRefresh)
   standalone?.watchAttachments(tryRefresh)

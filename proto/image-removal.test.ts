@@ -10,6 +10,7 @@ const ID = `sha256:${'ab'.repeat(32)}`
 const digest = `sha256:${'cd'.repeat(32)}`
 const web = 'docker.io/library/web:1'
 const copy = 'ghcr.io/x/copy:1'
+const pinned = `${web}@${digest}`
 const unnamed = `${UNNAMED}@${digest}`
 const running = { taskId: 'task-that-runs-now', isRunning: true }
 const stopped = { taskId: 'task-that-has-ended', isRunning: false }
@@ -36,6 +37,10 @@ test.each([
   ['abab', true, [web, copy], [], [web, copy]],
   ['abab', false, [web, unnamed], [], [web, unnamed]],
   ['web:1', false, [web, unnamed], [], [web, unnamed]],
+  ['web:1', false, [web, pinned, unnamed], [], [web, pinned, unnamed]],
+  ['web:1', false, [web, pinned, copy], [], [web, pinned]],
+  ['web:1', false, [web, pinned, 'docker.io/library/web:2'], [running], [web]],
+  [copy, false, [pinned, copy], [running], [copy]],
   ['web:1', true, [web], [stopped], [web]],
   ['abab', true, [web], [stopped], [web]],
 ])('%s goes, forced %s, of %j used by %j', (reference, force, names, users, gone) => {
@@ -51,6 +56,7 @@ test.each([
   ['abab', true, [web], [running], 'cannot be forced) - image is being used by running container'],
   ['web:1', true, [web], [running], 'cannot be forced) - image is being used by running container'],
   ['web:1', false, [web], [stopped], 'unable to remove repository reference "web:1" (must force)'],
+  ['web:1', false, [web, pinned], [running], 'unable to remove repository reference "web:1"'],
 ])('%s stays, forced %s, of %j used by %j', (reference, force, names, users, reason) => {
   const remove = (): unknown => planRemoval(newImage(names, users), reference, { force })
 

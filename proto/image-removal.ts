@@ -20,7 +20,7 @@ export function planRemoval(
   { force }: { readonly force: boolean },
 ): readonly ImageName[] {
   const isById = isImageId(image, reference)
-  const meant = isById ? image.names : listMeant(image.names, reference)
+  const meant = isById ? image.names : withDigestNames(image, listMeant(image.names, reference))
   // An image can have a hidden name, which users do not see. When the last visible name is removed,
   // the hidden name is removed too.
   const isLast = image.names.every((name) => meant.includes(name) || isHidden(name))
@@ -72,14 +72,25 @@ export function isBuildStep(images: readonly NodeImage[], { id, names }: NodeIma
   return names.every(isHidden) && images.some(({ parentId }) => parentId === id)
 }
 
+/**
+ * Adds the names with a digest, such as `web:1@sha256:…`, if `going` contains the last tag of their
+ * repository. Services use such names, and Docker removes them together with the last tag.
+ */
+function withDigestNames({ names }: NodeImage, going: readonly ImageName[]): readonly ImageName[] {
+  const isTag = ({ name }: ImageName): boolean => !name.includes('@')
+  const emptied = new Set(going.filter(isTag).map(repositoryOf))
+  for (const name of names)
+    if (isTag(name) && !going.includes(name)) emptied.delete(repositoryOf(name))
+  return names.filter((name) => going.includes(name) || emptied.has(repositoryOf(name)))
+}
+
 function countRepositories({ names }: NodeImage): number {
-  const repositories = names
-    .filter((name) => !isHidden(name))
-    .map(({ name }) => {
-      const { registry, repository } = parseReference(name)
-      return `${registry}/${repository}`
-    })
-  return new Set(repositories).size
+  return new Set(names.filter((name) => !isHidden(name)).map(repositoryOf)).size
+}
+
+function repositoryOf({ name }: ImageName): string {
+  const { registry, repository } = parseReference(name)
+  return `${registry}/${repository}`
 }
 
 /**

@@ -118,6 +118,8 @@ export type ResolvedImage = {
   readonly digest: string
   readonly sizeBytes: number
   readonly platforms: readonly ImageDetails['platform'][]
+  /** True if no registry was asked, because the image was built on this node or loaded into it. */
+  readonly isLoaded?: boolean
 }
 
 /** The progress of one layer while an image is being pulled. */

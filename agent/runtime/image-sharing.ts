@@ -85,7 +85,13 @@ export interface ImageSharing {
     options: { readonly hasCredentials: boolean; readonly signal: AbortSignal },
   ): AsyncIterable<ImagePartEvent>
   /**
-   * Returns the images that were loaded into this node from archives and that other nodes can use.
+   * Returns the images that were built on this node or loaded into it. The image that was tagged
+   * last comes first.
    */
   listLoaded(): Promise<readonly LoadedImage[]>
+  /**
+   * Calls `onChange` whenever the result of `listLoaded` may have changed. The build or load waits
+   * for `onChange`, so the managers get the report before the client can create a service.
+   */
+  watchLoaded(onChange: () => Promise<void>): void
 }

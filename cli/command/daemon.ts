@@ -56,7 +56,7 @@ export const daemonCommand: CommandSpec = {
     },
     {
       flags: '--image-exchange <on|off>',
-      help: 'Get images from other nodes, and send them those of this node (default off)',
+      help: 'Get images from other nodes, and send them those of this node (default on)',
     },
     { flags: '--log-level <LEVEL>', help: 'error, warn, info, debug or trace (default info)' },
     { flags: '--config <FILE>', help: 'JSON file with these flags by their names' },

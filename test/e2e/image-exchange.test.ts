@@ -1,12 +1,12 @@
 /**
- * Tests how three hosts exchange images. An image that was loaded on one host can run on all of
- * them. A registry sends each image only once. Tasks can start with images from other hosts while
+ * Tests how three hosts exchange images. An image that was built or loaded on one host runs on all
+ * of them. A registry sends each image only once. Tasks can start with images from other hosts while
  * the registry is down. A private image is sent only to a node with a task that has credentials for
  * it. The registry runs on the first host.
  */
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
@@ -19,7 +19,7 @@ import {
   imageFile,
   pushImage,
 } from '../../deploy/quickstart/image.ts'
-import { type Cluster, openCluster } from './cluster.ts'
+import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { REGISTRY_USER } from './image-host.ts'
 
 const PORT = 5_000
@@ -36,7 +36,7 @@ beforeAll(async () => {
   cluster = await openCluster(48, {
     ...{ hosts: 3, managers: 1 },
     // The first host runs registries without TLS, and its address is in this range.
-    flags: ['--image-exchange', 'on', '--insecure-registry', '198.18.0.0/15'],
+    flags: ['--insecure-registry', '198.18.0.0/15'],
   })
   first = cluster.host(1)
   workers = [cluster.host(2), cluster.host(3)]
@@ -99,7 +99,26 @@ const create = (name: string, image: string, ...args: readonly string[]): Promis
     image,
   )
 
-test('an image that was loaded into a worker runs on all nodes without a registry', async () => {
+/** Builds an image whose file `/version` contains its name. */
+async function build(host: Host, name: string): Promise<void> {
+  const folder = join(cluster.state.place.folder, 'context')
+  mkdirSync(folder, { recursive: true })
+  const dockerfile = `FROM ${IMAGE}\nRUN echo ${name} > /version\nCMD ["sleep", "1000"]\n`
+  writeFileSync(join(folder, 'Dockerfile'), dockerfile)
+  await docker(host, 'build', '-q', '-t', name, folder)
+}
+
+test('an image that was built on the manager runs on the other nodes at once', async () => {
+  const name = `${first.address}:4999/cart:1`
+  await build(first, name)
+  const once = ['--restart-condition', 'none', '--constraint', 'node.role==worker']
+  await create('cart', name, '--mode', 'global', ...once)
+
+  await cluster.untilRunning(first, 'cart', 2)
+  await cluster.call(first, 'DELETE', '/services/cart')
+})
+
+test('images that were loaded or built on a worker run on all nodes without a registry', async () => {
   // No registry listens at the address in the image's name, so the image can only come from another
   // node.
   const name = `${first.address}:4999/shop:7`
@@ -117,6 +136,13 @@ test('an image that was loaded into a worker runs on all nodes without a registr
   await cluster.untilRunning(first, 'shop', 2)
   const service = JSON.stringify(await cluster.call(first, 'GET', '/services/shop'))
   expect(service).toContain(`${name}@${image.manifest.digest}`)
+  const built = `${first.address}:4999/built:1`
+  await build(holder, built)
+  await create('built', built, '--replicas', '3')
+  const countNodes = async (): Promise<number> =>
+    new Set((await cluster.untilRunning(first, 'built', 3)).map(({ nodeId }) => nodeId)).size
+  expect(await countNodes()).toBe(3)
+  await expect(docker(holder, 'rmi', built)).rejects.toThrow('(must force) - container')
 
   // The host on which the image was loaded loses its power, so the last node must get the image
   // from another node.
@@ -130,6 +156,10 @@ test('an image that was loaded into a worker runs on all nodes without a registr
     const tasks = await cluster.listTasks(first, 'shop')
     return tasks.find(({ nodeId, state }) => nodeId === id && state === 'running')
   })
+  await waitFor('three replicas on two nodes', WAIT_MS, async () =>
+    (await countNodes()) === 2 ? true : undefined,
+  )
+  await cluster.call(first, 'DELETE', '/services/built')
   await cluster.start(holder)
   await cluster.untilReady(first, 3)
   await cluster.call(first, 'DELETE', '/services/shop')

@@ -17,6 +17,8 @@ import { type Cluster, openCluster } from './cluster.ts'
 
 const OPTIONS = {
   ...{ hosts: 1, managers: 1 },
+  // A Docker Engine cannot pin a loaded image to its digest, so the recordings contain no digests.
+  flags: ['--image-exchange', 'off'],
   prepare: async ({ stateDirectory }: Host): Promise<void> =>
     writeFileSync(join(stateDirectory, '..', 'images', 'web.tar'), newImageArchive()),
 }

@@ -6,6 +6,7 @@
 import { integerAt, objectsAt, parseJsonObject, textAt, textsAt } from '../../../lib/json.ts'
 import type { NetworkAddress, Task } from '../../../proto/gen/objects.ts'
 import type { PortConfig } from '../../../proto/gen/types.ts'
+import { UNNAMED } from '../../../proto/node-image.ts'
 import { isStandaloneId } from '../../../proto/standalone-id.ts'
 import type { Exit } from '../runtime.ts'
 
@@ -53,9 +54,19 @@ export const AIRGAP_LABEL = 'io.tsswarm.airgap'
  */
 export const PUBLIC_LABEL = 'io.tsswarm.public'
 
-/** Whether other nodes may get an image with these labels without credentials. */
-export function isPublicImage(labels: ReadonlyMap<string, string>): boolean {
-  return labels.has(PUBLIC_LABEL) || labels.has(AIRGAP_LABEL)
+/** Marks a built or loaded image that a user has pushed to a registry under this name. */
+export const PUSHED_LABEL = 'io.tsswarm.pushed'
+
+type LabelledImage = { readonly name: string; readonly labels: ReadonlyMap<string, string> }
+
+/** Whether the image was built on this node or loaded into it, and not pulled from a registry. */
+export function isOwnImage({ name, labels }: LabelledImage): boolean {
+  return labels.has(AIRGAP_LABEL) || name.startsWith(`${UNNAMED}@`)
+}
+
+/** Whether other nodes may get the image without credentials. */
+export function isPublicImage(image: LabelledImage): boolean {
+  return image.labels.has(PUBLIC_LABEL) || isOwnImage(image)
 }
 
 /**

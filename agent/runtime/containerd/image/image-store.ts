@@ -171,6 +171,7 @@ export class ContainerdImageStore implements LocalImages {
     const image = getNodeImage(images, reference)
     const names = planRemoval(image, reference, options)
     for (const { name } of names) await pruner.remove(name)
+    await this.#images.tagsChanged()
     if (names.length < image.names.length) return { names, ids: [] }
     const steps = options.keepsSteps === true ? [] : listUnneededSteps(images, image)
     for (const { name } of steps.flatMap((step) => step.names)) await pruner.remove(name)

@@ -10,6 +10,10 @@ import { SwarmError } from '../../../../lib/errors.ts'
 import { formatReference, parseReference } from '../../../../lib/image-reference.ts'
 import type { Log } from '../../../../lib/log.ts'
 import { type Credentials, parseRegistryAuth } from '../../../../lib/registry-auth.ts'
+import {
+  type Image as ContainerdImage,
+  emptyImage,
+} from '../../../../proto/gen/containerd/images.ts'
 import { emptyDescriptor } from '../../../../proto/gen/containerd/types.ts'
 import {
   type ImageConfig,
@@ -22,7 +26,7 @@ import {
 import type { ImagePeers } from '../../image-sharing.ts'
 import type { PullProgress } from '../../runtime.ts'
 import { type ContainerdClient, inNamespace } from '../client.ts'
-import { AIRGAP_LABEL, isPublicImage, PUBLIC_LABEL } from '../labels.ts'
+import { AIRGAP_LABEL, isOwnImage, isPublicImage, PUBLIC_LABEL, PUSHED_LABEL } from '../labels.ts'
 import { Content, ignoreNotFound, isCode } from './content.ts'
 import { DOCUMENT_BYTES_MAX, readDocument } from './document.ts'
 import { type Download, Downloads } from './downloads.ts'
@@ -121,6 +125,7 @@ type ImageRecord = {
   readonly target: Descriptor
   readonly isAirgap: boolean
   readonly isPublic: boolean
+  readonly isPushed: boolean
 }
 type Target = Pick<Descriptor, 'digest' | 'mediaType'>
 type PullOptions = {
@@ -145,6 +150,7 @@ export class Images {
    * exchange images.
    */
   #peers: ImagePeers | undefined
+  #onTagged: () => Promise<void> = () => Promise.resolve()
 
   constructor(client: ContainerdClient, registry: Registry, options: ImagesOptions) {
     this.#client = client
@@ -161,6 +167,16 @@ export class Images {
    */
   connect(peers: ImagePeers | undefined): void {
     this.#peers = peers
+  }
+
+  /** Sets the function that is called and awaited after a tag was created, moved or removed. */
+  watchTags(onChange: () => Promise<void>): void {
+    this.#onTagged = onChange
+  }
+
+  /** Reports that a tag was created, moved or removed. */
+  tagsChanged(): Promise<void> {
+    return this.#onTagged()
   }
 
   /** Pulls and unpacks the image if necessary, and protects it from removal for a while. */
@@ -214,7 +230,7 @@ export class Images {
 
   /**
    * Returns the digest and the platforms of the image to which the name refers in its registry. An
-   * image that was loaded from an archive on this node is in no registry. If nodes exchange images,
+   * image that was built or loaded here and never pushed is in no registry. If nodes exchange images,
    * the digest of the loaded image is returned. If they do not, other nodes may have loaded a
    * different image with this name, so a SwarmError `already-exists` is thrown.
    */
@@ -222,11 +238,12 @@ export class Images {
     const reference = parseReference(image)
     const name = formatReference(reference)
     const record = await this.#findRecord(name)
-    if (record?.isAirgap === true && this.#peers === undefined)
+    const isOnlyHere = record?.isAirgap === true && !record.isPushed
+    if (isOnlyHere && this.#peers === undefined)
       throw new SwarmError('already-exists', `image ${image} was loaded here: no registry is asked`)
-    const loaded = record?.isAirgap ? await this.#findPulled(record.target, name) : undefined
+    const loaded = isOnlyHere ? await this.#findPulled(record.target, name) : undefined
     if (record !== undefined && loaded !== undefined)
-      return { ...record.target, platforms: [loaded.config.platform] }
+      return { ...record.target, platforms: [loaded.config.platform], isLoaded: true }
     const signal = AbortSignal.timeout(RESOLVE_MS)
     const credentials = parseRegistryAuth(registryAuth)
     const fetch = { reference, credentials, signal, limits: RESOLVE_LIMITS }
@@ -370,10 +387,29 @@ export class Images {
     const record = await this.#findRecord(from)
     if (record === undefined) throw new SwarmError('not-found', `No such image: ${from}`)
     const labels = new Map<string, string>(record.isPublic ? PUBLIC : NO_LABELS)
-    // An image that was created on this node without a name is in no registry, so it is treated
-    // like an image from an archive.
-    if (record.isAirgap || from.startsWith(`${UNNAMED}@`)) labels.set(AIRGAP_LABEL, to)
+    // All names of the image count, because `from` may be the name with a digest that a service
+    // uses. That name does not show that the image was built or loaded here.
+    const same = await this.#listByDigest(record.target.digest)
+    if (same.some(isOwnImage)) labels.set(AIRGAP_LABEL, to)
     await this.#record(name, record.target, labels)
+  }
+
+  /**
+   * Records that a registry now has the image under this name. Services then get the registry's
+   * digest, which differs from the local one if the push has compressed layers.
+   */
+  async notePushed(image: string): Promise<void> {
+    const name = formatReference(parseReference(image))
+    const record = { ...emptyImage, name, labels: new Map([[PUSHED_LABEL, 'yes']]) }
+    const updateMask = { paths: [`labels.${PUSHED_LABEL}`] }
+    await this.#client.images
+      .update({ image: record, updateMask }, inNamespace())
+      .catch(ignoreNotFound)
+  }
+
+  async #listByDigest(digest: string): Promise<readonly ContainerdImage[]> {
+    const filters = [`target.digest=="${digest}"`]
+    return (await this.#client.images.list({ filters }, inNamespace())).images
   }
 
   /**
@@ -440,9 +476,8 @@ export class Images {
    */
   async #findByDigest(name: string, digest: string | undefined): Promise<Image | undefined> {
     if (digest === undefined) return undefined
-    const filters = [`target.digest=="${digest}"`]
-    const { images } = await this.#client.images.list({ filters }, inNamespace())
-    const isPublic = images.every(({ labels }) => isPublicImage(labels))
+    const images = await this.#listByDigest(digest)
+    const isPublic = images.every(isPublicImage)
     const target = images.find((image) => image.target?.digest === digest)?.target
     if (target === undefined) return undefined
     const { mediaType, size: sizeBytes } = target
@@ -685,7 +720,8 @@ export class Images {
       return {
         target: { mediaType, digest, sizeBytes: size },
         isAirgap: image.labels.has(AIRGAP_LABEL),
-        isPublic: isPublicImage(image.labels),
+        isPublic: isPublicImage(image),
+        isPushed: image.labels.has(PUSHED_LABEL),
       }
     } catch (error) {
       ignoreNotFound(error)
@@ -705,9 +741,7 @@ export class Images {
     // The old image is kept under a name that consists of its repository and its digest. An image
     // that was imported from an archive belongs to no repository, so `UNNAMED` is used instead.
     const repositoryOf = isAirgap ? UNNAMED : `${registry}/${repository}`
-    const filters = [`target.digest=="${target.digest}"`]
-    const { images } = await this.#client.images.list({ filters }, inNamespace())
-    if (images.length > 1) return
+    if ((await this.#listByDigest(target.digest)).length > 1) return
     const labels = isPublic ? PUBLIC : NO_LABELS
     const kept = `${repositoryOf}@${target.digest}`
     await this.#record(kept, target, labels)
@@ -720,7 +754,12 @@ export class Images {
     labels: ReadonlyMap<string, string>,
   ): Promise<void> {
     const { mediaType, digest, sizeBytes: size } = descriptor
-    const image = { name, labels, target: { ...emptyDescriptor, mediaType, digest, size } }
+    const image = {
+      ...emptyImage,
+      name,
+      labels,
+      target: { ...emptyDescriptor, mediaType, digest, size },
+    }
     try {
       await this.#client.images.create({ image }, inNamespace())
     } catch (error) {
@@ -728,6 +767,7 @@ export class Images {
       await this.#keepPrevious(name, digest)
       await this.#client.images.update({ image, updateMask: undefined }, inNamespace())
     }
+    if (!name.includes('@')) await this.tagsChanged()
   }
 }
 

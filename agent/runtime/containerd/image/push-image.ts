@@ -62,6 +62,7 @@ export async function* pushImage(
       { reference, credentials, signal: both },
       { mounts, onLayer: (layer) => states.set(layer.id, layer) },
     )
+    await images.notePushed(image)
     return pushed
   }
   const pushing = push()

@@ -6,6 +6,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { formatReference, parseReference } from '../../../../lib/image-reference.ts'
+import type { Image } from '../../../../proto/gen/containerd/images.ts'
 import type { LoadedImage } from '../../../../proto/gen/objects.ts'
 import type {
   ImagePartEvent,
@@ -79,7 +80,10 @@ export class SharedImages implements ImageSharing {
 
   async listLoaded(): Promise<readonly LoadedImage[]> {
     const { images } = await this.#client.images.list({ filters: [] }, inNamespace())
+    const changedMs = ({ updatedAt }: Image): number =>
+      (updatedAt?.seconds ?? 0) * 1_000 + (updatedAt?.nanos ?? 0) / 1e6
     return images
+      .toSorted((a, b) => changedMs(b) - changedMs(a))
       .flatMap(({ name, labels, target }) => {
         const isUsable = isFullName(name) && MANIFEST_TYPES.includes(target?.mediaType ?? '')
         if (!labels.has(AIRGAP_LABEL) || target === undefined || !isUsable) return []
@@ -87,7 +91,10 @@ export class SharedImages implements ImageSharing {
           { name, digest: target.digest, mediaType: target.mediaType, sizeBytes: target.size },
         ]
       })
-      .sort((a, b) => (a.name < b.name ? -1 : 1))
+  }
+
+  watchLoaded(onChange: () => Promise<void>): void {
+    this.#images.watchTags(onChange)
   }
 
   /**
@@ -138,8 +145,7 @@ export class SharedImages implements ImageSharing {
     const { images } = await this.#client.images.list({ filters }, inNamespace())
     const [first] = images
     if (first?.target === undefined) return undefined
-    if (!hasCredentials && !images.every(({ labels }) => isPublicImage(labels)))
-      throw refusal(wanted)
+    if (!hasCredentials && !images.every(isPublicImage)) throw refusal(wanted)
     return { name: first.name, digest: first.target.digest, mediaType: first.target.mediaType }
   }
 
