@@ -35,7 +35,7 @@ const FILES = [
   'deploy/packages.sh',
   'deploy/README.md',
 ]
-const FOLDERS = ['deploy/systemd', 'deploy/host']
+const FOLDERS = ['deploy/systemd', 'deploy/host', 'deploy/monitoring']
 /**
  * Matches files of libraries that are left out of the release archive, because only developers,
  * editors and debuggers need them.

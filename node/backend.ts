@@ -34,6 +34,7 @@ import { isStandaloneId } from '../proto/standalone-id.ts'
 import { parseAddress } from './address.ts'
 import { ContainerStreams } from './agent/container-streams.ts'
 import type { Config } from './config.ts'
+import { systemClock } from './io/clock.ts'
 import { isUnified } from './keeper/cgroup.ts'
 import type { ManagerRole } from './manager/manager-role.ts'
 import { formatMetrics } from './metrics.ts'
@@ -284,12 +285,18 @@ export class NodeBackend implements Backend {
     return expectedNetworks(view)
   }
 
+  usage(): ReturnType<Backend['usage']> {
+    return { history: this.#manager().usage.history, nowMs: systemClock.monotonicMs() }
+  }
+
   metrics(): string {
     const { node, loopDelayMs } = this.#options
     return formatMetrics({
       nodeId: node.identity?.claims.nodeId ?? '',
       clusterId: node.identity?.claims.clusterId ?? '',
-      manager: node.manager?.shell,
+      certificate: node.identity?.claims,
+      manager: node.manager,
+      monotonicMs: systemClock.monotonicMs(),
       agent: node.agent,
       loopDelayMs: loopDelayMs(),
     })
@@ -304,6 +311,7 @@ export class NodeBackend implements Backend {
     return new ContainerStreams({
       ...{ runtime, stateDirectory: config.stateDirectory, log, dial },
       apiSocket: findApiSocket(config),
+      listTasks: () => [],
     })
   }
 

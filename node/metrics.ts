@@ -2,6 +2,15 @@
  * Returns the daemon's metrics in the text format of Prometheus. Metrics that also exist in
  * SwarmKit have the same names. The values are computed for each request.
  */
+
+import { countTasks } from '../manager/api/http/service-status.ts'
+import { toLoad, type UsageHistory } from '../manager/api/usage-history.ts'
+import { getLifetimeMs, type Life } from '../manager/ca/certificate-life.ts'
+import { nameOfNode } from '../manager/model/node.ts'
+import { STACK_LABEL } from '../manager/model/stacks.ts'
+import type { View } from '../manager/store/view.ts'
+import type { NodeUsage } from '../proto/gen/container-streams.ts'
+import type { Node, Service } from '../proto/gen/objects.ts'
 import type { TaskState } from '../proto/gen/types.ts'
 import type { AgentShell } from './agent/agent-shell.ts'
 import type { ManagerShell } from './manager/manager-shell.ts'
@@ -9,10 +18,17 @@ import type { ManagerShell } from './manager/manager-shell.ts'
 export type MetricsSource = {
   readonly nodeId: string
   readonly clusterId: string
-  readonly manager: ManagerShell | undefined
-  readonly agent: AgentShell | undefined
+  /** The validity period of the node's certificate. Undefined outside a swarm. */
+  readonly certificate: Life | undefined
+  readonly manager:
+    | { readonly shell: ManagerSource; readonly usage: { readonly history: UsageHistory } }
+    | undefined
+  readonly agent: Pick<AgentShell, 'status'> | undefined
   readonly loopDelayMs: number
+  readonly monotonicMs: number
 }
+
+type ManagerSource = Pick<ManagerShell, 'view' | 'status' | 'metrics'>
 
 type Sample = { readonly labels?: Readonly<Record<string, string>>; readonly value: number }
 type Family = {
@@ -25,7 +41,8 @@ type Family = {
 export function formatMetrics(source: MetricsSource): string {
   const families = [
     ...nodeFamilies(source),
-    ...managerFamilies(source.manager),
+    ...managerFamilies(source.manager?.shell),
+    ...clusterFamilies(source),
     ...agentFamilies(source.agent),
   ]
   return families.map(formatFamily).join('')
@@ -33,6 +50,7 @@ export function formatMetrics(source: MetricsSource): string {
 
 function nodeFamilies(source: MetricsSource): readonly Family[] {
   const labels = { swarm_id: source.clusterId, node_id: source.nodeId }
+  const certificates = source.certificate === undefined ? [] : [source.certificate]
   return [
     gauge('swarm_node_info', 'Information about this node', [{ labels, value: 1 }]),
     gauge('swarm_node_manager', 'Whether this node is a manager', [
@@ -44,10 +62,20 @@ function nodeFamilies(source: MetricsSource): readonly Family[] {
     gauge('process_resident_memory_bytes', 'Resident memory of the daemon', [
       { value: process.memoryUsage.rss() },
     ]),
+    gauge(
+      'tsswarm_certificate_expiry_timestamp_seconds',
+      'Unix time at which the certificate of this node expires',
+      certificates.map(({ notAfterMs }) => ({ value: notAfterMs / 1_000 })),
+    ),
+    gauge(
+      'tsswarm_certificate_lifetime_seconds',
+      'Time from the signing of the certificate of this node to its expiry',
+      certificates.map((life) => ({ value: getLifetimeMs(life) / 1_000 })),
+    ),
   ]
 }
 
-function managerFamilies(manager: ManagerShell | undefined): readonly Family[] {
+function managerFamilies(manager: ManagerSource | undefined): readonly Family[] {
   if (manager === undefined) return []
   const view = manager.view()
   const status = manager.status()
@@ -68,6 +96,9 @@ function managerFamilies(manager: ManagerShell | undefined): readonly Family[] {
     gauge('swarm_manager_services_total', 'Services', [{ value: view.services.size }]),
     gauge('swarm_manager_secrets_total', 'Secrets', [{ value: view.secrets.size }]),
     gauge('swarm_manager_configs_total', 'Configs', [{ value: view.configs.size }]),
+    gauge('tsswarm_raft_has_leader', 'Whether this manager knows a leader', [
+      { value: status.leaderId === 0 ? 0 : 1 },
+    ]),
     gauge('tsswarm_raft_term', 'Raft term', [{ value: status.term }]),
     gauge('tsswarm_raft_commit_index', 'Commit index of this member', [{ value: commit }]),
     gauge('tsswarm_raft_applied_index', 'Log index applied to the store', [{ value: view.index }]),
@@ -82,7 +113,133 @@ function managerFamilies(manager: ManagerShell | undefined): readonly Family[] {
   ]
 }
 
-function agentFamilies(agent: AgentShell | undefined): readonly Family[] {
+/**
+ * Returns the metrics about single nodes and services. Only the leader has them, so that a sum over
+ * all managers counts each object once.
+ */
+function clusterFamilies({ manager, clusterId, monotonicMs }: MetricsSource): readonly Family[] {
+  const status = manager?.shell.status()
+  if (manager === undefined || status?.isLeading !== true) return []
+  const voters = status.members.filter(({ isVoter }) => isVoter)
+  const cluster = { view: manager.shell.view(), history: manager.usage.history, monotonicMs }
+  const families = [
+    gauge('tsswarm_managers', 'Managers that vote', [{ value: voters.length }]),
+    gauge('tsswarm_managers_reachable', 'Voting managers that the leader can reach', [
+      { value: voters.filter(({ isConnected }) => isConnected).length },
+    ]),
+    ...perNodeFamilies(cluster),
+    ...perServiceFamilies(cluster),
+  ]
+  return families.map((family) => ({
+    ...family,
+    samples: family.samples.map(({ labels, value }) => ({
+      labels: { swarm_id: clusterId, ...labels },
+      value,
+    })),
+  }))
+}
+
+type Cluster = { readonly view: View; readonly history: UsageHistory; readonly monotonicMs: number }
+
+function perNodeFamilies({ view, history, monotonicMs }: Cluster): readonly Family[] {
+  const usage = history.listNodes(monotonicMs)
+  const each = newSampler([...view.nodes.list()], (node: Node) => ({
+    node_id: node.id,
+    node: nameOfNode(node),
+  }))
+  const used = (read: (usage: NodeUsage) => number): readonly Sample[] =>
+    each(({ id }) => {
+      const found = usage.get(id)
+      return found && read(found)
+    })
+  return [
+    gauge(
+      'tsswarm_node_up',
+      'Whether the node is in contact with the managers',
+      each(({ status }) => (status?.state === 'ready' ? 1 : 0)),
+    ),
+    gauge(
+      'tsswarm_node_cpu_cores',
+      'Processor cores in use',
+      used((each) => toLoad(each).cpu),
+    ),
+    gauge(
+      'tsswarm_node_memory_bytes',
+      'Memory in use',
+      used((each) => each.memoryBytes),
+    ),
+    gauge(
+      'tsswarm_node_memory_total_bytes',
+      'Memory of the host',
+      used((each) => each.memoryTotalBytes),
+    ),
+    gauge(
+      'tsswarm_node_disk_free_bytes',
+      'Free space for the state directory',
+      used((each) => each.diskFreeBytes),
+    ),
+    gauge(
+      'tsswarm_node_disk_total_bytes',
+      'Size of the disk of the state directory',
+      used((each) => each.diskTotalBytes),
+    ),
+  ]
+}
+
+function perServiceFamilies({ view, history, monotonicMs }: Cluster): readonly Family[] {
+  const services = [...view.services.list()]
+  const usage = history.listServices(view, monotonicMs)
+  // A job is meant to end, so its number of running tasks says nothing about its health.
+  const lasting = services.filter(({ jobStatus }) => jobStatus === undefined)
+  const counts = new Map(lasting.map((service) => [service.id, countTasks(view, service)]))
+  const each = newSampler(services, ({ id, spec }: Service) => ({
+    service: spec?.annotations?.name ?? id,
+    stack: spec?.annotations?.labels.get(STACK_LABEL) ?? '',
+  }))
+  return [
+    gauge(
+      'tsswarm_service_tasks_running',
+      'Running tasks',
+      each(({ id }) => counts.get(id)?.running),
+    ),
+    gauge(
+      'tsswarm_service_tasks_desired',
+      'Desired tasks',
+      each(({ id }) => counts.get(id)?.desired),
+    ),
+    gauge(
+      'tsswarm_service_update_paused',
+      'Whether an update or a rollback has failed and is paused',
+      each(({ updateStatus }) =>
+        updateStatus?.state === 'paused' || updateStatus?.state === 'rollback-paused' ? 1 : 0,
+      ),
+    ),
+    gauge(
+      'tsswarm_service_cpu_cores',
+      'Processor cores in use',
+      each(({ id }) => usage.get(id)?.cpu),
+    ),
+    gauge(
+      'tsswarm_service_memory_bytes',
+      'Memory in use',
+      each(({ id }) => usage.get(id)?.memoryBytes),
+    ),
+  ]
+}
+
+/** Returns a function that creates one sample for each object that has a value. */
+function newSampler<T>(
+  objects: readonly T[],
+  getLabels: (object: T) => Readonly<Record<string, string>>,
+): (findValue: (object: T) => number | undefined) => readonly Sample[] {
+  return (findValue) =>
+    objects.flatMap((object) => {
+      const value = findValue(object)
+      return value === undefined ? [] : [{ labels: getLabels(object), value }]
+    })
+}
+
+function agentFamilies(agent: MetricsSource['agent']): readonly Family[] {
   if (agent === undefined) return []
   const status = agent.status()
   return [

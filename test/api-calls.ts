@@ -247,6 +247,11 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   'GET /tasks/{id}': { id: 'here' },
   'GET /tasks/{id}/logs': { id: 'here', query: 'stdout=1' },
   'GET /tsswarm/v1/metrics': {},
+  'GET /tsswarm/v1/usage': {},
+  'GET /tsswarm/v1/usage/history': {
+    query: 'service=web',
+    also: { 400: { query: '' }, 404: { query: 'node=none' } },
+  },
   'POST /tsswarm/v1/networks/rotate-keys': {
     keys: 1,
     also: { 400: { keys: 2 }, 404: { keys: 0 } },

@@ -19,6 +19,7 @@ import type {
   LogsRequest,
 } from '../manager/api/backend.ts'
 import type { LocalBuilds } from '../manager/api/local-builds.ts'
+import { UsageHistory } from '../manager/api/usage-history.ts'
 import { parseJoinToken } from '../manager/ca/join-token.ts'
 import { reconcileRoot } from '../manager/ca/root-rotation.ts'
 import { ControlLoops } from '../manager/control-loops.ts'
@@ -118,6 +119,8 @@ export class TestBackend implements Backend {
   readonly calls: (InitRequest | JoinRequest | { readonly force: boolean })[] = []
   /** Maps the id of a task to the health of its container on the local node. */
   readonly health: Map<string, Health> = new Map()
+  readonly usageHistory: UsageHistory = new UsageHistory()
+  usageNowMs = 0
   readonly volumes: TestVolumes = new TestVolumes()
   readonly images: TestImages = new TestImages()
   readonly networks: TestConfigNetworks = new TestConfigNetworks()
@@ -243,6 +246,10 @@ export class TestBackend implements Backend {
     onDeliveries([{ kind: 'reset', index: this.store.view().index }], this.store.view())
     this.#watchers.add(watcher)
     return () => this.#watchers.delete(watcher)
+  }
+
+  usage(): ReturnType<Backend['usage']> {
+    return { history: this.usageHistory, nowMs: this.usageNowMs }
   }
 
   metrics(): string {

@@ -205,6 +205,10 @@ class TestInspection implements ContainerInspection {
     return unpack(this.#root, folder, owned)
   }
 
+  readCounters(): { readonly cpuUs: number; readonly memoryBytes: number } {
+    return { cpuUs: 0, memoryBytes: 0 }
+  }
+
   async measure(): Promise<ContainerUsage> {
     this.#seconds += 1
     const us = this.#seconds * 1_000_000
@@ -272,6 +276,7 @@ export class TestContainers {
       },
       stateDirectory: '/',
       apiSocket: undefined,
+      listTasks: () => [],
       log: silentLog,
       dial: () => {
         throw new Error('nobody is dialed here')

@@ -471,6 +471,11 @@ export interface ContainerInspection {
    */
   measure(taskId: string): Promise<ContainerUsage | undefined>
   /**
+   * Returns the processor time that a container has used, and its memory without file caches. This
+   * is much cheaper than `measure`. Both values are 0 if the container does not run.
+   */
+  readCounters(taskId: string): { readonly cpuUs: number; readonly memoryBytes: number }
+  /**
    * Returns the processes of the running container as a table. `psArgs` are the arguments for the
    * program `ps` of the host.
    */

@@ -23,6 +23,7 @@ import type { LocalImages, LocalVolumes } from '../../proto/node-stores.ts'
 import type { View } from '../store/view.ts'
 import type { Delivery } from '../store/watch.ts'
 import type { LocalBuilds } from './local-builds.ts'
+import type { UsageHistory } from './usage-history.ts'
 
 export interface Backend {
   /**
@@ -113,6 +114,11 @@ export interface Backend {
    * state. `view` must contain the new specs of these services. Nothing is stored.
    */
   forecastTasks(view: View, serviceIds: ReadonlySet<string>): View
+  /**
+   * Returns the usage of nodes and services that this manager has collected, and the current time
+   * of the history's clock. Throws `unavailable` on a node that is no manager.
+   */
+  usage(): { readonly history: UsageHistory; readonly nowMs: number }
   /** Returns this node's metrics in the text format of Prometheus. */
   metrics(): string
 }

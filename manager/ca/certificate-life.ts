@@ -32,12 +32,17 @@ export function certificateLife(cluster: Cluster, wallMs: number): Life {
  * is chosen at random between 50 and 80 % of the certificate's lifetime. `fraction` is the random
  * number, from 0 to 1.
  */
-export function renewalMs({ notBeforeMs, notAfterMs }: Life, fraction: number): number {
+export function renewalMs(life: Life, fraction: number): number {
+  const lifetimeMs = getLifetimeMs(life)
+  return life.notAfterMs - lifetimeMs + Math.floor(lifetimeMs * (0.5 + 0.3 * fraction))
+}
+
+/** Returns the time from the signing of a certificate to its expiry. */
+export function getLifetimeMs({ notBeforeMs, notAfterMs }: Life): number {
   const datedBackMs = notBeforeMs + BACKDATE_MS
   // Normally, the validity of a certificate begins ten years before the time at which it is signed.
   // An external CA may refuse this, and let the validity begin at the time of the signature.
-  const madeMs = datedBackMs < notAfterMs ? datedBackMs : notBeforeMs
-  return madeMs + Math.floor((notAfterMs - madeMs) * (0.5 + 0.3 * fraction))
+  return notAfterMs - (datedBackMs < notAfterMs ? datedBackMs : notBeforeMs)
 }
 
 export function isValidAt({ notBeforeMs, notAfterMs }: Life, wallMs: number): boolean {

@@ -94,6 +94,7 @@ export class AgentShell implements LoopPart {
       runtime: options.runtime,
       stateDirectory: options.stateDirectory,
       apiSocket: options.apiSocket,
+      listTasks: () => this.listContainers(),
       log: options.log,
       dial: (addr) => this.#dialChannel(addr),
     })

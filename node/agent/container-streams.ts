@@ -23,9 +23,11 @@ import {
   type ToContainer,
 } from '../../proto/gen/container-streams.ts'
 import type { OpenStream } from '../../proto/gen/dispatcher.ts'
+import type { Task } from '../../proto/gen/objects.ts'
 import { type Channel, newClient } from '../../proto/grpc.ts'
 import type { BidiStream, ClientStream } from '../../proto/rpc.ts'
 import { newStreamPair } from '../stream-pair.ts'
+import { REPORT_MS, UsageMeter } from '../usage/usage-meter.ts'
 import { connectApi } from './api-connection.ts'
 import { type Examined, examine } from './examinations.ts'
 
@@ -35,6 +37,7 @@ export type ContainerStreamsOptions = Examined & {
   readonly dial: (addr: string) => Channel
   /** The unix socket of this node's HTTP API. Undefined if the API has no unix socket. */
   readonly apiSocket: string | undefined
+  readonly listTasks: () => readonly Task[]
 }
 
 type Stream = BidiStream<ToContainer, FromContainer>
@@ -51,9 +54,11 @@ const DONE: FromContainer = { body: { kind: 'exit', exit: { exitCode: 0 } } }
 export class ContainerStreams {
   readonly #options: ContainerStreamsOptions
   readonly #open = new Set<ClientStream<ToContainer, FromContainer>>()
+  readonly #meter: UsageMeter
 
   constructor(options: ContainerStreamsOptions) {
     this.#options = options
+    this.#meter = new UsageMeter({ ...options, inspection: options.runtime.inspection })
   }
 
   dial({ id, addr }: OpenStream): void {
@@ -119,6 +124,7 @@ export class ContainerStreams {
   async #carryOut(wanted: ToContainer['body'], stream: Stream, orders: Orders): Promise<void> {
     if (wanted?.kind === 'exec') return this.#exec(wanted.exec, stream, orders)
     if (wanted?.kind === 'connectApi') return connectApi(this.#options.apiSocket, stream, orders)
+    if (wanted?.kind === 'followNodeUsage') return this.#reportUsage(stream)
     if (await examine(wanted, this.#options, { stream, orders })) return
     const { inspection } = this.#options.runtime
     if (inspection === undefined)
@@ -177,6 +183,13 @@ export class ContainerStreams {
       }
       default:
         throw new SwarmError('unimplemented', 'this node is of an older version: upgrade it first')
+    }
+  }
+
+  async #reportUsage(stream: Stream): Promise<void> {
+    for (;;) {
+      await stream.send({ body: { kind: 'nodeUsage', nodeUsage: await this.#meter.measure() } })
+      await delay(REPORT_MS, undefined, { signal: stream.signal })
     }
   }
 

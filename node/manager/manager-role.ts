@@ -1,7 +1,7 @@
 /**
  * ManagerRole starts and stops everything that a node runs while it is a manager: the consensus
  * thread, the manager's state machine, the port for other nodes with its services, and the classes
- * that collect logs and connect users to containers.
+ * that collect logs and usage, and connect users to containers.
  */
 import type { Log } from '../../lib/log.ts'
 import {
@@ -24,6 +24,7 @@ import type { TransportIdentity } from '../io/raft-transport.ts'
 import { systemRandom } from '../io/random.ts'
 import { LogBroker } from '../logs/log-broker.ts'
 import type { MainLoop } from '../main-loop.ts'
+import { UsageCollector } from '../usage/usage-collector.ts'
 import { ConsensusPort } from './consensus-port.ts'
 import { Listener } from './listener.ts'
 import { ManagerShell } from './manager-shell.ts'
@@ -67,6 +68,7 @@ export class ManagerRole {
   readonly shell: ManagerShell
   readonly logs: LogBroker
   readonly streams: StreamBroker
+  readonly usage: UsageCollector
   #options: ManagerRoleOptions
   #listener: Listener
   readonly #host: RpcHost
@@ -100,6 +102,12 @@ export class ManagerRole {
     this.streams = new StreamBroker({
       addr: options.advertise,
       command: (nodeId, command) => this.shell.command(nodeId, command),
+    })
+    this.usage = new UsageCollector({
+      view: () => this.shell.view(),
+      open: (nodeId) => this.streams.open(nodeId),
+      random: systemRandom,
+      log,
     })
     this.#listener = new Listener({
       nodeId: options.nodeId,
@@ -163,6 +171,7 @@ export class ManagerRole {
     options.loop.add(this.logs)
     await port.listening
     await this.#listener.listen()
+    if (!this.#isClosed) options.loop.add(this.usage)
   }
 
   /**
@@ -241,6 +250,8 @@ export class ManagerRole {
     this.#isClosed = true
     this.#options.loop.remove(this.logs)
     this.logs.close()
+    this.#options.loop.remove(this.usage)
+    this.usage.close()
     this.streams.close()
     await this.#listener.close()
   }

@@ -12,6 +12,7 @@ import type { FromContainer, ToContainer } from '../../proto/gen/container-strea
 import type { AgentCommand } from '../../proto/gen/dispatcher.ts'
 import type { BidiStream } from '../../proto/rpc.ts'
 import { systemRandom } from '../io/random.ts'
+import { FOLLOWED_NODES_MAX } from '../usage/usage-collector.ts'
 
 /**
  * After a manager has asked an agent to open a stream, it waits this long for the agent's
@@ -19,7 +20,8 @@ import { systemRandom } from '../io/random.ts'
  */
 const COMING_MS = 10_000
 const RETRY_MS = 200
-const STREAMS_MAX = 1_000
+/** Users can have 1,000 streams, in addition to the streams on which nodes report their usage. */
+const STREAMS_MAX = 1_000 + FOLLOWED_NODES_MAX
 
 export type StreamBrokerOptions = {
   readonly addr: () => string

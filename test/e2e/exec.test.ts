@@ -256,6 +256,21 @@ test('files, usage and processes are available through other managers', async ()
   expect(top).not.toContain('tsswarm')
 })
 
+test('every manager knows the usage of all nodes and of the service', async () => {
+  for (const host of cluster.hosts) {
+    const read = (path: string) => cluster.call(host, 'GET', `/tsswarm/v1/usage${path}`)
+    const findMemory = async (): Promise<unknown> => {
+      const { Memory: values } = asJson(await read('/history?service=web'))
+      return Array.isArray(values) ? values.findLast((value) => value !== null) : undefined
+    }
+    const listNodes = async () => Object.values(asJson(asJson(await read(''))['Nodes']))
+
+    await expect.poll(listNodes).toHaveLength(3)
+    await expect.poll(findMemory).toBeGreaterThan(10_000)
+    for (const node of await listNodes()) expect(asJson(node)['Memory']).toBeGreaterThan(2 ** 26)
+  }
+})
+
 test('Docker’s command line works as with Docker', async () => {
   const [task] = await cluster.untilRunning(asked, 'web', 1)
   const id = task?.id ?? ''

@@ -1,10 +1,12 @@
 /**
  * Tests that a real Prometheus finds nodes, services and tasks of tsswarm. It uses its discovery
- * for Docker Swarm with the production API, and must find the same labels as with Docker.
+ * for Docker Swarm with the production API, and must find the same labels as with Docker. The file
+ * also tests the alert rules and the queries of the Grafana dashboard in `deploy/monitoring`.
  */
-import { type ChildProcess, spawn } from 'node:child_process'
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { createServer as createHttpServer, type Server } from 'node:http'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -13,14 +15,18 @@ import { callApi } from '../../deploy/quickstart/api.ts'
 import { waitFor } from '../../deploy/quickstart/cluster.ts'
 import { silentLog } from '../../lib/log.ts'
 import { type ApiServer, newApi } from '../../manager/api/http/server/server.ts'
+import { formatMetrics } from '../../node/metrics.ts'
 import { emptyIpamConfig } from '../../proto/gen/specs.ts'
 import { SMALL_WORLD, TestBackend } from '../backend.ts'
 import { network } from '../build.ts'
+import { newLeaderMetrics } from '../leader-metrics.ts'
 import { asJson, asList } from './cluster.ts'
 
 const ROLES = ['nodes', 'services', 'tasks'] as const
 const WAIT_MS = 60_000
 const PREFIX = '__meta_dockerswarm_'
+
+const MONITORING = join(import.meta.dirname, '../../deploy/monitoring')
 
 const INGRESS = network({
   id: 'ingress',
@@ -34,14 +40,13 @@ let folder = ''
 let address = ''
 let api: ApiServer
 let prometheus: ChildProcess
+let metrics: Server
 
 beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), 'tsswarm-prometheus-'))
   const socket = join(folder, 'docker.sock')
-  api = newApi({
-    backend: new TestBackend({ ...SMALL_WORLD, networks: [INGRESS] }),
-    log: silentLog,
-  })
+  const backend = new TestBackend({ ...SMALL_WORLD, networks: [INGRESS] })
+  api = newApi({ backend, log: silentLog })
   await api.listen({ kind: 'unix', path: socket })
   await create(socket, '/networks/create', { Name: 'front', Driver: 'overlay' })
   await create(socket, '/services/create', {
@@ -55,12 +60,23 @@ beforeAll(async () => {
     Mode: { Replicated: { Replicas: 2 } },
     EndpointSpec: { Ports: [{ Name: 'http', TargetPort: 80, PublishedPort: 8080 }] },
   })
+  const target = await findPort()
+  metrics = createHttpServer((_request, response) => {
+    response.writeHead(200, { 'content-type': 'text/plain; version=0.0.4' })
+    response.end(formatMetrics(newLeaderMetrics(backend.store.view())))
+  }).listen(target, '127.0.0.1')
+  await once(metrics, 'listening')
   address = `127.0.0.1:${await findPort()}`
   const jobs = ROLES.map((role) => ({
     job_name: role,
     dockerswarm_sd_configs: [{ host: `unix://${socket}`, role, refresh_interval: '1s' }],
   }))
-  writeFileSync(join(folder, 'config.json'), JSON.stringify({ scrape_configs: jobs }))
+  const scraped = { job_name: 'tsswarm', static_configs: [{ targets: [`127.0.0.1:${target}`] }] }
+  const config = {
+    rule_files: [join(MONITORING, 'alerts.yml')],
+    scrape_configs: [...jobs, { ...scraped, scrape_interval: '1s' }],
+  }
+  writeFileSync(join(folder, 'config.json'), JSON.stringify(config))
   prometheus = spawn(
     'prometheus',
     [
@@ -76,6 +92,7 @@ afterAll(async () => {
   const ended = once(prometheus, 'exit')
   prometheus.kill()
   await ended
+  metrics.close()
   await api.close()
   rmSync(folder, { recursive: true })
 })
@@ -124,6 +141,46 @@ test('tasks are found by their addresses, with their node and service', async ()
       [`${PREFIX}node_hostname`]: 'beta',
     })
 })
+
+test.each([
+  ['check', 'config', 'prometheus.yml'],
+  ['test', 'rules', 'alerts.test.yml'],
+])('promtool %s %s %s succeeds', (...args) => {
+  const { status, stdout, stderr } = spawnSync('promtool', args, { cwd: MONITORING })
+
+  expect(status, `${stdout}${stderr}`).toBe(0)
+})
+
+test('the daemon has every metric that the alert rules use', async () => {
+  const rules = readFileSync(join(MONITORING, 'alerts.yml'), 'utf8')
+  const names = new Set(rules.match(/\btsswarm_\w+/g))
+
+  expect(names.size).toBeGreaterThan(10)
+  for (const name of names) await untilAnswered(name)
+})
+
+test('every query of the Grafana dashboard has a result', async () => {
+  const text = readFileSync(join(MONITORING, 'grafana-dashboard.json'), 'utf8')
+  const targets = asList(asJson(JSON.parse(text))['panels']).flatMap((panel) =>
+    asList(panel['targets']),
+  )
+
+  expect(targets.length).toBeGreaterThan(10)
+  for (const { expr } of targets)
+    await untilAnswered(
+      String(expr).replaceAll('$cluster', 'cluster1').replaceAll('$__rate_interval', '1m'),
+    )
+})
+
+/** Waits until a query returns at least one series. */
+function untilAnswered(query: string): Promise<unknown> {
+  return waitFor(`a result of ${query}`, WAIT_MS, async () => {
+    const url = `http://${address}/api/v1/query?${new URLSearchParams({ query })}`
+    const answer = await fetch(url).catch(() => undefined)
+    if (answer?.ok !== true) return undefined
+    return asList(asJson(asJson(await answer.json())['data'])['result'])[0]
+  })
+}
 
 /** Waits until Prometheus has found this number of targets for a role, and returns their labels. */
 function untilFound(role: string, count: number): Promise<readonly Labels[]> {

@@ -35,7 +35,7 @@ import { parseProcessTable } from './process-table.ts'
 import type { Processes } from './processes.ts'
 import type { Rootfs } from './rootfs.ts'
 import { decodeMounts } from './spec/oci.ts'
-import { parseUsage } from './usage.ts'
+import { parseCounters, parseUsage } from './usage.ts'
 import { isWithin } from './volume/mount-table.ts'
 import type { VolumeStore } from './volume/volume-store.ts'
 
@@ -185,6 +185,14 @@ export class ContainerdInspection implements ContainerInspection {
       hostMemoryBytes: totalmem(),
       cpus: availableParallelism(),
       nowMs: Date.now(),
+    })
+  }
+
+  readCounters(taskId: string): ReturnType<typeof parseCounters> {
+    const { cgroups } = this.#options
+    return parseCounters({
+      version: cgroups.version,
+      cgroup: (hierarchy, file) => cgroups.readText(taskId, hierarchy, file),
     })
   }
 

@@ -32,13 +32,13 @@ export type UsageTexts = {
 const TICK_US = 10_000
 
 export function parseUsage(texts: UsageTexts): ContainerUsage {
-  const { cgroup, version, hostMemoryBytes } = texts
-  const own = version === 1 ? parseFirst(cgroup) : parseSecond(cgroup)
+  const { version, hostMemoryBytes } = texts
+  const own = parseCgroup(texts)
   const limit = own.memoryLimitBytes
   return {
     ...own,
     atMs: texts.nowMs,
-    hostCpuUs: sumOf(/^cpu +(.*)$/m.exec(texts.host)?.[1] ?? '') * TICK_US,
+    hostCpuUs: parseHostTimes(texts.host).totalUs,
     cpus: texts.cpus,
     memoryLimitBytes: limit > 0 ? Math.min(limit, hostMemoryBytes) : hostMemoryBytes,
     interfaces: parseInterfaces(texts.interfaces),
@@ -46,7 +46,33 @@ export function parseUsage(texts: UsageTexts): ContainerUsage {
   }
 }
 
+/** Returns the processor time that a container has used, and its memory without file caches. */
+export function parseCounters(texts: CgroupTexts): Pick<ContainerUsage, 'cpuUs' | 'memoryBytes'> {
+  const { cpuUs, memoryBytes, memoryFileBytes } = parseCgroup(texts)
+  return { cpuUs, memoryBytes: Math.max(0, memoryBytes - memoryFileBytes) }
+}
+
+/**
+ * Returns the total and the busy time of all processors from the contents of /proc/stat. The total
+ * is the sum of the first eight columns. The later columns contain the time of virtual machines
+ * (guest), which the first ones already include.
+ */
+export function parseHostTimes(stat: string): {
+  readonly totalUs: number
+  readonly busyUs: number
+} {
+  const columns = (/^cpu +(.*)$/m.exec(stat)?.[1] ?? '').split(/\s+/).slice(0, 8).map(count)
+  const [, , , idle = 0, waitingForDisks = 0] = columns
+  const ticks = columns.reduce((sum, value) => sum + value, 0)
+  return { totalUs: ticks * TICK_US, busyUs: (ticks - idle - waitingForDisks) * TICK_US }
+}
+
+type CgroupTexts = Pick<UsageTexts, 'version' | 'cgroup'>
 type Own = Omit<ContainerUsage, 'atMs' | 'hostCpuUs' | 'cpus' | 'interfaces' | 'unified'>
+
+function parseCgroup({ version, cgroup }: CgroupTexts): Own {
+  return version === 1 ? parseFirst(cgroup) : parseSecond(cgroup)
+}
 
 function parseFirst(cgroup: UsageTexts['cgroup']): Own {
   const times = cgroup('cpuacct', 'cpuacct.stat')
@@ -114,16 +140,4 @@ function field(text: string, name: string): number {
 
 function total(text: string, pattern: RegExp): number {
   return [...text.matchAll(pattern)].reduce((sum, [, value = '']) => sum + count(value), 0)
-}
-
-/**
- * Returns the total CPU time in a line of /proc/stat: the sum of its first eight columns, from user
- * to steal. The time of virtual machines (guest) is not added, because the first columns already
- * include it.
- */
-function sumOf(cpuLine: string): number {
-  return cpuLine
-    .split(/\s+/)
-    .slice(0, 8)
-    .reduce((sum, value) => sum + count(value), 0)
 }

@@ -11,6 +11,14 @@ import type { View } from '../../store/view.ts'
 import type { JsonObject } from './shape/objects.ts'
 
 export function serviceStatusToJson(view: View, service: Service): JsonObject {
+  const { running, desired, completed } = countTasks(view, service)
+  return { RunningTasks: running, DesiredTasks: desired, CompletedTasks: completed }
+}
+
+export function countTasks(
+  view: View,
+  service: Service,
+): { readonly running: number; readonly desired: number; readonly completed: number } {
   let running = 0
   let desired = 0
   const done = new Set<number | string>()
@@ -26,9 +34,9 @@ export function serviceStatusToJson(view: View, service: Service): JsonObject {
     if (state === 'complete') done.add(task.slot === 0 ? task.nodeId : task.slot)
   }
   return {
-    RunningTasks: running,
-    DesiredTasks: getReplicas(service) ?? desired,
-    CompletedTasks: service.jobStatus === undefined ? 0 : done.size,
+    running,
+    desired: getReplicas(service) ?? desired,
+    completed: service.jobStatus === undefined ? 0 : done.size,
   }
 }
 

@@ -164,6 +164,7 @@ export async function follow(
       case 'probeOpened':
       case 'probeReport':
       case 'routes':
+      case 'nodeUsage':
       case undefined:
         break
       default:

@@ -5,6 +5,7 @@ import type { Route, TakeoverRoute } from '../route.ts'
 import { archiveRoutes } from './archives.ts'
 import { attachRoutes, attachTakeovers } from './attach.ts'
 import { buildRoutes } from './builds.ts'
+import { clusterUsageRoutes } from './cluster-usage.ts'
 import { commitRoutes } from './commits.ts'
 import { containerRoutes } from './containers.ts'
 import { dashboardRoutes } from './dashboard.ts'
@@ -54,6 +55,7 @@ const DESCRIBED_ROUTES: readonly Route[] = [
   ...execRoutes,
   ...archiveRoutes,
   ...usageRoutes,
+  ...clusterUsageRoutes,
   ...attachRoutes,
   ...signalRoutes,
   ...examineRoutes,

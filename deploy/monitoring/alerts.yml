@@ -1,0 +1,107 @@
+# Alert rules for Prometheus (docs/metrics.md). `promtool test rules alerts.test.yml` tests them.
+# Only the leader has the metrics of nodes and services. Their rules drop the label `instance`, so
+# that an alert continues when another manager becomes the leader.
+groups:
+  - name: tsswarm
+    rules:
+      - alert: TsswarmDaemonDown
+        expr: up{job="tsswarm"} == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The daemon of {{ $labels.instance }} does not answer.
+          description: Run "systemctl status tsswarm" on this host.
+
+      - alert: TsswarmNoLeader
+        expr: tsswarm_raft_has_leader == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Manager {{ $labels.instance }} knows no leader.
+          description: Without a leader, the cluster refuses all changes and replaces no tasks. Run "tsswarm doctor".
+
+      - alert: TsswarmManagerUnreachable
+        expr: max by (swarm_id) (tsswarm_managers - tsswarm_managers_reachable) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The leader cannot reach {{ $value }} of the managers.
+          description: The cluster tolerates fewer further failures. Run "tsswarm node ls".
+
+      - alert: TsswarmFrequentElections
+        expr: changes(tsswarm_raft_term[15m]) > 4
+        labels: { severity: warning }
+        annotations:
+          summary: Manager {{ $labels.instance }} has seen {{ $value }} elections in 15 minutes.
+          description: Check the disks of the managers and the network between them.
+
+      - alert: TsswarmNodeDown
+        expr: max by (swarm_id, node) (tsswarm_node_up) == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: Node {{ $labels.node }} has no contact to the managers.
+          description: If the node will not return, run "tsswarm node rm {{ $labels.node }}".
+
+      - alert: TsswarmServiceDown
+        expr: >-
+          max by (swarm_id, service) (tsswarm_service_tasks_running) == 0
+          and max by (swarm_id, service) (tsswarm_service_tasks_desired) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: Service {{ $labels.service }} has no running task.
+          description: Run "tsswarm service ps {{ $labels.service }}" to see the reason.
+
+      - alert: TsswarmServiceDegraded
+        expr: >-
+          0 < max by (swarm_id, service) (tsswarm_service_tasks_running)
+          < max by (swarm_id, service) (tsswarm_service_tasks_desired)
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Service {{ $labels.service }} has fewer running tasks than desired.
+          description: Run "tsswarm service ps {{ $labels.service }}" to see the reason.
+
+      - alert: TsswarmUpdatePaused
+        expr: max by (swarm_id, service) (tsswarm_service_update_paused) == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: The update of service {{ $labels.service }} has failed and is paused.
+          description: Correct the service, or run "tsswarm service rollback {{ $labels.service }}".
+
+      - alert: TsswarmDiskAlmostFull
+        expr: >-
+          max by (swarm_id, node) (tsswarm_node_disk_free_bytes / tsswarm_node_disk_total_bytes) < 0.1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The disk of node {{ $labels.node }} has only {{ $value | humanizePercentage }} free space.
+          description: A node with a full disk gets no new tasks. Run "docker system prune" on this node.
+
+      - alert: TsswarmMemoryAlmostFull
+        expr: >-
+          max by (swarm_id, node) (tsswarm_node_memory_bytes / tsswarm_node_memory_total_bytes) > 0.95
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Node {{ $labels.node }} uses {{ $value | humanizePercentage }} of its memory.
+          description: The kernel may soon kill containers. Reserve memory for the services, or add a node.
+
+      - alert: TsswarmCertificateExpiresSoon
+        expr: >-
+          (tsswarm_certificate_expiry_timestamp_seconds - time()) / tsswarm_certificate_lifetime_seconds < 0.15
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Node {{ $labels.instance }} has not renewed its certificate in time.
+          description: Read the log of its daemon with "journalctl -u tsswarm".
+
+      - alert: TsswarmDaemonOverloaded
+        expr: avg_over_time(tsswarm_loop_delay_seconds[5m]) > 0.5
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The daemon of {{ $labels.instance }} is overloaded.
+          description: Reserve CPU for the daemon, or drain this node if it is a manager.

@@ -1,0 +1,58 @@
+/** Tests the metrics about single nodes and services. */
+import { expect, test } from 'vitest'
+import { node, service, storeWith, task } from '../test/build.ts'
+import { newLeaderMetrics } from '../test/leader-metrics.ts'
+import { formatMetrics } from './metrics.ts'
+
+const labels = new Map([['com.docker.stack.namespace', 'shop']])
+const view = storeWith({
+  nodes: [
+    node({ id: 'n1', description: { hostname: 'a"b' } }),
+    node({ id: 'n2', description: { hostname: 'lost' }, status: { state: 'down' } }),
+  ],
+  services: [
+    service({
+      id: 's1',
+      spec: {
+        annotations: { name: 'web', labels },
+        mode: { kind: 'replicated', replicated: { replicas: 3 } },
+      },
+      updateStatus: { state: 'rollback-paused' },
+    }),
+    service({ id: 's2', spec: { annotations: { name: 'migrate' } }, jobStatus: {} }),
+  ],
+  tasks: [task({ serviceId: 's1', nodeId: 'n1', status: { state: 'running' } })],
+}).view()
+
+test('the leader reports managers, nodes and services', () => {
+  const web = '{swarm_id="cluster1",service="web",stack="shop"}'
+
+  expect(formatMetrics(newLeaderMetrics(view)).split('\n')).toEqual(
+    expect.arrayContaining([
+      'tsswarm_managers{swarm_id="cluster1"} 3',
+      'tsswarm_managers_reachable{swarm_id="cluster1"} 2',
+      'tsswarm_node_up{swarm_id="cluster1",node_id="n1",node="a\\"b"} 1',
+      'tsswarm_node_up{swarm_id="cluster1",node_id="n2",node="lost"} 0',
+      'tsswarm_node_cpu_cores{swarm_id="cluster1",node_id="n1",node="a\\"b"} 0.5',
+      `tsswarm_service_tasks_running${web} 1`,
+      `tsswarm_service_tasks_desired${web} 3`,
+      `tsswarm_service_update_paused${web} 1`,
+      `tsswarm_service_memory_bytes${web} 2000`,
+      'tsswarm_certificate_lifetime_seconds 8000',
+    ]),
+  )
+})
+
+test('a job has no desired tasks, so that its end causes no alert', () => {
+  const text = formatMetrics(newLeaderMetrics(view))
+
+  expect(text).toMatch(/^tsswarm_service_memory_bytes.*"migrate"/m)
+  expect(text).not.toMatch(/^tsswarm_service_tasks_.*"migrate"/m)
+})
+
+test('other managers do not repeat the metrics of nodes and services', () => {
+  const text = formatMetrics(newLeaderMetrics(view, false))
+
+  expect(text).toContain('\ntsswarm_raft_has_leader 1\n')
+  expect(text).not.toMatch(/tsswarm_(?:node|service)_/)
+})

@@ -1,0 +1,87 @@
+/** Tests to which nodes a manager opens streams for their usage, and when it opens them again. */
+import { setImmediate as settle } from 'node:timers/promises'
+import { expect, test } from 'vitest'
+import { silentLog } from '../../lib/log.ts'
+import { newSeededRandom } from '../../lib/random.ts'
+import {
+  emptyNodeUsage,
+  type FromContainer,
+  type ToContainer,
+} from '../../proto/gen/container-streams.ts'
+import type { Node } from '../../proto/gen/objects.ts'
+import type { ClientStream } from '../../proto/rpc.ts'
+import { node, storeWith } from '../../test/build.ts'
+import { newStreamPair } from '../stream-pair.ts'
+import { OPENING_MAX, UsageCollector } from './usage-collector.ts'
+
+const ready = (id: string): Node => node({ id, description: { version: 3 } })
+
+/** The stream to a node whose id starts with `mute` never opens. */
+function newWorld(nodes: readonly Node[]) {
+  const world = { view: storeWith({ nodes }).view() }
+  const asked: string[] = []
+  const streams: ClientStream<ToContainer, FromContainer>[] = []
+  const collector = new UsageCollector({
+    ...{ view: () => world.view, random: newSeededRandom('usage'), log: silentLog },
+    open: async (nodeId) => {
+      asked.push(nodeId)
+      if (nodeId.startsWith('mute')) await new Promise(() => undefined)
+      const { near, far } = newStreamPair<FromContainer, ToContainer>()
+      streams.push(far)
+      return { ...near, close: () => near.cancel() }
+    },
+  })
+  const round = async (monotonicMs: number): Promise<void> => {
+    collector.round({ monotonicMs })
+    await settle()
+  }
+  return { world, asked, streams, collector, round }
+}
+
+test('a manager records the reports of ready nodes, and does not ask older nodes', async () => {
+  const old = node({ id: 'old', description: { version: 2 } })
+  const down = node({ id: 'down', description: { version: 3 }, status: { state: 'down' } })
+  const { asked, streams, collector, round } = newWorld([ready('a'), old, down])
+  await round(0)
+
+  const nodeUsage = { ...emptyNodeUsage, millicores: 2_000 }
+  await streams[0]?.send({ body: { kind: 'nodeUsage', nodeUsage } })
+  await settle()
+  await round(5_000)
+
+  expect(asked).toEqual(['a'])
+  expect(collector.history.read({ kind: 'node', id: 'a' }, 1, 5_000)[0]?.load?.cpu).toBe(2)
+})
+
+test('a broken stream is opened again after a backoff', async () => {
+  const { asked, streams, round } = newWorld([ready('a')])
+  await round(0)
+  streams[0]?.cancel()
+  await settle()
+
+  await round(1_000)
+  expect(asked).toHaveLength(1)
+  await round(4_000)
+  expect(asked).toHaveLength(2)
+})
+
+test('a silent stream is replaced, and the stream of a removed node is closed', async () => {
+  const { world, streams, round } = newWorld([ready('a')])
+  const listClosed = () => streams.map(({ signal }) => signal.aborted)
+  await round(0)
+
+  await round(31_000)
+  expect(listClosed()).toEqual([true, false])
+  world.view = storeWith({}).view()
+  await round(32_000)
+  expect(listClosed()).toEqual([true, true])
+})
+
+test('only a few streams are opened at once', async () => {
+  const { asked, round } = newWorld(Array.from({ length: 50 }, (_, at) => ready(`mute${at}`)))
+
+  await round(0)
+  await round(1_000)
+
+  expect(asked).toHaveLength(OPENING_MAX)
+})

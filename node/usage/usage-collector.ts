@@ -1,0 +1,123 @@
+/**
+ * Collects the usage of all nodes on a manager. The manager keeps one stream open to each ready
+ * node, and the node sends a report on it every 10 s (`usage-meter.ts`). The reports do not pass
+ * through the leader or the Raft log. `manager/api/usage-history.ts` stores them.
+ */
+import { backoffMs } from '../../lib/backoff.ts'
+import type { Log } from '../../lib/log.ts'
+import type { Random } from '../../lib/random.ts'
+import type { ContainerStream } from '../../manager/api/backend.ts'
+import { REPORT_LIFE_MS, UsageHistory } from '../../manager/api/usage-history.ts'
+import type { View } from '../../manager/store/view.ts'
+import type { Node } from '../../proto/gen/objects.ts'
+
+/** The collector follows at most this many nodes, because each one costs a connection. */
+export const FOLLOWED_NODES_MAX = 1_000
+/** The collector opens at most this many streams at once, because each needs a TLS handshake. */
+export const OPENING_MAX = 8
+/** Nodes report their usage from this cluster version on. */
+const USAGE_VERSION = 3
+const CHECK_MS = 1_000
+const SAMPLE_MS = 5_000
+const RETRY = { baseMs: 4_000, maxMs: 120_000 }
+
+export type UsageCollectorOptions = {
+  readonly view: () => View
+  readonly open: (nodeId: string) => Promise<ContainerStream>
+  readonly random: Random
+  readonly log: Log
+}
+
+type Follower = {
+  state: 'waiting' | 'opening' | 'open'
+  stream: ContainerStream | undefined
+  /** While waiting, the time of the next attempt. While open, the deadline of the next report. */
+  dueMs: number
+  failures: number
+}
+
+export class UsageCollector {
+  readonly history: UsageHistory = new UsageHistory()
+  readonly #options: UsageCollectorOptions
+  readonly #followers = new Map<string, Follower>()
+  #nowMs = 0
+  #checkedMs = -Infinity
+  #sampledMs = -Infinity
+
+  constructor(options: UsageCollectorOptions) {
+    this.#options = options
+  }
+
+  round({ monotonicMs }: { readonly monotonicMs: number }): void {
+    this.#nowMs = monotonicMs
+    if (monotonicMs - this.#checkedMs < CHECK_MS) return
+    this.#checkedMs = monotonicMs
+    const view = this.#options.view()
+    this.#chooseNodes(view)
+    this.#openDueStreams()
+    if (monotonicMs - this.#sampledMs < SAMPLE_MS) return
+    this.#sampledMs = monotonicMs
+    this.history.sample(view, monotonicMs)
+  }
+
+  close(): void {
+    for (const { stream } of this.#followers.values()) stream?.close()
+    this.#followers.clear()
+  }
+
+  #chooseNodes(view: View): void {
+    for (const [id, { state, stream, dueMs }] of this.#followers) {
+      const isSilent = state === 'open' && dueMs < this.#nowMs
+      if (!isSilent && canReport(view.nodes.get(id))) continue
+      stream?.close()
+      this.#followers.delete(id)
+    }
+    for (const node of view.nodes.list()) {
+      if (this.#followers.size >= FOLLOWED_NODES_MAX) break
+      if (canReport(node) && !this.#followers.has(node.id))
+        this.#followers.set(node.id, { state: 'waiting', stream: undefined, dueMs: 0, failures: 0 })
+    }
+  }
+
+  #openDueStreams(): void {
+    const all = [...this.#followers]
+    const opening = all.filter(([, { state }]) => state === 'opening').length
+    const due = all.filter(([, { state, dueMs }]) => state === 'waiting' && dueMs <= this.#nowMs)
+    // Nodes that never answer must not keep the other nodes waiting.
+    due.sort(([, left], [, right]) => left.dueMs - right.dueMs)
+    for (const [id, follower] of due.slice(0, Math.max(0, OPENING_MAX - opening)))
+      void this.#follow(id, follower)
+  }
+
+  async #follow(nodeId: string, follower: Follower): Promise<void> {
+    const { open, random, log } = this.#options
+    const isWanted = (): boolean => this.#followers.get(nodeId) === follower
+    follower.state = 'opening'
+    try {
+      const stream = await open(nodeId)
+      follower.stream = stream
+      follower.state = 'open'
+      follower.dueMs = this.#nowMs + REPORT_LIFE_MS
+      if (!isWanted()) return
+      await stream.send({ body: { kind: 'followNodeUsage', followNodeUsage: {} } })
+      for await (const { body } of stream) {
+        if (body?.kind !== 'nodeUsage' || !isWanted()) break
+        this.history.report(nodeId, body.nodeUsage, this.#nowMs)
+        follower.dueMs = this.#nowMs + REPORT_LIFE_MS
+        follower.failures = 0
+      }
+    } catch (error) {
+      log.debug({ node: nodeId, error: String(error) }, 'usage of a node not received')
+    } finally {
+      follower.stream?.close()
+      follower.stream = undefined
+      follower.state = 'waiting'
+      follower.failures += 1
+      follower.dueMs = this.#nowMs + backoffMs(follower.failures, random, RETRY)
+    }
+  }
+}
+
+function canReport(node: Node | undefined): boolean {
+  return node?.status?.state === 'ready' && (node.description?.version ?? 0) >= USAGE_VERSION
+}

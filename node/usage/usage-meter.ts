@@ -1,0 +1,115 @@
+/**
+ * Measures the CPU, memory and disk usage of this host, and the usage of each service on it. All
+ * managers ask for these figures, so they share one measurement. `usage-collector.ts` is the
+ * managers' side.
+ */
+import { readFile, statfs } from 'node:fs/promises'
+import { freemem, totalmem } from 'node:os'
+import { setTimeout as delay, setImmediate as nextRound } from 'node:timers/promises'
+import { parseHostTimes } from '../../agent/runtime/containerd/usage.ts'
+import type { ContainerInspection } from '../../agent/runtime/runtime.ts'
+import type { NodeUsage, ServiceUsage } from '../../proto/gen/container-streams.ts'
+import type { Task } from '../../proto/gen/objects.ts'
+import { systemClock } from '../io/clock.ts'
+
+/** The interval at which a node sends its usage to each manager. */
+export const REPORT_MS = 10_000
+/** A measurement is reused for this time. */
+const REUSE_MS = REPORT_MS - 1_000
+/** CPU usage is the difference of two readings. The first measurement waits this long for them. */
+const FIRST_INTERVAL_MS = 1_000
+
+export type UsageMeterOptions = {
+  /** Undefined if tasks are plain processes. Only the host is measured then. */
+  readonly inspection: Pick<ContainerInspection, 'readCounters'> | undefined
+  readonly listTasks: () => readonly Task[]
+  readonly stateDirectory: string
+}
+
+type TaskReading = {
+  readonly serviceId: string
+  readonly cpuUs: number
+  readonly memoryBytes: number
+}
+
+export type Reading = {
+  readonly atMs: number
+  /** The processor time that all programs of the host have used since its boot. */
+  readonly busyUs: number
+  readonly tasks: ReadonlyMap<string, TaskReading>
+}
+
+export class UsageMeter {
+  readonly #options: UsageMeterOptions
+  #reading: Reading | undefined
+  #latest: { readonly startedMs: number; readonly usage: Promise<NodeUsage> } | undefined
+
+  constructor(options: UsageMeterOptions) {
+    this.#options = options
+  }
+
+  measure(): Promise<NodeUsage> {
+    const nowMs = systemClock.monotonicMs()
+    if (this.#latest === undefined || nowMs - this.#latest.startedMs >= REUSE_MS)
+      this.#latest = { startedMs: nowMs, usage: this.#measureNow() }
+    return this.#latest.usage
+  }
+
+  async #measureNow(): Promise<NodeUsage> {
+    let before = this.#reading
+    if (before === undefined || systemClock.monotonicMs() - before.atMs > 3 * REPORT_MS) {
+      before = await this.#read()
+      await delay(FIRST_INTERVAL_MS)
+    }
+    const after = await this.#read()
+    this.#reading = after
+    const disk = await statfs(this.#options.stateDirectory)
+    return {
+      ...compareReadings(before, after),
+      // On Linux, `freemem` includes the caches that the kernel can free.
+      memoryBytes: totalmem() - freemem(),
+      memoryTotalBytes: totalmem(),
+      diskFreeBytes: disk.bavail * disk.bsize,
+      diskTotalBytes: disk.blocks * disk.bsize,
+    }
+  }
+
+  async #read(): Promise<Reading> {
+    const { inspection, listTasks } = this.#options
+    const { busyUs } = parseHostTimes(await readFile('/proc/stat', 'utf8'))
+    const atMs = systemClock.monotonicMs()
+    const tasks = new Map<string, TaskReading>()
+    for (const { id, serviceId, status } of listTasks()) {
+      if (inspection === undefined) break
+      if (status?.state !== 'running' && status?.state !== 'starting') continue
+      tasks.set(id, { serviceId, ...inspection.readCounters(id) })
+      // A host can have a thousand containers, so other work may run between two of them.
+      await nextRound()
+    }
+    return { atMs, busyUs, tasks }
+  }
+}
+
+/** Computes the usage between two readings of the kernel's counters. */
+export function compareReadings(
+  before: Reading,
+  after: Reading,
+): Pick<NodeUsage, 'millicores' | 'services'> {
+  // One microsecond of processor time per millisecond is a thousandth of a core.
+  const toMillicores = (us: number): number =>
+    Math.round(Math.max(0, us) / Math.max(1, after.atMs - before.atMs))
+  const services = new Map<string, ServiceUsage>()
+  for (const [id, { serviceId, cpuUs, memoryBytes }] of after.tasks) {
+    const sum = services.get(serviceId)
+    const usedUs = cpuUs - (before.tasks.get(id)?.cpuUs ?? 0)
+    services.set(serviceId, {
+      serviceId,
+      millicores: (sum?.millicores ?? 0) + toMillicores(usedUs),
+      memoryBytes: (sum?.memoryBytes ?? 0) + memoryBytes,
+    })
+  }
+  return {
+    millicores: toMillicores(after.busyUs - before.busyUs),
+    services: [...services.values()],
+  }
+}

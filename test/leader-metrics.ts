@@ -1,0 +1,32 @@
+/** Creates the inputs for the metrics of a leader that has received the usage of every node. */
+import { UsageHistory } from '../manager/api/usage-history.ts'
+import type { View } from '../manager/store/view.ts'
+import type { MetricsSource } from '../node/metrics.ts'
+import { emptyMember } from '../proto/gen/types.ts'
+
+/** Each node uses half a core, and each service uses a tenth of a core on each node. */
+export function newLeaderMetrics(view: View, isLeading = true): MetricsSource {
+  const history = new UsageHistory()
+  const services = [...view.services.list()].map(({ id }) => ({
+    ...{ serviceId: id, millicores: 100, memoryBytes: 1_000 },
+  }))
+  const usage = {
+    ...{ millicores: 500, memoryBytes: 4_000, memoryTotalBytes: 8_000 },
+    ...{ diskFreeBytes: 30_000, diskTotalBytes: 90_000, services },
+  }
+  for (const { id } of view.nodes.list()) history.report(id, usage, 0)
+  const members = [true, true, false].map((isConnected) => ({
+    ...{ ...emptyMember, isVoter: true, isConnected },
+  }))
+  const shell = {
+    view: () => view,
+    status: () => ({ term: 2, leaderId: 1, isLeading, members, sessions: 2 }),
+    metrics: () => ({ snapshotsInstalled: 0, commit: view.index }),
+  }
+  return {
+    ...{ nodeId: 'node1', clusterId: 'cluster1', loopDelayMs: 1, monotonicMs: 0 },
+    certificate: { notBeforeMs: 1_000_000, notAfterMs: 9_000_000 },
+    manager: { shell, usage: { history } },
+    agent: undefined,
+  }
+}
