@@ -12,6 +12,7 @@ import {
 } from './api/networks.ts'
 import { handleNodeRemove, handleNodeUpdate } from './api/nodes.ts'
 import { handleRegistryAuthRenew } from './api/registry-auth.ts'
+import { handleRestricted } from './api/restricted-write.ts'
 import {
   handleConfigCreate,
   handleConfigRemove,
@@ -23,6 +24,13 @@ import {
 import { handleServiceCreate, handleServiceRemove, handleServiceUpdate } from './api/services.ts'
 import { handleStackDeploy, handleStackRemove, handleStackRollback } from './api/stacks.ts'
 import { handleClusterCreate, handleClusterUpdate } from './api/swarm.ts'
+import {
+  handleApiCaPut,
+  handleRolePut,
+  handleRoleRemove,
+  handleTokenCreate,
+  handleTokenRemove,
+} from './api/tokens.ts'
 import { handleCertificateIssue } from './ca/ca.ts'
 import type { Loop } from './control-loops.ts'
 import { handleNodeLeave, handleNodeRegister, handleStatusReport } from './dispatcher/handlers.ts'
@@ -98,6 +106,18 @@ export function handleWrite(view: View, request: WriteRequest, context: HandlerC
       return handleNodeLeave(view, body.nodeLeave, context)
     case 'certificateIssue':
       return handleCertificateIssue(view, body.certificateIssue, context)
+    case 'restricted':
+      return handleRestricted(view, body.restricted, context, handleWrite)
+    case 'tokenCreate':
+      return handleTokenCreate(view, body.tokenCreate, context)
+    case 'tokenRemove':
+      return handleTokenRemove(view, body.tokenRemove, context)
+    case 'rolePut':
+      return handleRolePut(view, body.rolePut, context)
+    case 'roleRemove':
+      return handleRoleRemove(view, body.roleRemove, context)
+    case 'apiCaPut':
+      return handleApiCaPut(view, body.apiCaPut, context)
     case 'memberJoin':
       throw new SwarmError('internal', 'membership is changed through Raft, not through the store')
     case undefined:

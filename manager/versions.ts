@@ -56,12 +56,17 @@ export function findDowngrade(view: View, version: number = CLUSTER_VERSION): st
  */
 export function refuseUnspoken(view: View, { body }: WriteRequest): SwarmError | undefined {
   if (isAboutStacks(body)) return refuseNewPart(view, { name: 'tsswarm stack', since: 3 })
+  if (isAboutAccess(body)) return refuseNewPart(view, { name: 'access control', since: 3 })
   const spec = findSpec(body)
   return spec && findUnspoken(view, spec)
 }
 
 function isAboutStacks(body: WriteRequest['body']): boolean {
   return ['stackDeploy', 'stackRollback', 'stackRemove'].includes(body?.kind ?? '')
+}
+
+function isAboutAccess(body: WriteRequest['body']): boolean {
+  return ['tokenCreate', 'rolePut', 'apiCaPut'].includes(body?.kind ?? '')
 }
 
 function findSpec(body: WriteRequest['body']): Spec | undefined {

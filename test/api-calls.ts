@@ -247,6 +247,7 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   'GET /tasks/{id}': { id: 'here' },
   'GET /tasks/{id}/logs': { id: 'here', query: 'stdout=1' },
   'GET /tsswarm/v1/metrics': {},
+  'GET /tsswarm/v1/whoami': {},
   'GET /tsswarm/v1/usage': {},
   'GET /tsswarm/v1/usage/history': {
     query: 'service=web',

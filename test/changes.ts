@@ -9,7 +9,7 @@
  */
 import fc from 'fast-check'
 import type { Change } from '../manager/store/change.ts'
-import type { TableName, Tables, View } from '../manager/store/view.ts'
+import type { AccessTableName, TableName, Tables, View } from '../manager/store/view.ts'
 import type { TaskState } from '../proto/gen/types.ts'
 import { config, network, node, secret, service, stack, task } from './build.ts'
 
@@ -18,7 +18,7 @@ import { config, network, node, secret, service, stack, task } from './build.ts'
  * possible in the current state.
  */
 export type Wish = {
-  readonly table: Exclude<TableName, 'clusters'>
+  readonly table: Exclude<TableName, 'clusters' | AccessTableName>
   readonly id: number
   readonly remove: boolean
   readonly variant: number
@@ -56,6 +56,9 @@ export function modelOf(view: View): Model {
     configs: byId(view.configs.list()),
     networks: byId(view.networks.list()),
     stacks: byId(view.stacks.list()),
+    tokens: byId(view.tokens.list()),
+    roles: byId(view.roles.list()),
+    apiCas: byId(view.apiCas.list()),
   }
 }
 

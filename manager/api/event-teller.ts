@@ -97,6 +97,9 @@ export class EventTeller {
       case 'tasks':
         return this.#tasks.note(event.kind, event.before, event.after)
       case 'clusters':
+      case 'tokens':
+      case 'roles':
+      case 'apiCas':
       // If a stack changes, its services change too. These changes already create events, so the
       // change of the stack itself creates none.
       case 'stacks':

@@ -12,6 +12,8 @@ export type SwarmEvent = {
    * can filter events by label.
    */
   readonly labels: ReadonlyMap<string, string>
+  /** Only for a task: the labels of its service, which decide who may see the event. */
+  readonly serviceLabels?: ReadonlyMap<string, string>
   /** The events of the task's container. Undefined if the change did not affect a container. */
   readonly container: ContainerNews | undefined
 }

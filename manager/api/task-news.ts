@@ -55,6 +55,7 @@ export type Origin = {
   readonly service: string
   readonly image: string
   readonly labels: ReadonlyMap<string, string>
+  readonly serviceLabels: ReadonlyMap<string, string>
 }
 
 type Facts = {
@@ -64,7 +65,13 @@ type Facts = {
 }
 
 export class TaskNoter {
-  #origin: Origin = { serviceId: '', service: '', image: '', labels: NO_LABELS }
+  #origin: Origin = {
+    serviceId: '',
+    service: '',
+    image: '',
+    labels: NO_LABELS,
+    serviceLabels: NO_LABELS,
+  }
   /**
    * The combinations of state and health that tasks can have. Events refer to these shared objects
    * to save memory. There are at most a hundred of them.
@@ -106,10 +113,12 @@ export class TaskNoter {
     const service = serviceAnnotations?.name ?? ''
     const image = spec?.container?.image ?? ''
     const labels = spec?.container?.labels ?? NO_LABELS
+    const serviceLabels = serviceAnnotations?.labels ?? NO_LABELS
     const last = this.#origin
     const isLast = last.serviceId === serviceId && last.service === service
-    if (isLast && last.image === image && last.labels === labels) return last
-    this.#origin = { serviceId, service, image, labels }
+    const hasSameLabels = last.labels === labels && last.serviceLabels === serviceLabels
+    if (isLast && last.image === image && hasSameLabels) return last
+    this.#origin = { serviceId, service, image, labels, serviceLabels }
     return this.#origin
   }
 
@@ -152,6 +161,7 @@ export function putIntoWords(news: TaskNews): SwarmEvent {
       ...listChanged(inWords(was), inWords(is)),
     },
     labels,
+    serviceLabels: origin.serviceLabels,
     container,
   }
 }

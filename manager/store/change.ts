@@ -138,6 +138,12 @@ function unwrap(stored: StoreChange): Row {
       return { table: 'networks', object: body.network }
     case 'stack':
       return { table: 'stacks', object: body.stack }
+    case 'token':
+      return { table: 'tokens', object: body.token }
+    case 'role':
+      return { table: 'roles', object: body.role }
+    case 'apiCa':
+      return { table: 'apiCas', object: body.apiCa }
     case undefined:
       throw new SwarmError(
         'unimplemented',

@@ -6,7 +6,7 @@
  */
 import type { Random } from '../../lib/random.ts'
 import type { Change } from './change.ts'
-import type { TableName, View } from './view.ts'
+import type { AccessTableName, TableName, View } from './view.ts'
 
 export type Round = {
   readonly view: View
@@ -32,7 +32,7 @@ export type Changed = {
    * time on a new leader.
    */
   readonly all: boolean
-  readonly ids: { readonly [K in TableName]: ReadonlySet<string> }
+  readonly ids: { readonly [K in Exclude<TableName, AccessTableName>]: ReadonlySet<string> }
 }
 
 export type Outcome = {

@@ -6,6 +6,14 @@
  */
 
 import {
+  emptyApiCa,
+  emptyRole,
+  emptyToken,
+  encodeApiCa,
+  encodeRole,
+  encodeToken,
+} from '../../proto/gen/access.ts'
+import {
   type Config,
   emptyCluster,
   emptyConfig,
@@ -148,6 +156,30 @@ export const SCHEMA: Schema = {
     encode: encodeStack,
     wrap: (stack) => ({ kind: 'stack', stack }),
   },
+  tokens: {
+    name: 'tokens',
+    indexes: [
+      unique('name', ({ name }) => nameKey(name)),
+      index('certificate', ({ certificateHash }) => textOf(certificateHash)),
+    ],
+    empty: emptyToken,
+    encode: encodeToken,
+    wrap: (token) => ({ kind: 'token', token }),
+  },
+  roles: {
+    name: 'roles',
+    indexes: [unique('name', ({ name }) => nameKey(name))],
+    empty: emptyRole,
+    encode: encodeRole,
+    wrap: (role) => ({ kind: 'role', role }),
+  },
+  apiCas: {
+    name: 'apiCas',
+    indexes: [],
+    empty: emptyApiCa,
+    encode: encodeApiCa,
+    wrap: (apiCa) => ({ kind: 'apiCa', apiCa }),
+  },
 }
 
 function isManager({ spec, member }: Node): boolean {
@@ -164,6 +196,9 @@ export const TABLE_NAMES: readonly TableName[] = [
   'configs',
   'networks',
   'stacks',
+  'tokens',
+  'roles',
+  'apiCas',
 ]
 
 /**

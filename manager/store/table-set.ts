@@ -4,10 +4,9 @@
  * which the leader prepares changes (`working.ts`). Only this file contains code that creates or
  * copies all tables one by one.
  */
-import { assert } from '../../lib/assert.ts'
 import { SCHEMA } from './schema.ts'
 import { Table } from './table.ts'
-import type { TableName, View } from './view.ts'
+import type { TableName, TableViews, View } from './view.ts'
 
 export type TableSet = { readonly [K in TableName]: Table<K> }
 
@@ -21,6 +20,9 @@ export function newTableSet(): TableSet {
     configs: new Table(SCHEMA.configs),
     networks: new Table(SCHEMA.networks),
     stacks: new Table(SCHEMA.stacks),
+    tokens: new Table(SCHEMA.tokens),
+    roles: new Table(SCHEMA.roles),
+    apiCas: new Table(SCHEMA.apiCas),
   }
 }
 
@@ -37,6 +39,9 @@ export function forkTableSet(tables: TableSet): TableSet {
     configs: tables.configs.fork(),
     networks: tables.networks.fork(),
     stacks: tables.stacks.fork(),
+    tokens: tables.tokens.fork(),
+    roles: tables.roles.fork(),
+    apiCas: tables.apiCas.fork(),
   }
 }
 
@@ -59,11 +64,17 @@ export function tablesOf(view: View): TableSet {
     configs: tableOf(view, 'configs'),
     networks: tableOf(view, 'networks'),
     stacks: tableOf(view, 'stacks'),
+    tokens: tableOf(view, 'tokens'),
+    roles: tableOf(view, 'roles'),
+    apiCas: tableOf(view, 'apiCas'),
   }
 }
 
-function tableOf<K extends TableName>(view: View, name: K): Table<K> {
+function tableOf<K extends TableName>(view: TableViews, name: K): Table<K> {
   const table: unknown = view[name]
-  assert(table instanceof Table, 'a view consists of tables', { name })
-  return table
+  if (table instanceof Table) return table
+  // The view of a caller with limited rights only filters the tables, so its objects are copied.
+  const copy = new Table<K>(SCHEMA[name])
+  for (const object of view[name].list()) copy.create(object)
+  return copy
 }

@@ -3,6 +3,7 @@
  * request handlers read views and return changes (`change.ts`), which `store.ts` applies. Lists are
  * sorted by id, so that every manager with the same state makes the same decisions.
  */
+import type { ApiCa, Role, Token } from '../../proto/gen/access.ts'
 import type {
   Cluster,
   Config,
@@ -24,9 +25,14 @@ export type Tables = {
   readonly configs: Config
   readonly networks: Network
   readonly stacks: Stack
+  readonly tokens: Token
+  readonly roles: Role
+  readonly apiCas: ApiCa
 }
 
 export type TableName = keyof Tables
+/** The tables of access control. No reconciler reads them. */
+export type AccessTableName = 'tokens' | 'roles' | 'apiCas'
 
 /** One table of the replicated state, as it was after a certain log entry. */
 export interface TableView<T> {
@@ -46,4 +52,6 @@ export type View = {
   readonly index: number
   /** The cluster time of the last applied entry, in milliseconds. */
   readonly timeMs: number
-} & { readonly [K in TableName]: TableView<Tables[K]> }
+} & TableViews
+
+export type TableViews = { readonly [K in TableName]: TableView<Tables[K]> }

@@ -60,6 +60,9 @@ export class Working {
       configs: pending.configs.table,
       networks: pending.networks.table,
       stacks: pending.stacks.table,
+      tokens: pending.tokens.table,
+      roles: pending.roles.table,
+      apiCas: pending.apiCas.table,
     }
     this.view = view
     this.#head = view
@@ -161,6 +164,9 @@ function newPendingSet(base: TableSet): PendingSet {
     configs: new PendingTable(base.configs),
     networks: new PendingTable(base.networks),
     stacks: new PendingTable(base.stacks),
+    tokens: new PendingTable(base.tokens),
+    roles: new PendingTable(base.roles),
+    apiCas: new PendingTable(base.apiCas),
   }
 }
 

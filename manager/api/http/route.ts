@@ -6,6 +6,7 @@
 import type { Duplex } from 'node:stream'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
+import type { ApiCaller, Permission } from '../../model/access.ts'
 import type { View } from '../../store/view.ts'
 import type { Backend } from '../backend.ts'
 import type { EventLog } from '../event-log.ts'
@@ -29,6 +30,7 @@ export type Api = {
 }
 
 export type Ask = {
+  readonly caller: ApiCaller
   readonly params: Readonly<Record<string, string>>
   readonly query: URLSearchParams
   readonly headers: Readonly<Record<string, string | readonly string[] | undefined>>
@@ -87,9 +89,21 @@ export type Operation = {
   readonly refusals?: Readonly<Record<number, string>>
 }
 
+/**
+ * Says who may call a route. `public` routes need no credentials, and every caller with valid
+ * credentials may call `authenticated` ones.
+ */
+export type RoutePermission = Permission | 'public' | 'authenticated' | 'admin'
+
 export type Route = {
   readonly method: 'GET' | 'HEAD' | 'POST' | 'PUT' | 'DELETE'
   readonly path: string
+  /**
+   * Who may call the route. `permissions.ts` says this for Docker's routes. A route without a
+   * permission is only for administrators.
+   */
+  readonly permission?: RoutePermission
+  /** `api.backend` is limited to the rights of the caller (`scoped-backend.ts`). */
   readonly answer: (api: Api, ask: Ask) => Promise<Answer>
   /**
    * The description for the OpenAPI document. It is required for all routes that Docker's API does
@@ -124,6 +138,7 @@ export type Takeover = {
 export type TakeoverRoute = {
   /** The path of the route. A part such as `:id` is variable. */
   readonly path: string
+  readonly permission?: RoutePermission
   readonly take: (api: Api, ask: Ask) => Promise<Takeover>
 }
 

@@ -32,9 +32,11 @@ import { systemRoutes } from './system.ts'
 import { taskRoutes } from './tasks.ts'
 import { usageRoutes } from './usage.ts'
 import { volumeRoutes } from './volumes.ts'
+import { whoamiRoute } from './whoami.ts'
 
 const DESCRIBED_ROUTES: readonly Route[] = [
   ...systemRoutes,
+  whoamiRoute,
   ...swarmRoutes,
   ...nodeRoutes,
   ...serviceRoutes,

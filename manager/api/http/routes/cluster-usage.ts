@@ -45,6 +45,7 @@ export const clusterUsageRoutes: readonly Route[] = [
   {
     method: 'GET',
     path: '/tsswarm/v1/usage',
+    permission: 'service:read',
     answer: showUsage,
     operation: {
       id: 'showUsage',
@@ -58,6 +59,7 @@ export const clusterUsageRoutes: readonly Route[] = [
   {
     method: 'GET',
     path: '/tsswarm/v1/usage/history',
+    permission: 'service:read',
     answer: showHistory,
     operation: {
       id: 'showUsageHistory',

@@ -17,8 +17,8 @@ const HEADERS = {
 }
 
 export const dashboardRoutes: readonly Route[] = [
-  { method: 'GET', path: '/ui', answer: redirectToPage },
-  { method: 'GET', path: '/ui/*', answer: showFile },
+  { method: 'GET', path: '/ui', permission: 'public', answer: redirectToPage },
+  { method: 'GET', path: '/ui/*', permission: 'public', answer: showFile },
 ]
 
 async function redirectToPage(_api: Api, { query }: Ask): Promise<Answer> {

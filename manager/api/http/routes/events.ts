@@ -10,6 +10,7 @@
  * event says so. Filters for objects that a swarm does not have are accepted and match nothing.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
+import { type ApiCaller, isScoped, may } from '../../../model/access.ts'
 import type { Attributes } from '../../event.ts'
 import { compareEventIds, type EventId, type LoggedEvent } from '../../event-log.ts'
 import { formatLocalEvent, isLocalWanted } from '../local-events.ts'
@@ -48,6 +49,7 @@ type Told = {
 }
 
 type Wanted = {
+  readonly caller: ApiCaller
   /**
    * The number of the next event that the client must get from this node's standalone containers.
    * The node numbers these events.
@@ -95,6 +97,7 @@ async function listEvents(api: Api, ask: Ask): Promise<Answer> {
     headers: since === '' ? { 'Event-ID': formatEventId(last) } : {},
     open: (signal) =>
       streamEvents(api, {
+        caller: ask.caller,
         ...{ filters, after, next, sinceMs, untilMs, oldEnd: end, signal },
         nextLocal: sinceMs === undefined ? api.localEvents.end : 0,
       }),
@@ -128,6 +131,7 @@ async function* streamEvents(api: Api, wanted: Wanted): AsyncGenerator<Uint8Arra
         const isOld = sinceMs !== undefined && read.next - read.events.length + at < wanted.oldEnd
         if (isOld && event.wallMs < sinceMs) return []
         if (untilMs !== undefined && event.wallMs > untilMs) return []
+        if (!maySee(wanted.caller, event)) return []
         return listTold(event)
           .filter((told) => after === undefined || compareEventIds(told.eventId, after) > 0)
           .filter((told) => matches(wanted.filters, told))
@@ -140,6 +144,8 @@ async function* streamEvents(api: Api, wanted: Wanted): AsyncGenerator<Uint8Arra
         (event) =>
           event.wallMs >= (sinceMs ?? 0) &&
           event.wallMs <= (untilMs ?? Number.POSITIVE_INFINITY) &&
+          !isScoped(wanted.caller) &&
+          may(wanted.caller, `${event.type}:read`) &&
           isLocalWanted(wanted.filters, event),
       )
       if (shown.length > 0) yield Buffer.from(shown.map(formatLocalEvent).join(''))
@@ -157,6 +163,13 @@ async function* streamEvents(api: Api, wanted: Wanted): AsyncGenerator<Uint8Arra
     clearTimeout(timer)
     signal.removeEventListener('abort', end)
   }
+}
+
+/** Returns whether the caller may read the object that the event is about. */
+function maySee(caller: ApiCaller, { type, labels, serviceLabels }: LoggedEvent): boolean {
+  if (type === 'node') return may(caller, 'node:read')
+  if (type === 'task') return may(caller, 'service:read', serviceLabels ?? NO_LABELS)
+  return may(caller, `${type}:read`, labels)
 }
 
 /**

@@ -108,6 +108,7 @@ export const examineRoutes: readonly Route[] = [
   {
     method: 'POST',
     path: '/tsswarm/v1/examine',
+    permission: 'node:read',
     operation: {
       id: 'examine',
       summary: 'Examines all nodes of the swarm, or only this one if it is not a manager',

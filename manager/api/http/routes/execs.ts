@@ -9,6 +9,7 @@ import { PassThrough } from 'node:stream'
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { ContainerExec } from '../../../../proto/gen/container-streams.ts'
 import { parseSignal } from '../../../../proto/signal.ts'
+import { checkGrants } from '../../../model/grants.ts'
 import type { ContainerStream } from '../../backend.ts'
 import { checkDetachKeys, DetachKeys } from '../container/detach-keys.ts'
 import type { HeldExec } from '../container/exec-table.ts'
@@ -38,6 +39,7 @@ export const execRoutes: readonly Route[] = [
   {
     method: 'POST',
     path: '/tsswarm/v1/exec/:id/kill',
+    permission: 'container:exec',
     answer: signalExec,
     operation: {
       id: 'signalExec',
@@ -73,6 +75,7 @@ async function createExec(api: Api, ask: Ask): Promise<Answer> {
   if (config.args.length === 0)
     throw new SwarmError('invalid-argument', 'No exec command specified')
   checkDetachKeys(config.detachKeys)
+  if (config.isPrivileged) checkGrants(ask.caller, ['privileged'], 'run a privileged command')
   const task = await getRunning(api, ask.params['id'] ?? '')
   const { id } = api.execs.create({ taskId: task.id, nodeId: task.nodeId, config })
   tellContainer(api, task.id, `exec_create: ${config.args.join(' ')}`, { execID: id })

@@ -71,6 +71,7 @@ export const networkRoutes: readonly Route[] = [
   {
     method: 'POST',
     path: '/tsswarm/v1/networks/rotate-keys',
+    permission: 'cluster:update',
     answer: rotateKeys,
     operation: {
       id: 'rotateNetworkKeys',

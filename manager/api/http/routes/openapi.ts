@@ -20,6 +20,7 @@ export function newOpenApiRoute(routes: readonly Route[]): Route {
   const own: Route = {
     method: 'GET',
     path: '/tsswarm/v1/openapi.json',
+    permission: 'authenticated',
     answer: async ({ backend }) => json(newDocument(paths, backend.local().version)),
     operation: {
       id: 'showOpenApi',

@@ -50,6 +50,7 @@ export const reservationRoutes: readonly Route[] = [
   {
     method: 'GET',
     path: '/tsswarm/v1/reservations',
+    permission: 'node:read',
     answer: async (api: Api, ask: Ask): Promise<Answer> => {
       const view = await readView(api, ask)
       return json([...view.nodes.list()].map((node) => describeNode(view, node)))

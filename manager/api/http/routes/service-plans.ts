@@ -38,6 +38,7 @@ export const servicePlanRoutes: readonly Route[] = [
   {
     method: 'POST',
     path: '/tsswarm/v1/services/plan',
+    permission: 'service:update',
     answer: planService,
     operation: {
       id: 'planService',

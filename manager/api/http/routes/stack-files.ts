@@ -71,6 +71,7 @@ export const stackFileRoutes: readonly Route[] = [
   {
     method: 'GET',
     path: '/tsswarm/v1/stacks/:name/file',
+    permission: 'stack:read',
     answer: showFile,
     operation: {
       id: 'showStackFile',
@@ -83,6 +84,7 @@ export const stackFileRoutes: readonly Route[] = [
   {
     method: 'POST',
     path: '/tsswarm/v1/stacks/:name/file/plan',
+    permission: 'stack:update',
     answer: planFile,
     operation: {
       id: 'planStackFile',
@@ -95,6 +97,7 @@ export const stackFileRoutes: readonly Route[] = [
   {
     method: 'POST',
     path: '/tsswarm/v1/stacks/:name/file/deploy',
+    permission: 'stack:update',
     answer: deployFile,
     operation: {
       id: 'deployStackFile',

@@ -67,6 +67,7 @@ export const stackRoutes: readonly Route[] = [
   {
     method: 'GET',
     path: '/tsswarm/v1/stacks',
+    permission: 'stack:read',
     answer: listStacks,
     operation: {
       id: 'listStacks',
@@ -77,6 +78,7 @@ export const stackRoutes: readonly Route[] = [
   {
     method: 'GET',
     path: '/tsswarm/v1/stacks/:name',
+    permission: 'stack:read',
     answer: showStack,
     operation: {
       id: 'showStack',
@@ -89,6 +91,7 @@ export const stackRoutes: readonly Route[] = [
   {
     method: 'POST',
     path: '/tsswarm/v1/stacks/:name',
+    permission: 'stack:update',
     answer: deployStack,
     operation: {
       id: 'deployStack',
@@ -104,6 +107,7 @@ export const stackRoutes: readonly Route[] = [
   {
     method: 'POST',
     path: '/tsswarm/v1/stacks/:name/rollback',
+    permission: 'stack:update',
     answer: rollBackStack,
     operation: {
       id: 'rollBackStack',
@@ -123,6 +127,7 @@ export const stackRoutes: readonly Route[] = [
   {
     method: 'DELETE',
     path: '/tsswarm/v1/stacks/:name',
+    permission: 'stack:delete',
     answer: removeStack,
     isPatient: true,
     operation: {

@@ -23,6 +23,7 @@ export const systemRoutes: readonly Route[] = [
   {
     method: 'GET',
     path: '/tsswarm/v1/metrics',
+    permission: 'cluster:read',
     answer: showMetrics,
     operation: {
       id: 'showMetrics',

@@ -45,6 +45,7 @@ export const taskRoutes: readonly Route[] = [
   {
     method: 'GET',
     path: '/tsswarm/v1/tasks/:id/health',
+    permission: 'service:read',
     answer: showHealth,
     operation: {
       id: 'showTaskHealth',

@@ -59,6 +59,9 @@ const NODE_UNITS = ['swarm-manager', 'swarm-worker', 'swarm-ca']
 
 const CLOSE_GRACE_MS = 1_000
 
+/** Says for some connections whether their clients are administrators without a token. */
+const trust = new WeakMap<object, boolean>()
+
 export type Requests = {
   readonly onRequest: RequestListener
   /**
@@ -101,6 +104,7 @@ export async function listen(
         },
         onRequest,
       )
+      server.prependListener('secureConnection', (socket) => trust.set(socket, true))
       const untilUnused = watchConnections(server)
       const gate = listener.newGate(server)
       await gate.listen(listener)
@@ -162,6 +166,16 @@ export function findAdmissionError(socket: Socket): SwarmError | undefined {
     'permission-denied',
     'the certificate of a node does not open the API: use a client certificate',
   )
+}
+
+/** Returns whether the connection is one of the local socket or of the listener with mutual TLS. */
+export function isTrusted(socket: Socket): boolean {
+  return trust.get(socket) ?? !(socket instanceof TLSSocket)
+}
+
+/** Marks a connection whose requests need credentials, although it does not use TLS. */
+export function distrust(socket: object): void {
+  trust.set(socket, false)
 }
 
 async function listenUnix(server: Server, path: string): Promise<void> {

@@ -2,20 +2,28 @@
  * Forwards requests to the API of another node. The client names the other node in the header
  * `Tsswarm-Node`. So a client can use the images, volumes and containers of every node through any
  * manager. The data is sent over a connection that the other node has opened, so workers need no
- * open port.
+ * open port. The other node enforces the rights of the caller (`forwarded-caller.ts`).
  */
 import { request as httpRequest, type IncomingMessage, type ServerResponse } from 'node:http'
 import { Duplex, Readable, Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { SwarmError } from '../../../../lib/errors.ts'
+import { type ApiCaller, checkAdmin } from '../../../model/access.ts'
 import type { ContainerStream } from '../../backend.ts'
 import { errorBody, toHttpError } from '../errors.ts'
 import type { Api } from '../route.ts'
 import { findNode } from '../routes/nodes.ts'
-import { findAdmissionError } from './listen.ts'
+import { CALLER_HEADER, formatForwarded } from './forwarded-caller.ts'
+import type { Admission, Guard } from './guard.ts'
 import { refuse, type Upgrade } from './takeover.ts'
 
 const HEADER = 'tsswarm-node'
+/** These headers are meant for this node. A worker must never get the credentials of a caller. */
+const OWN_HEADERS = [HEADER, CALLER_HEADER, 'expect', 'authorization', 'cookie']
+/** Nodes with an older version would give every forwarded request the rights of an administrator. */
+const CALLER_VERSION = 3
+
+type Forwarding = { readonly node: string; readonly request: IncomingMessage }
 
 /**
  * Returns the name of the node to which the request must be forwarded. Returns undefined if this
@@ -37,15 +45,15 @@ export function isForwardingExpected({ headers }: Pick<IncomingMessage, 'headers
 
 export async function forwardRequest(
   api: Api,
-  node: string,
-  { request, response }: { readonly request: IncomingMessage; readonly response: ServerResponse },
+  guard: Guard,
+  { node, request, response }: Forwarding & { readonly response: ServerResponse },
 ): Promise<void> {
   try {
-    const refusal = findAdmissionError(request.socket)
-    if (refusal !== undefined) throw refusal
-    const connection = await connectNode(api, node)
+    const admission = await guard.admit(request, undefined)
+    guard.hold(request, response, admission.caller)
+    const connection = await connectNode(admission, node)
     response.once('close', () => connection.destroy())
-    const answer = await send(request, connection)
+    const answer = await send(request, listSent(api, request, admission.caller), connection)
     response.writeHead(answer.statusCode ?? 500, answer.statusMessage, listHeaders(answer))
     response.flushHeaders()
     await pipeline(answer, response)
@@ -66,22 +74,31 @@ export async function forwardRequest(
  * Forwards a connection that a request turns into a two-way stream. The request itself is forwarded
  * first.
  */
-export async function forwardConnection(api: Api, node: string, upgrade: Upgrade): Promise<void> {
-  const { request, connection, head } = upgrade
+export async function forwardConnection(
+  api: Api,
+  guard: Guard,
+  upgrade: Forwarding & Upgrade,
+): Promise<void> {
+  const { node, request, connection, head } = upgrade
   connection.on('error', () => connection.destroy())
   connection.allowHalfOpen = true
   let other: Duplex
+  let headers: readonly string[]
   try {
-    const refusal = findAdmissionError(request.socket)
-    if (refusal !== undefined) throw refusal
-    other = await connectNode(api, node)
+    const admission = await guard.admit(request, undefined)
+    // All bytes of the client reach the other node's socket. If that node did not upgrade the
+    // connection, the client could send a second request without the header that limits it.
+    checkAdmin(admission.caller, 'open a two-way stream through another node')
+    guard.hold(request, connection, admission.caller)
+    headers = listSent(api, request, admission.caller)
+    other = await connectNode(admission, node)
   } catch (error) {
     refuse(api, upgrade, error)
     return
   }
   try {
-    const { method, url, rawHeaders } = request
-    const lines = [`${method} ${url} HTTP/1.1`, ...formatHeaders(rawHeaders)]
+    const { method, url } = request
+    const lines = [`${method} ${url} HTTP/1.1`, ...formatHeaders(headers)]
     other.write(`${lines.join('\r\n')}\r\n\r\n`)
     if (head.length > 0) other.write(head)
     await Promise.all([pipeline(connection, other), pipeline(other, connection)])
@@ -91,9 +108,16 @@ export async function forwardConnection(api: Api, node: string, upgrade: Upgrade
   }
 }
 
-async function connectNode(api: Api, name: string): Promise<Duplex> {
+async function connectNode({ api, caller }: Admission, name: string): Promise<Duplex> {
   const view = await api.backend.read('stale')
-  const { id } = findNode(view, name === 'self' ? api.backend.local().nodeId : name)
+  const { id, description } = findNode(view, name === 'self' ? api.backend.local().nodeId : name)
+  if ((description?.version ?? 0) < CALLER_VERSION)
+    checkAdmin(caller, `use node ${name}, which has an older version`)
+  return connectApi(api, id)
+}
+
+/** Opens a connection to the local socket of a node's API. */
+export async function connectApi(api: Api, id: string): Promise<Duplex> {
   const stream = await api.backend.openContainer(id)
   await stream.send({ body: { kind: 'connectApi', connectApi: {} } })
   return toDuplex(stream)
@@ -124,11 +148,15 @@ function toDuplex(stream: ContainerStream): Duplex {
   return duplex
 }
 
-function send(request: IncomingMessage, connection: Duplex): Promise<IncomingMessage> {
+function send(
+  request: IncomingMessage,
+  headers: readonly string[],
+  connection: Duplex,
+): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
-    const { method, url: path, rawHeaders } = request
+    const { method, url: path } = request
     const sent = httpRequest({
-      ...{ method, path, headers: keepHeaders(rawHeaders), setHost: false },
+      ...{ method, path, headers, setHost: false },
       createConnection: () => connection,
     })
     sent.on('response', resolve)
@@ -138,19 +166,20 @@ function send(request: IncomingMessage, connection: Duplex): Promise<IncomingMes
 }
 
 /**
- * Returns the headers of the request without those that are only for this node. The other headers
- * stay unchanged.
+ * Returns the names and values of the headers for the other node. These are the header with the
+ * caller, and the request's headers without those that are only for this node.
  */
-function keepHeaders(rawHeaders: readonly string[]): readonly string[] {
-  return rawHeaders.filter((_, at) => {
-    const name = (rawHeaders[at - (at % 2)] ?? '').toLowerCase()
-    return name !== HEADER && name !== 'expect'
-  })
+function listSent(api: Api, request: IncomingMessage, caller: ApiCaller): readonly string[] {
+  const { rawHeaders, socket } = request
+  const from = `${socket.remoteAddress ?? 'socket'} via ${api.backend.local().hostname}`
+  const kept = rawHeaders.filter(
+    (_, at) => !OWN_HEADERS.includes((rawHeaders[at - (at % 2)] ?? '').toLowerCase()),
+  )
+  return [CALLER_HEADER, formatForwarded({ caller, from }), ...kept]
 }
 
-function formatHeaders(rawHeaders: readonly string[]): readonly string[] {
-  const kept = keepHeaders(rawHeaders)
-  return kept.flatMap((name, at) => (at % 2 === 0 ? [`${name}: ${kept[at + 1]}`] : []))
+function formatHeaders(headers: readonly string[]): readonly string[] {
+  return headers.flatMap((name, at) => (at % 2 === 0 ? [`${name}: ${headers[at + 1]}`] : []))
 }
 
 /**

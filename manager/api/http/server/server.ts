@@ -8,8 +8,10 @@
 
 import type { Duplex } from 'node:stream'
 import { type FastifyInstance, type FastifyReply, type FastifyRequest, fastify } from 'fastify'
+import { defined } from '../../../../lib/assert.ts'
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { Log } from '../../../../lib/log.ts'
+import type { ApiCaller } from '../../../model/access.ts'
 import type { Backend } from '../../backend.ts'
 import { EventLog } from '../../event-log.ts'
 import { SpecHistory } from '../../spec-history.ts'
@@ -27,8 +29,10 @@ import { withNames } from '../named-ids.ts'
 import type { Answer, Api, Ask, Route } from '../route.ts'
 import { ROUTES, TAKEOVERS } from '../routes/all-routes.ts'
 import { newUnserved } from '../unserved.ts'
+import type { FindSession } from './authenticate.ts'
 import { drain } from './drain.ts'
-import { type ApiListener, findAdmissionError, type Listening, listen } from './listen.ts'
+import { type Admission, checkEntry, Guard } from './guard.ts'
+import { type ApiListener, type Listening, listen } from './listen.ts'
 import {
   findForwarding,
   forwardConnection,
@@ -50,6 +54,7 @@ export type ApiOptions = {
   readonly wallMs?: () => number
   /** The oldest API version that clients may use. 140 stands for 1.40. */
   readonly versionMin?: number
+  readonly findSession?: FindSession
 }
 
 export type ApiServer = {
@@ -75,6 +80,7 @@ export function newApi({
   log,
   wallMs = Date.now,
   versionMin = API_VERSION_MIN,
+  findSession = () => undefined,
 }: ApiOptions): ApiServer {
   const events = new EventLog(backend)
   const localEvents = new LocalEvents(backend.standalone)
@@ -93,7 +99,8 @@ export function newApi({
       versionMin,
     },
   }
-  const app = newApp(api)
+  const guard = new Guard(api, findSession)
+  const app = newApp(api, guard)
   const servers: Listening[] = []
   /**
    * The open two-way connections, such as those of `docker exec`. The HTTP server does not know
@@ -107,7 +114,7 @@ export function newApi({
         onRequest: (request, response) => {
           const node = findForwarding(request)
           if (node === undefined) app.routing(request, response)
-          else void forwardRequest(api, node, { request, response })
+          else void forwardRequest(api, guard, { node, request, response })
         },
         isUpgrade: (request) => isTakeover(TAKEOVERS, request),
       })
@@ -120,8 +127,8 @@ export function newApi({
         connections.add(connection)
         connection.once('close', () => connections.delete(connection))
         const node = findForwarding(request)
-        if (node === undefined) void takeOver(api, TAKEOVERS, { request, connection, head })
-        else void forwardConnection(api, node, { request, connection, head })
+        if (node === undefined) void takeOver(api, guard, TAKEOVERS, { request, connection, head })
+        else void forwardConnection(api, guard, { node, request, connection, head })
       })
       servers.push(listening)
     },
@@ -137,7 +144,7 @@ export function newApi({
   }
 }
 
-function newApp(api: Api): FastifyInstance {
+function newApp(api: Api, guard: Guard): FastifyInstance {
   const app = fastify({
     bodyLimit: BODY_BYTES_MAX,
     exposeHeadRoutes: false,
@@ -151,18 +158,26 @@ function newApp(api: Api): FastifyInstance {
     async (request: FastifyRequest, body: Buffer) =>
       parseBody(body, request.headers['content-type'] ?? ''),
   )
-  app.addHook('onRequest', async (request, reply) => {
+  const admissions = new WeakMap<FastifyRequest, Admission>()
+  const admit = async (request: FastifyRequest, reply: FastifyReply, route?: Route) => {
     reply.headers(api.headers)
-    const refusal = findAdmissionError(request.raw.socket)
-    if (refusal !== undefined) throw refusal
+    const admission = await guard.admit(request.raw, route)
+    admissions.set(request, admission)
+    guard.hold(request.raw, reply.raw, admission.caller)
+  }
+  app.addHook('onRequest', async (request, reply) => {
+    if (!request.is404) return
+    await admit(request, reply)
     // An unknown path is refused before the body is read. Otherwise, an upload to such a path could
     // be refused because of its type or size, which would be misleading.
-    if (request.is404) throw newUnserved(request.url)
+    throw newUnserved(request.url)
   })
   app.setErrorHandler(async (error, request, reply) => {
     await drain(request.raw)
     const { status, message } = toHttpError(error, api.log)
-    return sendMessage(api, reply, { status, message: await withNames(api.backend, message) })
+    const { backend } = admissions.get(request)?.api ?? {}
+    const named = backend === undefined ? message : await withNames(backend, message)
+    return sendMessage(api, reply, { status, message: named })
   })
   app.setNotFoundHandler((request, reply) => sendError(api, reply, newUnserved(request.url)))
   const addRoutes = (target: FastifyInstance, routes: readonly Route[]): void => {
@@ -171,7 +186,9 @@ function newApp(api: Api): FastifyInstance {
         target.route({
           method: route.method,
           url: prefix + route.path,
-          handler: (request, reply) => serve(api, route, { request, reply }),
+          onRequest: (request, reply) => admit(request, reply, route),
+          handler: (request, reply) =>
+            serve(defined(admissions.get(request), 'the admission'), route, { request, reply }),
         })
   }
   addRoutes(
@@ -200,23 +217,24 @@ function commonHeaders(backend: Backend): Readonly<Record<string, string>> {
 }
 
 async function serve(
-  api: Api,
+  { api, caller }: Admission,
   route: Route,
   { request, reply }: { readonly request: FastifyRequest; readonly reply: FastifyReply },
 ): Promise<FastifyReply> {
-  const answering = route.answer(api, newAsk(request, api.versionMin))
+  const ask = await checkEntry(api, route, newAsk(request, caller, api.versionMin))
+  const answering = route.answer(api, ask)
   const answer = route.isPatient ? await answering : await withinTime(answering)
   return send(api, reply, answer)
 }
 
-function newAsk(request: FastifyRequest, versionMin: number): Ask {
+function newAsk(request: FastifyRequest, caller: ApiCaller, versionMin: number): Ask {
   const params = Object.fromEntries(
     Object.entries(request.params ?? {}).map(([name, value]) => [name, String(value)]),
   )
   const at = request.url.indexOf('?')
   const query = new URLSearchParams(at < 0 ? '' : request.url.slice(at + 1))
   return {
-    ...{ params, query, headers: request.headers },
+    ...{ caller, params, query, headers: request.headers },
     body: request.body ?? undefined,
     version:
       params['apiVersion'] === undefined

@@ -12,7 +12,7 @@ import { API_VERSION_MAX, parseApiVersion } from '../api-version.ts'
 import { parseBody } from '../body.ts'
 import { errorBody, toHttpError } from '../errors.ts'
 import type { Api, Takeover, TakeoverRoute } from '../route.ts'
-import { findAdmissionError } from './listen.ts'
+import { checkEntry, type Guard } from './guard.ts'
 
 const BODY_BYTES_MAX = 65_536
 const BODY_MS = 10_000
@@ -50,6 +50,7 @@ export function isTakeover(
  */
 export async function takeOver(
   api: Api,
+  guard: Guard,
   routes: readonly TakeoverRoute[],
   upgrade: Upgrade,
 ): Promise<void> {
@@ -61,7 +62,7 @@ export async function takeOver(
   connection.allowHalfOpen = true
   let takeover: Takeover
   try {
-    takeover = await find(api, routes, upgrade)
+    takeover = await find(guard, routes, upgrade)
   } catch (error) {
     refuse(api, upgrade, error)
     return
@@ -82,23 +83,25 @@ export async function takeOver(
 }
 
 async function find(
-  api: Api,
+  guard: Guard,
   routes: readonly TakeoverRoute[],
   { request, connection, head }: Upgrade,
 ): Promise<Takeover> {
-  const refusal = connection instanceof Socket ? findAdmissionError(connection) : undefined
-  if (refusal !== undefined) throw refusal
   const { method = '', url = '', headers } = request
   const { version, path, query } = splitUrl(url)
   for (const route of routes) {
     if (!isMatch(route.path, path)) continue
+    const guarded = { ...route, method: 'POST' } as const
+    const { api, caller } = await guard.admit(request, guarded)
+    guard.hold(request, connection, caller)
     const params = readParams(route.path, path)
     const body = await readBody(connection, head, headers)
-    return route.take(api, {
-      ...{ params, headers, query: new URLSearchParams(query) },
+    const ask = {
+      ...{ caller, params, headers, query: new URLSearchParams(query) },
       body: parseBody(body, headers['content-type'] ?? ''),
       version: version === undefined ? API_VERSION_MAX : parseApiVersion(version, api.versionMin),
-    })
+    }
+    return route.take(api, await checkEntry(api, guarded, ask))
   }
   throw new SwarmError('unimplemented', `${method} ${path}: this connection cannot be upgraded`)
 }

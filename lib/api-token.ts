@@ -1,0 +1,26 @@
+/**
+ * Tokens for the API have the form `TSWTKN-1-<fingerprint>-<id>-<secret>` (docs/access.md). With
+ * the fingerprint of the cluster's API CA, a client checks the server before it sends the token.
+ * The id lets the server find the stored hash of the secret.
+ */
+
+export const TOKEN_PREFIX = 'TSWTKN-'
+
+export type ApiToken = {
+  /** The SHA-256 hash of the CA's certificate, as 64 hexadecimal digits. */
+  readonly fingerprint: string
+  readonly id: string
+  readonly secret: string
+}
+
+export function formatApiToken({ fingerprint, id, secret }: ApiToken): string {
+  return `${TOKEN_PREFIX}1-${fingerprint}-${id}-${secret}`
+}
+
+/** Returns the parts of a token, or undefined if the text is not a token. */
+export function parseApiToken(text: string): ApiToken | undefined {
+  const [, fingerprint, id, secret] =
+    /^TSWTKN-1-([0-9a-f]{64})-([0-9a-z]{25})-([0-9a-f]{48})$/.exec(text) ?? []
+  if (fingerprint === undefined || id === undefined || secret === undefined) return undefined
+  return { fingerprint, id, secret }
+}

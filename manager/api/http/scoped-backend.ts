@@ -1,0 +1,88 @@
+/**
+ * Wraps the backend for a caller with limited rights, so that routes need no checks of their own.
+ * Reads return only what the caller may see, and the leader checks each write
+ * (`../restricted-write.ts`). Operations on this node's host are checked here.
+ */
+import { emptyCaller } from '../../../proto/gen/control.ts'
+import { type ApiCaller, checkMay, isScoped, may } from '../../model/access.ts'
+import { checkGrants, listVolumeGrants } from '../../model/grants.ts'
+import type { Backend } from '../backend.ts'
+import { mayRead, scopeDelivery, scopeView } from '../scoped-view.ts'
+
+export function scopeBackend(backend: Backend, caller: ApiCaller): Backend {
+  const identity = { tokenId: caller.tokenId, narrowedTo: caller.narrowedTo }
+  return override(backend, {
+    read: async (consistency) => scopeView(await backend.read(consistency), caller),
+    write: (body) =>
+      backend.write({
+        kind: 'restricted',
+        restricted: { identity, request: { caller: emptyCaller, body } },
+      }),
+    watch: (onDeliveries) =>
+      backend.watch((deliveries, view) =>
+        onDeliveries(
+          deliveries.map((delivery) => scopeDelivery(delivery, caller)),
+          scopeView(view, caller),
+        ),
+      ),
+    listContainers: () => backend.listContainers().filter((task) => mayRead(caller, 'tasks', task)),
+    listNetworks: () => backend.listNetworks().filter((each) => mayRead(caller, 'networks', each)),
+    ...scopeHost(backend, caller),
+  })
+}
+
+/** Returns the parts of the backend that manage objects of this node, which belong to no stack. */
+function scopeHost(backend: Backend, caller: ApiCaller): Partial<Backend> {
+  const { standalone, networks, volumes, images } = backend
+  const listIf = <T>(permission: 'container:read' | 'network:read', list: () => readonly T[]) =>
+    !isScoped(caller) && may(caller, permission) ? list : () => []
+  const checkHostNetwork = (): void =>
+    checkGrants(caller, ['host-network'], 'create a network on a single node')
+  return {
+    standalone: override(standalone, {
+      list: listIf('container:read', () => standalone.list()),
+      listNetworks: listIf('network:read', () => standalone.listNetworks()),
+      createNetwork: (spec) => {
+        checkHostNetwork()
+        return standalone.createNetwork(spec)
+      },
+    }),
+    networks: override(networks, {
+      list: listIf('network:read', () => networks.list()),
+      create: (wanted) => {
+        checkHostNetwork()
+        return networks.create(wanted)
+      },
+    }),
+    volumes: override(volumes, {
+      list: async () => (may(caller, 'volume:read') ? volumes.list() : []),
+      create: async (wanted) => {
+        checkGrants(caller, listVolumeGrants(wanted.options), `create volume ${wanted.name}`)
+        return volumes.create(wanted)
+      },
+    }),
+    // These operations share their routes with operations that need a weaker permission.
+    images: override(images, {
+      import: async (...call) => {
+        checkMay(caller, 'image:update')
+        return images.import(...call)
+      },
+      save: async (...call) => {
+        checkMay(caller, 'image:create')
+        return images.save(...call)
+      },
+    }),
+  }
+}
+
+/** Returns an object that behaves like `target`, except for the members in `replacements`. */
+function override<T extends object>(target: T, replacements: Partial<T>): T {
+  return new Proxy(target, {
+    get: (_target, name) => {
+      if (Object.hasOwn(replacements, name)) return Reflect.get(replacements, name)
+      const member: unknown = Reflect.get(target, name)
+      // Methods can use private fields only if they are called on the original object.
+      return typeof member === 'function' ? member.bind(target) : member
+    },
+  })
+}

@@ -1,0 +1,82 @@
+/**
+ * Finds out who has sent a request (docs/access.md). Every request passes through `authenticate`,
+ * also one that upgrades its connection or is forwarded to another node. A wrong token costs one
+ * lookup and one hash, and never involves another node.
+ */
+import { hash } from 'node:crypto'
+import type { IncomingMessage } from 'node:http'
+import type { Socket } from 'node:net'
+import { TLSSocket } from 'node:tls'
+import { parseApiToken, TOKEN_PREFIX } from '../../../../lib/api-token.ts'
+import { equalBytes, sha256 } from '../../../../lib/crypto.ts'
+import { SwarmError } from '../../../../lib/errors.ts'
+import {
+  ADMIN,
+  type ApiCaller,
+  getCaller,
+  getLocalCaller,
+  type Identity,
+  newInvalidToken,
+} from '../../../model/access.ts'
+import type { View } from '../../../store/view.ts'
+import type { Api } from '../route.ts'
+import { findForwarded } from './forwarded-caller.ts'
+import { findAdmissionError, isTrusted } from './listen.ts'
+
+/**
+ * Returns the identity of the browser session to which a request belongs, or undefined if it has
+ * none. Throws a SwarmError to refuse the request.
+ */
+export type FindSession = (request: IncomingMessage) => Identity | undefined
+
+export type Gate = Pick<Api, 'backend' | 'wallMs'> & { readonly findSession: FindSession }
+
+/** Returns the caller of a request. Throws SwarmError `unauthenticated` if there is none. */
+export async function authenticate(gate: Gate, request: IncomingMessage): Promise<ApiCaller> {
+  const { socket } = request
+  const refusal = findAdmissionError(socket)
+  if (refusal !== undefined) throw refusal
+  const session = gate.findSession(request)
+  if (session?.tokenId === '') return getLocalCaller(session.narrowedTo)
+  if (session !== undefined) return getCaller(await readState(gate), session, gate.wallMs())
+  const bearer = /^bearer +(\S+)$/i.exec(request.headers.authorization ?? '')?.[1]
+  // A proxy in front of a trusted listener may pass on credentials of its own, which are ignored.
+  if (isTrusted(socket) && bearer?.startsWith(TOKEN_PREFIX) !== true)
+    return findForwarded(request)?.caller ?? nameAdmin(socket)
+  const certificateHash = bearer === undefined ? findCertificateHash(socket) : undefined
+  if (bearer === undefined && certificateHash === undefined)
+    throw new SwarmError(
+      'unauthenticated',
+      'this request needs a token: set TSSWARM_TOKEN, or send the header "Authorization: Bearer TOKEN"',
+    )
+  const view = await readState(gate)
+  const tokenId =
+    certificateHash === undefined
+      ? findBearer(view, bearer ?? '')
+      : [...view.tokens.by('certificate', certificateHash)][0]?.id
+  if (tokenId === undefined) throw newInvalidToken()
+  return getCaller(view, { tokenId, narrowedTo: '' }, gate.wallMs())
+}
+
+/** Tokens are looked up in this manager's own state, so they also work without a leader. */
+function readState({ backend }: Gate): Promise<View> {
+  return backend.read('stale')
+}
+
+function findBearer(view: View, bearer: string): string | undefined {
+  const given = parseApiToken(bearer)
+  const token = given && view.tokens.get(given.id)
+  if (given === undefined || token === undefined) return undefined
+  return equalBytes(sha256(Buffer.from(given.secret)), token.secretHash) ? token.id : undefined
+}
+
+function findCertificateHash(socket: Socket): string | undefined {
+  const raw = socket instanceof TLSSocket ? socket.getPeerX509Certificate()?.raw : undefined
+  return raw && hash('sha256', raw)
+}
+
+/** The audit log shows an administrator with a certificate under the name in the certificate. */
+function nameAdmin(socket: Socket): ApiCaller {
+  if (!(socket instanceof TLSSocket)) return ADMIN
+  return { ...ADMIN, name: `CN=${socket.getPeerCertificate().subject?.CN ?? ''}` }
+}

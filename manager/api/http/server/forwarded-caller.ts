@@ -1,0 +1,38 @@
+/**
+ * Tells a node who has sent a request that a manager forwards to it (`node-forward.ts`). The request
+ * arrives on the node's local socket, where it would have the rights of an administrator. So the
+ * manager adds a header with the caller's rights, which the node then enforces. Workers could not
+ * look up a token themselves.
+ */
+import type { IncomingMessage } from 'node:http'
+import { TLSSocket } from 'node:tls'
+import { flagAt, labelsAt, parseJsonObject, textAt, textsAt } from '../../../../lib/json.ts'
+import type { ApiCaller } from '../../../model/access.ts'
+
+export const CALLER_HEADER = 'tsswarm-caller'
+
+export type Forwarded = {
+  readonly caller: ApiCaller
+  /** The client's address, and the manager that has forwarded the request. */
+  readonly from: string
+}
+
+export function formatForwarded({ caller, from }: Forwarded): string {
+  const { allowed, labels } = caller
+  const json = { ...caller, allowed: [...allowed], labels: Object.fromEntries(labels), from }
+  return Buffer.from(JSON.stringify(json)).toString('base64url')
+}
+
+/** Returns the caller in the header. It may only be believed if the connection is trusted. */
+export function findForwarded({ headers, socket }: IncomingMessage): Forwarded | undefined {
+  const header = headers[CALLER_HEADER]
+  if (header === undefined || socket instanceof TLSSocket) return undefined
+  const json = parseJsonObject(Buffer.from(String(header), 'base64url'), 'Tsswarm-Caller')
+  const caller = {
+    ...{ tokenId: textAt(json, 'tokenId'), narrowedTo: textAt(json, 'narrowedTo') },
+    ...{ name: textAt(json, 'name'), role: textAt(json, 'role'), isAdmin: flagAt(json, 'isAdmin') },
+    ...{ allowed: new Set(textsAt(json, 'allowed')), grants: textsAt(json, 'grants') },
+    ...{ stacks: textsAt(json, 'stacks'), labels: labelsAt(json, 'labels') },
+  }
+  return { caller, from: textAt(json, 'from') }
+}

@@ -1,0 +1,113 @@
+/**
+ * Guard decides whether a request may call its route, before the body is read. It gives the route
+ * an `Api` that is limited to the caller's rights, and ends requests that outlive these rights.
+ */
+import type { IncomingMessage } from 'node:http'
+import { isEqual } from '../../../../lib/equal.ts'
+import { SwarmError } from '../../../../lib/errors.ts'
+import { ADMIN, type ApiCaller, checkAdmin, checkMay, NOBODY } from '../../../model/access.ts'
+import { checkGrants, listNeededGrants } from '../../../model/grants.ts'
+import { ExecTable } from '../container/exec-table.ts'
+import { findStandalone } from '../container/standalone-task.ts'
+import { findPermission, type Guarded } from '../permissions.ts'
+import type { Api, Ask } from '../route.ts'
+import { findContainer } from '../routes/containers.ts'
+import { scopeBackend } from '../scoped-backend.ts'
+import { authenticate, type FindSession, type Gate } from './authenticate.ts'
+
+/** How often the credentials of open requests are checked again, in milliseconds. */
+const RECHECK_MS = 1_000
+
+export type Admission = { readonly api: Api; readonly caller: ApiCaller }
+
+/** The reply or the connection of an open request. */
+type Closable = { destroy(): void; once(event: 'close', listener: () => void): void }
+type Held = { readonly request: IncomingMessage; readonly caller: ApiCaller }
+
+export class Guard {
+  readonly #api: Api
+  readonly #gate: Gate
+  /** The commands of each caller that is no administrator, so that nobody else can start them. */
+  readonly #execs = new Map<string, ExecTable>()
+  readonly #held = new Map<Closable, Held>()
+  #timer: NodeJS.Timeout | undefined
+
+  constructor(api: Api, findSession: FindSession) {
+    this.#api = api
+    this.#gate = { backend: api.backend, wallMs: api.wallMs, findSession }
+  }
+
+  /**
+   * Authenticates the request, and checks the permission of its route. Without a route, every
+   * authenticated caller is admitted.
+   */
+  async admit(request: IncomingMessage, route: Guarded | undefined): Promise<Admission> {
+    const permission = route === undefined ? 'authenticated' : (findPermission(route) ?? 'admin')
+    const caller = await authenticate(this.#gate, request).catch((error: unknown) => {
+      const isAnonymous = error instanceof SwarmError && error.code === 'unauthenticated'
+      if (permission === 'public' && isAnonymous) return NOBODY
+      throw error
+    })
+    if (caller.isAdmin) return { api: this.#api, caller }
+    if (permission === 'admin') checkAdmin(caller, `call ${route?.method} ${route?.path}`)
+    else if (permission !== 'public' && permission !== 'authenticated') checkMay(caller, permission)
+    return { api: this.#scope(caller), caller }
+  }
+
+  /** Closes the connection as soon as the request would no longer have the rights of `caller`. */
+  hold(request: IncomingMessage, connection: Closable, caller: ApiCaller): void {
+    // The administrator on the local socket has no credentials that could end.
+    if (caller === NOBODY || (caller === ADMIN && request.headers.cookie === undefined)) return
+    this.#held.set(connection, { request, caller })
+    connection.once('close', () => this.#held.delete(connection))
+    this.#timer ??= setInterval(() => this.#recheck(), RECHECK_MS).unref()
+  }
+
+  #recheck(): void {
+    if (this.#held.size === 0) {
+      clearInterval(this.#timer)
+      this.#timer = undefined
+    }
+    for (const [connection, { request, caller }] of this.#held) {
+      const end = (): void => {
+        this.#held.delete(connection)
+        connection.destroy()
+      }
+      authenticate(this.#gate, request).then(
+        (now) => isEqual(rightsOf(now), rightsOf(caller)) || end(),
+        end,
+      )
+    }
+  }
+
+  #scope(caller: ApiCaller): Api {
+    const backend = scopeBackend(this.#api.backend, caller)
+    const key = `${caller.tokenId}/${caller.narrowedTo}`
+    const execs = this.#execs.get(key) ?? new ExecTable(this.#api.wallMs)
+    if (caller.allowed.has('container:exec')) this.#execs.set(key, execs)
+    return { ...this.#api, backend, execs }
+  }
+}
+
+function rightsOf({ tokenId, isAdmin, allowed }: ApiCaller): readonly unknown[] {
+  return [tokenId, isAdmin, ...allowed]
+}
+
+/**
+ * Checks a request that enters a container, such as `docker exec` or `docker cp`. The caller needs
+ * the grants for everything that the container can use. Returns the request with the container's
+ * full ID, so that the route gets the container that was checked.
+ */
+export async function checkEntry(api: Api, route: Guarded, ask: Ask): Promise<Ask> {
+  const { caller, params } = ask
+  if (caller.isAdmin || findPermission(route) !== 'container:exec') return ask
+  if (!route.path.includes('/containers/:id')) return ask
+  const task = await findContainer(api, params['id'] ?? '')
+  // A worker cannot tell to whom the networks and secrets of a container belong.
+  const isKnown = findStandalone(api, task) === undefined && api.backend.local().isManager
+  const needed = isKnown
+    ? listNeededGrants(await api.backend.read('stale'), caller, task.spec)
+    : ['privileged']
+  checkGrants(caller, needed, `enter container ${params['id']}`)
+  return { ...ask, params: { ...params, id: task.id } }
+}

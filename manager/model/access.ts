@@ -1,0 +1,210 @@
+/**
+ * Defines who may do what (docs/access.md). A permission is a verb on a kind of object, and a role
+ * is a list of permissions. A token has a role, and can be limited to stacks or labels (its scope).
+ * `grants.ts` decides what the services of a caller may use.
+ */
+import { SwarmError } from '../../lib/errors.ts'
+import type { Identity, Token } from '../../proto/gen/access.ts'
+import { nameKey } from '../store/schema.ts'
+import type { View } from '../store/view.ts'
+import { STACK_LABEL } from './stacks.ts'
+
+export type { Identity } from '../../proto/gen/access.ts'
+
+/** The kinds of objects with their verbs. Tasks and jobs count as services. */
+export const VERBS = {
+  service: ['read', 'create', 'update', 'delete', 'logs'],
+  stack: ['read', 'update', 'delete'],
+  secret: ['read', 'create', 'update', 'delete'],
+  config: ['read', 'create', 'update', 'delete'],
+  network: ['read', 'create', 'update', 'delete'],
+  container: ['read', 'create', 'update', 'delete', 'logs', 'exec'],
+  volume: ['read', 'create', 'delete'],
+  image: ['read', 'create', 'update', 'delete'],
+  node: ['read', 'update', 'delete'],
+  cluster: ['read', 'update'],
+  registry: ['read'],
+  audit: ['read'],
+} as const
+
+export type Kind = keyof typeof VERBS
+export type Permission = { [K in Kind]: `${K}:${(typeof VERBS)[K][number]}` }[Kind]
+export type Labels = ReadonlyMap<string, string>
+
+/** The person or program that has sent a request, with its rights. */
+export type ApiCaller = Identity & {
+  /** The name of the caller's token, or `local` if the caller needs none. */
+  readonly name: string
+  readonly role: string
+  /** An administrator may do everything. The following fields do not limit it. */
+  readonly isAdmin: boolean
+  readonly allowed: ReadonlySet<string>
+  readonly stacks: readonly string[]
+  readonly labels: Labels
+  readonly grants: readonly string[]
+}
+
+export const PERMISSIONS: readonly string[] = Object.entries(VERBS).flatMap(([kind, verbs]) =>
+  verbs.map((verb) => `${kind}:${verb}`),
+)
+
+const OPERATOR = PERMISSIONS.filter((permission) => permission !== 'audit:read')
+
+export const BUILT_IN_ROLES: ReadonlyMap<string, readonly string[]> = new Map([
+  ['admin', PERMISSIONS],
+  ['operator', OPERATOR],
+  [
+    'deploy',
+    [
+      ...OPERATOR.filter((each) => /^(?:service|stack|secret|config|network):/.test(each)),
+      ...['container:read', 'container:logs', 'node:read', 'cluster:read', 'registry:read'],
+    ],
+  ],
+  ['view', OPERATOR.filter((each) => /:(?:read|logs)$/.test(each) && each !== 'registry:read')],
+])
+
+/**
+ * These permissions count only together with the grant `privileged`. A standalone container or a
+ * build can use its whole host, and a changed image can replace the program of any service.
+ */
+const NEEDS_PRIVILEGED = /^(?:container:create|image:update)$/
+/** These permissions concern objects that belong to no stack, so a caller with a scope lacks them. */
+const NEEDS_NO_SCOPE =
+  /^(?:volume:|image:|audit:|container:(?:create|delete)$|(?:node|cluster):(?!read$))/
+
+const NO_LABELS: Labels = new Map()
+
+/** The caller on the local socket and on the listener with mutual TLS. */
+export const ADMIN: ApiCaller = {
+  ...{ tokenId: '', narrowedTo: '', name: 'local', role: 'admin', isAdmin: true },
+  ...{ allowed: new Set(PERMISSIONS), stacks: [], labels: NO_LABELS, grants: [] },
+}
+
+/** The caller of a public route who has not authenticated. Its token does not exist. */
+export const NOBODY: ApiCaller = {
+  ...ADMIN,
+  ...{ tokenId: 'none', name: '', role: '', isAdmin: false, allowed: new Set() },
+}
+
+export function isBuiltInRole(name: string): boolean {
+  return BUILT_IN_ROLES.has(name)
+}
+
+/** Returns the permissions of a built-in or stored role, or undefined if it does not exist. */
+export function findPermissions(view: View, role: string): readonly string[] | undefined {
+  return BUILT_IN_ROLES.get(role) ?? [...view.roles.by('name', nameKey(role))][0]?.permissions
+}
+
+/** Returns an identity with only those rights of the caller that the built-in role has too. */
+export function narrow({ tokenId, narrowedTo }: Identity, role: string): Identity {
+  if (role === '' || role === 'admin') return { tokenId, narrowedTo }
+  if (!isBuiltInRole(role))
+    throw new SwarmError(
+      'invalid-argument',
+      `"${role}" is not a built-in role: use ${[...BUILT_IN_ROLES.keys()].join(', ')}`,
+    )
+  const present = BUILT_IN_ROLES.get(narrowedTo) ?? PERMISSIONS
+  if (BUILT_IN_ROLES.get(role)?.every((permission) => present.includes(permission)))
+    return { tokenId, narrowedTo: role }
+  throw new SwarmError('permission-denied', `the role ${narrowedTo} does not include ${role}`)
+}
+
+/**
+ * Returns the rights of an identity. Throws SwarmError `unauthenticated` if its token was removed
+ * or has expired.
+ */
+export function getCaller(view: View, identity: Identity, wallMs: number): ApiCaller {
+  if (identity.tokenId === '') return getLocalCaller(identity.narrowedTo)
+  const token = view.tokens.get(identity.tokenId)
+  if (token === undefined) throw newInvalidToken()
+  if (isExpired(token, wallMs))
+    throw new SwarmError(
+      'unauthenticated',
+      `the token ${token.name} has expired: ask an administrator for a new one`,
+    )
+  const { id: tokenId, name, role, stacks, labels, grants } = token
+  const caller = { tokenId, narrowedTo: identity.narrowedTo, name, role, stacks, labels, grants }
+  return withRights(caller, findPermissions(view, role) ?? [])
+}
+
+/** Returns the rights of the administrator without a token, limited to a built-in role. */
+export function getLocalCaller(narrowedTo: string): ApiCaller {
+  return narrowedTo === '' ? ADMIN : withRights({ ...ADMIN, narrowedTo }, PERMISSIONS)
+}
+
+function withRights(
+  caller: Omit<ApiCaller, 'isAdmin' | 'allowed'>,
+  permissions: readonly string[],
+): ApiCaller {
+  const limit = BUILT_IN_ROLES.get(caller.narrowedTo || 'admin') ?? []
+  const role = caller.narrowedTo || caller.role
+  const isAdmin = role === 'admin' && caller.role === 'admin'
+  const isPrivileged = isAdmin || caller.grants.includes('privileged')
+  const allowed = permissions.filter(
+    (permission) =>
+      limit.includes(permission) &&
+      (isPrivileged || !NEEDS_PRIVILEGED.test(permission)) &&
+      !(isScoped(caller) && NEEDS_NO_SCOPE.test(permission)),
+  )
+  return { ...caller, role, isAdmin, allowed: new Set(allowed) }
+}
+
+export function isExpired({ expiresMs }: Token, wallMs: number): boolean {
+  return expiresMs !== 0 && expiresMs <= wallMs
+}
+
+/** The error does not say whether the token exists, because the caller has not proved anything. */
+export function newInvalidToken(): SwarmError {
+  return new SwarmError(
+    'unauthenticated',
+    'the token is not valid: it was removed, is incomplete, or belongs to another cluster',
+  )
+}
+
+export function isScoped({ stacks, labels }: Pick<ApiCaller, 'stacks' | 'labels'>): boolean {
+  return stacks.length > 0 || labels.size > 0
+}
+
+/** Returns whether an object with these labels is in the caller's scope. */
+export function isInScope(caller: ApiCaller, labels: Labels = NO_LABELS): boolean {
+  if (!isScoped(caller) || caller.stacks.includes(labels.get(STACK_LABEL) ?? '')) return true
+  if (caller.labels.size === 0) return false
+  for (const [name, value] of caller.labels) if (labels.get(name) !== value) return false
+  return true
+}
+
+/**
+ * Returns whether the caller has the permission. If the labels of an object are given, the object
+ * must also be in the caller's scope. For a task, these are the labels of its service.
+ */
+export function may(caller: ApiCaller, permission: Permission, labels?: Labels): boolean {
+  if (caller.isAdmin) return true
+  return caller.allowed.has(permission) && (labels === undefined || isInScope(caller, labels))
+}
+
+/** Throws SwarmError `permission-denied` unless `may` returns true. */
+export function checkMay(caller: ApiCaller, permission: Permission, labels?: Labels): void {
+  if (may(caller, permission, labels)) return
+  if (caller.allowed.has(permission))
+    throw newDenial(caller, `may only change objects with ${formatScope(caller)}`)
+  const hint = NEEDS_PRIVILEGED.test(permission) ? ', which also needs the grant privileged' : ''
+  throw newDenial(caller, `lacks the permission ${permission}${hint}`)
+}
+
+/** Throws SwarmError `permission-denied` unless the caller is an administrator. */
+export function checkAdmin(caller: ApiCaller, action: string): void {
+  if (!caller.isAdmin) throw newDenial(caller, `may not ${action}: this needs the role admin`)
+}
+
+/** Returns the labels that an object needs to be in the caller's scope, as text for an error. */
+export function formatScope({ stacks, labels }: ApiCaller): string {
+  const all = [...labels].map(([name, value]) => `${name}=${value}`).join(' and ')
+  const choices = [...stacks.map((stack) => `${STACK_LABEL}=${stack}`), ...(all ? [all] : [])]
+  return `the label ${choices.join(' or ')}`
+}
+
+/** Returns an error whose message continues the name of the caller with `predicate`. */
+export function newDenial({ tokenId, name, role }: ApiCaller, predicate: string): SwarmError {
+  const who = tokenId === '' ? 'this session' : `token ${name}`
+  return new SwarmError('permission-denied', `${who} (role ${role}) ${predicate}`)
+}

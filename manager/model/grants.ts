@@ -1,0 +1,179 @@
+/**
+ * A grant lets the containers of a caller use something that leads out of the container or out of
+ * the caller's scope, such as a path of the host (docs/access.md). This file finds the grants that
+ * a container needs. A grant has the form `NAME` or `NAME=VALUE`.
+ */
+import { SwarmError } from '../../lib/errors.ts'
+import type { Mount, NetworkSpec, TaskSpec } from '../../proto/gen/specs.ts'
+import { isServerDriver } from '../../proto/log-driver.ts'
+import type { View } from '../store/view.ts'
+import { type ApiCaller, isInScope, isScoped, newDenial } from './access.ts'
+import { HOST_NETWORK } from './networks.ts'
+import { listReferences, REFERENCE_TABLES } from './references.ts'
+import { findStackName } from './stacks.ts'
+
+const PLAIN_GRANTS = [
+  ...['privileged', 'unconfined', 'host-namespaces', 'host-network', 'api-socket'],
+  ...['remote-volumes', 'log-server'],
+]
+/** Without a value, these grants allow every value. */
+const VALUE_GRANTS = ['host-path', 'device', 'capability', 'secret', 'config', 'network', 'volume']
+/** The value of these grants may end with `*`. Paths may not, because they can contain symlinks. */
+const NAME_GRANTS = /^(?:secret|config|network|volume)=/
+
+const API_SOCKETS = ['/var/run/docker.sock', '/run/docker.sock', '/run/tsswarm/docker.sock']
+const REMOTE_TYPES = ['nfs', 'nfs4', 'cifs']
+const READ_ONLY = ':ro'
+const TEMPLATE = '{{'
+
+/** Throws SwarmError `invalid-argument` if the text is not a grant. */
+export function checkGrant(grant: string): void {
+  const [name = '', value] = grant.split(/=(.*)/s)
+  const refuse = (reason: string): never => {
+    throw new SwarmError('invalid-argument', `invalid grant "${grant}": ${reason}`)
+  }
+  if (!PLAIN_GRANTS.includes(name) && !VALUE_GRANTS.includes(name))
+    refuse(`use ${[...PLAIN_GRANTS, ...VALUE_GRANTS.map((each) => `${each}=…`)].join(', ')}`)
+  if (value === undefined) return
+  if (PLAIN_GRANTS.includes(name)) refuse(`${name} takes no value`)
+  if (value === '') refuse('the value is empty')
+  if (name === 'host-path' && (!value.startsWith('/') || value.includes('*')))
+    refuse('name one absolute path')
+  if (name === 'capability' && !/^(?:CAP_[A-Z_]+|ALL)$/.test(value))
+    refuse('write a capability like CAP_NET_ADMIN')
+}
+
+/** Returns whether the caller has this grant, or one that includes it. */
+export function hasGrant({ isAdmin, grants }: ApiCaller, needed: string): boolean {
+  return (
+    isAdmin ||
+    grants.some(
+      (grant) =>
+        grant === needed ||
+        (grant === 'privileged' && !NAME_GRANTS.test(needed)) ||
+        (needed.startsWith(`${grant}=`) && !grant.includes('=')) ||
+        (grant.startsWith('host-path=') && needed === grant + READ_ONLY) ||
+        (NAME_GRANTS.test(grant) && grant.endsWith('*') && needed.startsWith(grant.slice(0, -1))),
+    )
+  )
+}
+
+/** Throws SwarmError `permission-denied` that names the missing grants, if there are any. */
+export function checkGrants(caller: ApiCaller, needed: readonly string[], action: string): void {
+  const missing = [...new Set(needed)].filter((grant) => !hasGrant(caller, grant))
+  if (missing.length === 0) return
+  const flags = missing.map((grant) => `--grant ${grant}`).join(' ')
+  throw newDenial(caller, `may not ${action}: this needs a token with ${flags}`)
+}
+
+/** Returns the grants that the caller needs to decide what runs in a container with this spec. */
+export function listNeededGrants(
+  view: View,
+  caller: ApiCaller,
+  task: TaskSpec | undefined,
+): readonly string[] {
+  if (task === undefined) return []
+  return [
+    ...listHostGrants(task),
+    ...task.networks.flatMap(({ target }) => listAttachmentGrants(view, caller, target)),
+    ...(isScoped(caller) ? listForeignGrants(view, caller, task) : []),
+  ]
+}
+
+function listHostGrants({ container, logDriver }: TaskSpec): readonly string[] {
+  if (container === undefined) return []
+  const { seccompUnconfined, seccompProfile, apparmorDisabled, selinux } = container
+  const isUnconfined =
+    seccompUnconfined || seccompProfile !== '' || apparmorDisabled || selinux !== undefined
+  return [
+    ...(container.privileged ? ['privileged'] : []),
+    ...(isUnconfined ? ['unconfined'] : []),
+    ...(container.pidHost || container.ipcHost ? ['host-namespaces'] : []),
+    // The node connects to the log server as root, and reads the files that the options name.
+    ...(isServerDriver(logDriver?.name ?? '') ? ['log-server'] : []),
+    ...container.capabilityAdd.map((name) => `capability=${name}`),
+    ...container.devices.map(({ pathOnHost }) => `device=${pathOnHost}`),
+    ...container.mounts.flatMap(listMountGrants),
+  ]
+}
+
+function listMountGrants(mount: Mount): readonly string[] {
+  if (mount.type !== 'bind') return listVolumeGrants(mount.volumeOptions)
+  if (API_SOCKETS.includes(mount.source)) return ['api-socket']
+  const isReadOnly = mount.readOnly && !mount.readOnlyNonRecursive
+  // A writable mount of a path that ends with the suffix must not match a read-only grant.
+  if (mount.source.includes(TEMPLATE) || mount.source.endsWith(READ_ONLY)) return ['host-path']
+  return [`host-path=${mount.source}${isReadOnly ? READ_ONLY : ''}`]
+}
+
+/** Returns the grants for a volume with these driver options, which are arguments of mount(8). */
+export function listVolumeGrants(options: ReadonlyMap<string, string>): readonly string[] {
+  if (options.size === 0) return []
+  const { type = '', device = '', o = '' } = Object.fromEntries(options)
+  if (`${type}${device}${o}`.includes(TEMPLATE) || device.endsWith(READ_ONLY)) return ['host-path']
+  const flags = o.split(',')
+  if (flags.every((flag) => ['bind', 'rbind', 'ro', 'rw'].includes(flag)) && o.includes('bind'))
+    return [`host-path=${device}`]
+  // With `bind` or `move`, mount(8) ignores the type and takes the device as a path of the host.
+  const isRemote = REMOTE_TYPES.includes(type) && !/bind|move|remount|loop|x-/i.test(o)
+  return isRemote ? ['remote-volumes'] : ['host-path']
+}
+
+/** Returns the grants for a network that is connected to the networks or ports of the hosts. */
+export function listNetworkGrants(spec: NetworkSpec | undefined): readonly string[] {
+  return spec?.driver === 'overlay' && !spec.ingress ? [] : ['host-network']
+}
+
+function listAttachmentGrants(view: View, caller: ApiCaller, target: string): readonly string[] {
+  if (target === HOST_NETWORK) return ['host-network']
+  const { spec } = view.networks.get(target) ?? {}
+  const byName = `network=${spec?.annotations?.name ?? target}`
+  if (hasGrant(caller, byName)) return []
+  const isOwn = isInScope(caller, spec?.annotations?.labels) && listNetworkGrants(spec).length === 0
+  return isOwn ? [] : [byName]
+}
+
+/** Returns the grants for the secrets, configs and volumes that are outside the caller's scope. */
+function listForeignGrants(view: View, caller: ApiCaller, task: TaskSpec): readonly string[] {
+  const files = (['secret', 'config'] as const).flatMap((kind) =>
+    listReferences({ task }, kind).flatMap(({ id, name }) => {
+      const { annotations } = view[REFERENCE_TABLES[kind]].get(id)?.spec ?? {}
+      return isInScope(caller, annotations?.labels) ? [] : [`${kind}=${annotations?.name ?? name}`]
+    }),
+  )
+  const volumes = (task.container?.mounts ?? [])
+    .filter(({ type, source }) => type === 'volume' && source !== '')
+    .filter(({ source }) => !isOwnName(view, caller, source))
+    .map(({ source }) => `volume=${source}`)
+  return [...files, ...volumes]
+}
+
+/**
+ * Returns whether a name belongs to one of the caller's stacks. Docker's clients name the objects
+ * of a stack `STACK_NAME`. Volumes are not stored by the managers, so only their names tell their
+ * stack.
+ */
+export function isOwnName(view: View, caller: ApiCaller, name: string): boolean {
+  return (
+    caller.stacks.some((stack) => name.startsWith(`${stack}_`)) &&
+    findForeignStack(view, caller, name) === undefined
+  )
+}
+
+/**
+ * Returns another stack to which the name may belong. If the stacks `shop` and `shop_eu` exist,
+ * `shop_eu_data` belongs to the second one.
+ */
+export function findForeignStack(view: View, caller: ApiCaller, name: string): string | undefined {
+  const own = caller.stacks.filter((stack) => name.startsWith(`${stack}_`))
+  const ownLength = Math.max(0, ...own.map((stack) => stack.length))
+  const [fixed = '', template] = name.toLowerCase().split(TEMPLATE)
+  for (const service of view.services.list()) {
+    const stack = findStackName(service) ?? ''
+    if (stack.length <= ownLength || isInScope(caller, service.spec?.annotations?.labels)) continue
+    const prefix = `${stack.toLowerCase()}_`
+    if (fixed.startsWith(prefix) || (template !== undefined && prefix.startsWith(fixed)))
+      return stack
+  }
+  return undefined
+}
