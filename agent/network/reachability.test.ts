@@ -3,6 +3,7 @@
  * answering, and some answer again after a while.
  */
 import { expect, test } from 'vitest'
+import { newSeededRandom } from '../../lib/random.ts'
 import { emptyEndpoint } from '../../proto/gen/dispatcher.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
 import { network } from '../../test/build.ts'
@@ -16,13 +17,14 @@ const STEP_MS = 10
  * within 10 ms, and all others stay silent.
  */
 class Net {
-  readonly reachability = new Reachability()
-  readonly answering: Set<string> = new Set([NEAR, FAR])
+  readonly reachability = new Reachability(newSeededRandom(1))
+  readonly answering: Set<string>
   nowMs = 0
   probes = 0
 
   constructor(peers: readonly string[] = [NEAR, FAR]) {
-    this.reachability.setPeers(new Set(peers), 0)
+    this.answering = new Set(peers)
+    this.reachability.setPeers({ addresses: new Set(peers), nodeCount: peers.length }, 0)
   }
 
   pass(ms: number): void {
@@ -84,15 +86,54 @@ test('a node that never answered is used normally', () => {
   expect(net.reachability.unreachable.size).toBe(0)
 })
 
-test('each node gets one probe a second, and at most a hundred from many peers together', () => {
-  const few = new Net()
-  few.pass(10_000)
-  expect(few.probes).toBeLessThanOrEqual(20)
+test('each node gets one probe a second', () => {
+  const net = new Net()
 
-  const many = new Net(Array.from({ length: 500 }, (_, at) => `10.0.${at >> 8}.${at & 255}`))
-  for (let at = 0; at < 500; at++) many.answering.add(`10.0.${at >> 8}.${at & 255}`)
-  many.pass(10_000)
-  expect(many.probes).toBeLessThanOrEqual(1_500)
+  net.pass(10_000)
+
+  expect(net.probes).toBeLessThanOrEqual(20)
+})
+
+const listAddresses = (count: number): readonly string[] =>
+  Array.from({ length: count }, (_, at) => `10.0.${at >> 8}.${at & 255}`)
+
+test.each([200, 500, 1_000])('among %i nodes, a silent one is skipped within 1.8 s', (count) => {
+  const net = new Net([FAR, ...listAddresses(count - 1)])
+  net.pass(2_000)
+
+  for (let phaseMs = 0; phaseMs < 1_300; phaseMs += 90) {
+    net.pass(phaseMs)
+    net.answering.delete(FAR)
+    expect(net.until(true)).toBeLessThanOrEqual(1_800)
+    expect([...net.reachability.unreachable]).toEqual([FAR])
+    net.answering.add(FAR)
+    net.until(false)
+  }
+})
+
+test.each([1_000, 1_500])('a node sends at most 770 probes a second to %i nodes', (count) => {
+  const net = new Net(listAddresses(count))
+
+  net.pass(count * 13)
+
+  expect(net.probes / (net.nowMs / 1_000)).toBeLessThanOrEqual(770)
+})
+
+test('1,000 nodes that probe the same node stay within the limits of its kernel', () => {
+  const random = newSeededRandom(1)
+  const nodes = Array.from({ length: 1_000 }, () => new Reachability(random))
+  for (const node of nodes) node.setPeers({ addresses: new Set([FAR]), nodeCount: 1_000 }, 0)
+  const counts: number[] = []
+
+  for (let nowMs = 0; nowMs < 4_000; nowMs += 20) {
+    const asking = nodes.filter((node) => node.takeDue(nowMs).length > 0)
+    for (const node of asking) node.noteAnswer(FAR, nowMs)
+    counts.push(asking.length)
+  }
+
+  // Linux answers 50 probes at once, and 1,000 a second.
+  expect(Math.max(...counts)).toBeLessThan(50)
+  expect(counts.reduce((sum, count) => sum + count) / 4).toBeLessThan(800)
 })
 
 function table(places: readonly (readonly [service: string, nodeAddr: string])[]): NetworkTable {
@@ -121,7 +162,7 @@ test('tasks of unreachable nodes are skipped while others of the service serve',
     ]),
   ]
 
-  expect([...listPeers(tables, 'n1')]).toEqual([FAR])
+  expect(listPeers(tables, 'n1')).toEqual({ addresses: new Set([FAR]), nodeCount: 1 })
   expect(servingIn(skipUnreachable(tables, new Set([FAR])))).toEqual(['t0', 't2'])
   expect(skipUnreachable(tables, new Set([NEAR]))[0]).toBe(tables[0])
 })

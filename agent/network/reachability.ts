@@ -6,6 +6,7 @@
  * because a firewall may drop the probes. This file schedules the probes, and
  * `node/keeper/peer-probe.ts` sends them.
  */
+import type { Random } from '../../lib/random.ts'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
 
@@ -15,15 +16,22 @@ import type { NetworkTable } from '../../proto/network-table.ts'
  */
 const PERIOD_MS = 1_000
 /**
- * With many nodes, each node is probed less often. The interval between two probes of a node is
- * then this time multiplied by the number of nodes. So this host sends at most a hundred probes a
- * second.
+ * In a large swarm, the interval between two probes of a node is this time multiplied by the number
+ * of nodes. So a host sends and receives at most 770 probes a second. Linux answers at most 1,000 a
+ * second (`icmp_msgs_per_sec`). With 1,000 nodes, a silent node is still noticed within 1.8 s.
  */
-const PERIOD_PER_PEER_MS = 10
+const PERIOD_PER_NODE_MS = 1.3
 /** How long to wait for an answer before a probe is repeated, in milliseconds. */
 const PATIENCE_MS = 120
 /** A node counts as unreachable after more than this many consecutive probes without an answer. */
 const MISSES_MAX = 4
+
+export type Peers = {
+  /** The addresses of the nodes to probe. */
+  readonly addresses: ReadonlySet<string>
+  /** How many nodes share a network with this node. Each of them may probe the same addresses. */
+  readonly nodeCount: number
+}
 
 type Peer = {
   hasAnswered: boolean
@@ -38,7 +46,13 @@ type Peer = {
 
 export class Reachability {
   readonly #peers: Map<string, Peer> = new Map()
+  readonly #random: Random
   #unreachable: ReadonlySet<string> = new Set()
+  #periodMs = PERIOD_MS
+
+  constructor(random: Random) {
+    this.#random = random
+  }
 
   /** Addresses of the nodes that have stopped answering. */
   get unreachable(): ReadonlySet<string> {
@@ -47,19 +61,28 @@ export class Reachability {
 
   /** The time of the next probe. Undefined if there are no nodes to probe. */
   get dueMs(): number | undefined {
-    const times = [...this.#peers.values()].map(({ dueMs }) => dueMs)
-    return times.length === 0 ? undefined : Math.min(...times)
+    let firstMs = Infinity
+    for (const { dueMs } of this.#peers.values()) firstMs = Math.min(firstMs, dueMs)
+    return firstMs === Infinity ? undefined : firstMs
   }
 
-  setPeers(addresses: ReadonlySet<string>, nowMs: number): void {
+  setPeers({ addresses, nodeCount }: Peers, nowMs: number): void {
+    const roundMs = nodeCount * PERIOD_PER_NODE_MS
+    this.#periodMs = Math.max(PERIOD_MS, roundMs)
     for (const address of this.#peers.keys())
-      if (!addresses.has(address)) this.#peers.delete(address)
-    for (const address of addresses)
-      if (!this.#peers.has(address))
-        this.#peers.set(address, {
-          ...{ hasAnswered: false, misses: 0, askedMs: nowMs, roundTripMs: Infinity, dueMs: nowMs },
-        })
-    this.#judge()
+      if (!addresses.has(address)) {
+        this.#peers.delete(address)
+        this.#mark(address, false)
+      }
+    for (const address of addresses) {
+      if (this.#peers.has(address)) continue
+      // All nodes learn of a new peer at the same time, but its kernel answers only 50 probes at
+      // once. So each node starts at a random time.
+      const dueMs = nowMs + this.#random.integer(Math.floor(roundMs) + 1)
+      this.#peers.set(address, {
+        ...{ hasAnswered: false, misses: 0, askedMs: nowMs, roundTripMs: Infinity, dueMs },
+      })
+    }
   }
 
   /**
@@ -67,17 +90,18 @@ export class Reachability {
    * the node counts as unreachable.
    */
   takeDue(nowMs: number): readonly string[] {
-    const due = [...this.#peers].filter(([, peer]) => peer.dueMs <= nowMs)
-    const periodMs = this.#periodMs()
-    for (const [, peer] of due) {
+    const due: string[] = []
+    for (const [address, peer] of this.#peers) {
+      if (peer.dueMs > nowMs) continue
       if (peer.misses === 0) peer.askedMs = nowMs
       peer.misses++
       const patienceMs = peer.hasAnswered ? 2 * peer.roundTripMs : 0
       const isLost = peer.misses > MISSES_MAX
-      peer.dueMs = nowMs + (isLost ? periodMs : Math.max(PATIENCE_MS, patienceMs))
+      peer.dueMs = nowMs + (isLost ? this.#periodMs : Math.max(PATIENCE_MS, patienceMs))
+      this.#mark(address, isLost && peer.hasAnswered)
+      due.push(address)
     }
-    this.#judge()
-    return due.map(([address]) => address)
+    return due
   }
 
   noteAnswer(address: string, nowMs: number): void {
@@ -86,41 +110,36 @@ export class Reachability {
     peer.roundTripMs = Math.min(peer.roundTripMs, nowMs - peer.askedMs)
     peer.hasAnswered = true
     peer.misses = 0
-    peer.dueMs = nowMs + this.#periodMs()
-    this.#judge()
-  }
-
-  #periodMs(): number {
-    return Math.max(PERIOD_MS, this.#peers.size * PERIOD_PER_PEER_MS)
+    peer.dueMs = nowMs + this.#periodMs
+    this.#mark(address, false)
   }
 
   /**
    * Updates the set of unreachable nodes. It is a new object only if its content has changed, so
    * that callers can notice a change by comparing the objects.
    */
-  #judge(): void {
-    const lost = [...this.#peers].filter(
-      ([, { hasAnswered, misses }]) => hasAnswered && misses > MISSES_MAX,
-    )
-    const isSame =
-      lost.length === this.#unreachable.size &&
-      lost.every(([address]) => this.#unreachable.has(address))
-    if (!isSame) this.#unreachable = new Set(lost.map(([address]) => address))
+  #mark(address: string, isUnreachable: boolean): void {
+    if (this.#unreachable.has(address) === isUnreachable) return
+    const unreachable = new Set(this.#unreachable)
+    if (isUnreachable) unreachable.add(address)
+    else unreachable.delete(address)
+    this.#unreachable = unreachable
   }
 }
 
-/**
- * Returns the addresses of all other nodes that run tasks which accept connections on these
- * networks.
- */
-export function listPeers(tables: readonly NetworkTable[], nodeId: string): ReadonlySet<string> {
-  const peers = new Set<string>()
+/** Returns all other nodes that run tasks which accept connections on these networks. */
+export function listPeers(tables: readonly NetworkTable[], nodeId: string): Peers {
+  const addresses = new Set<string>()
+  const nodes = new Set<string>()
   for (const { endpoints } of tables) {
     const own = endpoints.get(nodeId)?.nodeAddr
-    for (const { serving, nodeAddr } of endpoints.values())
-      if (serving && nodeAddr !== '' && nodeAddr !== own) peers.add(nodeAddr)
+    for (const { serving, nodeAddr } of endpoints.values()) {
+      if (nodeAddr === '' || nodeAddr === own) continue
+      nodes.add(nodeAddr)
+      if (serving) addresses.add(nodeAddr)
+    }
   }
-  return peers
+  return { addresses, nodeCount: nodes.size }
 }
 
 /**

@@ -380,7 +380,7 @@ export class KeeperHost implements Host {
   async removeNetwork(kept: ReadonlySet<string> = new Set()): Promise<void> {
     this.#told = undefined
     this.#tables = []
-    this.#probe.setPeers(new Set())
+    this.#probe.setPeers({ addresses: new Set(), nodeCount: 0 })
     for (const taskId of this.#network.published.keys())
       if (isIngressPortId(taskId)) await this.closePorts(taskId)
     if (kept.size > 0) {

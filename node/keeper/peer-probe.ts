@@ -7,7 +7,8 @@
  */
 import { createSocket, type Socket } from 'node:dgram'
 import { isIPv6 } from 'node:net'
-import { Reachability } from '../../agent/network/reachability.ts'
+import { type Peers, Reachability } from '../../agent/network/reachability.ts'
+import { systemRandom } from '../io/random.ts'
 
 /**
  * The UDP port to which this node sends probes, which test whether other nodes answer. Raft uses
@@ -27,7 +28,7 @@ const TICK_MS = 20
 const REFUSED = 'ECONNREFUSED'
 
 export class PeerProbe {
-  readonly #reachability = new Reachability()
+  readonly #reachability = new Reachability(systemRandom)
   readonly #sockets: Map<string, Socket> = new Map()
   readonly #onChange: () => void
   #known: ReadonlySet<string> = this.#reachability.unreachable
@@ -43,11 +44,9 @@ export class PeerProbe {
     return this.#reachability.unreachable
   }
 
-  /**
-   * Sets the addresses of the nodes that are probed to find out whether they can be reached. If the
-   * set is empty, all sockets are closed.
-   */
-  setPeers(addresses: ReadonlySet<string>): void {
+  /** Sets the nodes that are probed. Without any, all sockets are closed. */
+  setPeers(peers: Peers): void {
+    const { addresses } = peers
     for (const [address, socket] of this.#sockets)
       if (!addresses.has(address)) {
         this.#sockets.delete(address)
@@ -55,7 +54,7 @@ export class PeerProbe {
       }
     for (const address of addresses)
       if (!this.#sockets.has(address)) this.#sockets.set(address, this.#open(address))
-    this.#reachability.setPeers(addresses, performance.now())
+    this.#reachability.setPeers(peers, performance.now())
     // The new list of nodes may change which nodes are unreachable. `onChange` is not called in
     // this case, because the caller of this function reads the unreachable nodes itself afterwards.
     this.#known = this.#reachability.unreachable
