@@ -382,6 +382,8 @@ export class Node {
         request.advertiseAddr === ''
           ? advertiseAddr
           : resolveAdvertise(request.advertiseAddr, parseAddress(listenAddr, 0))
+      if (request.advertiseAddr !== '')
+        this.#identity.record({ overriddenSetting: this.#options.config.advertiseAddr })
       await this.#manager.force(identity, addr)
     })
     return identity.claims.nodeId
@@ -548,6 +550,7 @@ export class Node {
       raftListenAddr: config.raftListen,
       advertiseAddr: resolveAdvertise(advertise, listen),
       advertiseLink: '',
+      overriddenSetting: request.advertiseAddr === '' ? '' : config.advertiseAddr,
       dataPathAddr: resolveDataPath(request.dataPathAddr),
       managers,
     }

@@ -47,6 +47,12 @@ export type NodeRecord = {
    */
   readonly advertiseLink: string
   /**
+   * The daemon's setting `advertise-addr` at the time when `init` or `join` was given an address of
+   * its own. That address has priority until the setting changes. Undefined in the records of
+   * version 0.1.0.
+   */
+  readonly overriddenSetting?: string
+  /**
    * The IP address to which other nodes send packets of overlay networks. If empty, other nodes use
    * the address from which this node connects to managers.
    */
@@ -187,6 +193,9 @@ function parseRecord(text: string, folder: string): NodeRecord {
       raftListenAddr: fields.text('raftListenAddr'),
       advertiseAddr: fields.text('advertiseAddr'),
       advertiseLink: fields.has('advertiseLink') ? fields.text('advertiseLink') : '',
+      ...(fields.has('overriddenSetting') && {
+        overriddenSetting: fields.text('overriddenSetting'),
+      }),
       dataPathAddr: fields.text('dataPathAddr'),
       managers: fields.texts('managers'),
     }

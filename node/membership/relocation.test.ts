@@ -4,7 +4,8 @@ import { expect, test } from 'vitest'
 import type { NodeRecord } from '../identity/identity.ts'
 import { findRelocation } from './relocation.ts'
 
-const RECORD: NodeRecord = {
+/** A record of version 0.1.0, which does not say whether the setting was overridden. */
+const RELEASED: NodeRecord = {
   ...{ raftId: 1, epoch: 1, shutOutBy: 0, managers: [] },
   listenAddr: '0.0.0.0:2377',
   raftListenAddr: '0.0.0.0:7946',
@@ -12,6 +13,7 @@ const RECORD: NodeRecord = {
   advertiseLink: 'eth0',
   dataPathAddr: '',
 }
+const RECORD: NodeRecord = { ...RELEASED, overriddenSetting: '' }
 
 /**
  * Returns the network interfaces of a fake machine. The keys are their names, and the values their
@@ -50,6 +52,20 @@ test.each<
   ['a setting with a port', {}, '10.0.0.9:99', { eth0: ['10.0.0.9'] }, '10.0.0.9:99'],
   ['a setting that names an interface', {}, 'eth1', { eth1: ['10.0.1.9'] }, '10.0.1.9:2377'],
   ['a setting that names one without address', {}, 'eth1', { eth1: [] }, '10.0.0.1:2377'],
+  [
+    'a setting that init has overridden',
+    { overriddenSetting: '10.0.1.9' },
+    '10.0.1.9',
+    { eth0: ['10.0.0.1'], eth1: ['10.0.1.9'] },
+    '10.0.0.1:2377',
+  ],
+  [
+    'a setting that has changed since init overrode it',
+    { overriddenSetting: '10.0.1.8' },
+    '10.0.1.9',
+    { eth0: ['10.0.0.1'], eth1: ['10.0.1.9'] },
+    '10.0.1.9:2377',
+  ],
 ])('%s', (_, record, setting, interfaces, expected) => {
   const before = { ...RECORD, ...record }
 
@@ -67,4 +83,14 @@ test('other listeners on the old address move too', () => {
     ...{ advertiseAddr: '10.0.0.9:2377', advertiseLink: 'eth0', dataPathAddr: '10.0.0.9' },
     ...{ listenAddr: '10.0.0.9:2377', raftListenAddr: '10.0.0.9:7946' },
   })
+})
+
+test.each([
+  ['keeps an address that it still has', ['10.0.0.1', '10.0.0.9'], '10.0.0.1:2377'],
+  ['uses its setting if the address is gone', ['10.0.0.9'], '10.0.0.9:2377'],
+])('an upgraded node %s', (_, eth0, expected) => {
+  const after = { ...RELEASED, ...findRelocation(RELEASED, '10.0.0.9', links({ eth0 })) }
+
+  expect(after.advertiseAddr).toBe(expected)
+  expect(findRelocation(after, '10.0.0.9', links({ eth0 }))).toBeUndefined()
 })

@@ -1,9 +1,10 @@
 /**
  * Detects that this node has a new address. Reasons are a new DHCP lease, a moved machine, a site
  * with new addresses, or changed settings. The daemon checks this at its start and while it runs,
- * and then informs the managers (`role-changes.ts`). The setting `--advertise-addr` has priority.
- * Without it, the node uses the new address of the network interface that had its old address. If
- * the old address never belonged to an interface, the node is behind NAT and keeps that address.
+ * and then informs the managers (`role-changes.ts`). The setting `--advertise-addr` has priority,
+ * unless `init` or `join` has overridden it. Without the setting, the node uses the new address of
+ * the network interface that had its old address. If the old address never belonged to an
+ * interface, the node is behind NAT and keeps that address.
  */
 import { isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
@@ -22,6 +23,26 @@ export function findRelocation(
   record: NodeRecord,
   setting: string,
   interfaces: Interfaces = networkInterfaces(),
+): Partial<NodeRecord> | undefined {
+  const overriddenSetting = findOverridden(record, setting, interfaces)
+  const move = findMove(record, setting === overriddenSetting ? '' : setting, interfaces)
+  return overriddenSetting === record.overriddenSetting ? move : { ...move, overriddenSetting }
+}
+
+/** Returns the setting if the node's recorded address has priority, or else an empty string. */
+function findOverridden(record: NodeRecord, setting: string, interfaces: Interfaces): string {
+  if (record.overriddenSetting !== undefined)
+    return record.overriddenSetting === setting ? setting : ''
+  // Version 0.1.0 did not record an override. An upgrade keeps an address that the node still has.
+  const isPresent = linkOf(parseAddress(record.advertiseAddr, 0).host, interfaces) !== undefined
+  const isOther = findAdvertised(record, setting, interfaces) !== record.advertiseAddr
+  return isPresent && isOther ? setting : ''
+}
+
+function findMove(
+  record: NodeRecord,
+  setting: string,
+  interfaces: Interfaces,
 ): Partial<NodeRecord> | undefined {
   const before = parseAddress(record.advertiseAddr, 0)
   const advertiseAddr = findAdvertised(record, setting, interfaces)
