@@ -1,11 +1,14 @@
 /**
- * Tests the installer on a host without systemd. The host consists of namespaces with empty folders
- * in place of those that the installer changes, so nothing remains on this machine.
+ * Tests the installer on hosts with and without systemd. A host consists of namespaces with empty
+ * folders in place of those that the installer changes, so nothing remains on this machine.
  */
 import { execFileSync, spawnSync } from 'node:child_process'
-import { mkdtempSync, rmSync } from 'node:fs'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { buildImage, busyboxLayer, formatOciArchive } from '../../deploy/quickstart/image.ts'
 import { makeRelease } from '../../deploy/release.ts'
+import { newCgroup, removeCgroupTree, SYSTEMD_HOST } from './systemd-host.ts'
 
 const STATE = '/var/lib/install-test'
 const PREPARE = `
@@ -16,12 +19,12 @@ mount -t overlay overlay -o lowerdir=/etc,upperdir=/run/upper,workdir=/run/work 
 ip link set lo up
 export PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 install="$1/deploy/install.sh"
-until_answered() {
-  for attempt in $(seq 300); do
-    if tsswarm info >/dev/null 2>&1; then return; fi
+until_true() {
+  for attempt in $(seq 600); do
+    if "$@" >/dev/null 2>&1; then return; fi
     sleep 0.1
   done
-  echo 'the daemon does not answer'
+  echo "this command still fails: $*" >&2
   exit 1
 }
 # Prints the programs of the release, and containerd.
@@ -47,16 +50,16 @@ afterAll(() => {
  * Runs the script on a new simulated host and returns its output. When the script ends, all
  * processes that it started end too.
  */
-function run(script: string): string {
+function run(script: string, variables: NodeJS.ProcessEnv = {}): string {
   const { status, stdout, stderr } = spawnSync(
     'unshare',
     [
       ...['--mount', '--pid', '--net', '--fork', '--mount-proc', '--kill-child'],
       ...['sh', '-c', PREPARE + script, 'sh', root],
     ],
-    { encoding: 'utf8' },
+    { encoding: 'utf8', env: { ...process.env, ...variables } },
   )
-  expect({ status, stderr }).toMatchObject({ status: 0 })
+  expect(status, stdout + stderr).toBe(0)
   return stdout
 }
 
@@ -64,7 +67,7 @@ test('without systemd, the installer explains how to start and restart the daemo
   const parts = run(`
 $install
 tsswarm daemon --state-dir ${STATE} >/run/log 2>&1 &
-until_answered
+until_true tsswarm info
 list_programs
 echo ====
 $install >/run/said
@@ -73,7 +76,7 @@ sed -n 's/^  kill/kill/p' /run/said >/run/restart
 sh /run/restart
 wait
 tsswarm daemon --state-dir ${STATE} >/run/log 2>&1 &
-until_answered
+until_true tsswarm info
 echo ====
 $install --uninstall
 list_programs
@@ -88,3 +91,84 @@ ls /usr/local/bin /opt
   )
   expect(parts[2]).toMatch(/^Removed tsswarm\. [^\n]*\n\/opt:\n\n\/usr\/local\/bin:\n$/)
 }, 180_000)
+
+test('the installer installs tini if the host has no init program for containers', () => {
+  // The script hides the init programs of this machine, and replaces apt by a program that reports
+  // what it should install.
+  const output = run(`
+for program in /usr/bin/docker-init /usr/bin/tini-static /usr/bin/catatonit \\
+  /usr/libexec/docker/docker-init /usr/libexec/podman/catatonit; do
+  [ ! -e $program ] || mount --bind /dev/null $program
+done
+mkdir /usr/local/bin
+cat >/usr/local/bin/apt-get <<'END'
+#!/bin/sh
+case $* in
+  'install -y'*)
+    for package; do :; done
+    echo "apt installs $package" >>/run/apt
+    [ -e /run/offline ] || ln -s /bin/true /usr/local/bin/tini-static ;;
+esac
+END
+chmod +x /usr/local/bin/apt-get
+touch /run/offline
+$install
+rm /run/offline
+for round in 1 2; do
+  echo ====
+  : >/run/apt
+  $install
+  cat /run/apt
+done
+`).split('====\n')
+
+  expect(output[0]).toMatch(/rejects tasks of services with "init: true".*is installed/s)
+  expect(output[1]).toMatch(/^tsswarm \S+ is installed.*\napt installs tini\n$/s)
+  expect(output[2]).toMatch(/^tsswarm \S+ is installed/)
+  expect(output[2]).not.toContain('apt installs')
+}, 180_000)
+
+/**
+ * A container that records its signals. After its stop signal, it needs a second to end. This is
+ * only possible if nothing else stops it in the meantime.
+ */
+const POLITE = `trap "echo TERM >>/notes/$0" TERM
+trap "echo USR1 >>/notes/$0; sleep 1; echo done >>/notes/$0; exit" USR1
+echo started >>/notes/$0
+while :; do sleep 1000 & wait; done`
+
+test('with systemd, containers survive a restart of the units, and get their own signal and grace period at a shutdown', () => {
+  const image = buildImage({ name: 'box:1', layers: [busyboxLayer()], config: {} })
+  writeFileSync(join(folder, 'box.tar'), formatOciArchive([image]))
+  const cgroup = newCgroup()
+  onTestFinished(() => vi.waitFor(() => removeCgroupTree(cgroup), { timeout: 30_000 }))
+
+  const output = run(
+    `${SYSTEMD_HOST}
+boot
+inside $install >/dev/null
+until_true tsswarm info
+export DOCKER_HOST=unix:///run/tsswarm/docker.sock
+mkdir /run/notes
+flags='--stop-signal USR1 --mount type=bind,source=/run/notes,target=/notes'
+{
+  docker load --input ${folder}/box.tar
+  tsswarm init --advertise-addr 127.0.0.1
+  tsswarm service create --detach $flags --stop-grace-period 1m box:1 /bin/sh -c "$POLITE" task
+  docker run --detach $flags --stop-timeout 60 box:1 /bin/sh -c "$POLITE" standalone
+} >/dev/null
+until_true test -s /run/notes/task -a -s /run/notes/standalone
+inside systemctl restart tsswarm-keeper tsswarm
+until_true sh -c 'tsswarm service ls | grep 1/1'
+echo scopes: $(ls -d $CGROUP/tsswarm.slice/*.scope | wc -l)
+cat /run/notes/*
+echo ====
+inside systemctl start shutdown.target
+until_true sh -c '! test -e $CGROUP/system.slice/tsswarm.service'
+cat /run/notes/*
+`,
+    { CGROUP: cgroup, POLITE },
+  ).split('====\n')
+
+  expect(output).toEqual(['scopes: 2\nstarted\nstarted\n', 'started\nUSR1\ndone\n'.repeat(2)])
+}, 240_000)

@@ -1,0 +1,51 @@
+/**
+ * Shell code that starts a real systemd as the first process of new namespaces. This systemd knows
+ * only the units in /etc/systemd/system and a few empty targets, so it starts no service of this
+ * machine. It sees only its own cgroup, and cannot change the kernel's global settings.
+ */
+import { existsSync, mkdtempSync, readdirSync, rmdirSync } from 'node:fs'
+import { join } from 'node:path'
+
+/**
+ * Defines the shell function `boot`, which starts systemd in the cgroup `$CGROUP`, and `inside`,
+ * which runs a command on that host. The caller must have its own /etc and /run.
+ */
+export const SYSTEMD_HOST = `
+inside() { nsenter --target $systemd --mount --pid --uts --wd=/ -- "$@"; }
+boot() {
+  rm -rf /etc/systemd/system /run/units
+  mkdir -p /etc/systemd/system /run/units
+  for target in sysinit basic shutdown; do
+    printf '[Unit]\\nDefaultDependencies=no\\n' >/run/units/$target.target
+  done
+  printf '[Unit]\\nAllowIsolate=yes\\n' >/run/units/multi-user.target
+  sh -c 'echo $$ >$CGROUP/cgroup.procs; exec "$@"' sh \\
+    unshare --mount --pid --cgroup --uts --ipc --fork --mount-proc --kill-child sh -ec '
+      mount -t sysfs -o ro sysfs /sys
+      mount -t cgroup2 cgroup2 /sys/fs/cgroup
+      for folder in /proc/sys/*; do
+        [ $folder = /proc/sys/net ] || mount --bind -o ro $folder $folder
+      done
+      mount --bind /dev/null /dev/console
+      mount --make-rshared /
+      export container=test SYSTEMD_UNIT_PATH=/etc/systemd/system:/run/systemd/transient:/run/units
+      export SYSTEMD_GENERATOR_PATH=/run/none SYSTEMD_ENVIRONMENT_GENERATOR_PATH=/run/none
+      exec /lib/systemd/systemd --unit=multi-user.target --log-target=null
+    ' >/dev/null 2>&1 &
+  until_true test -S /run/systemd/private
+  systemd=$(cat $CGROUP/init.scope/cgroup.procs)
+  inside systemctl is-system-running --wait >/dev/null
+}
+`
+
+/** Creates an empty cgroup of version 2, and returns its folder. */
+export function newCgroup(): string {
+  const isUnified = existsSync('/sys/fs/cgroup/cgroup.controllers')
+  return mkdtempSync(join('/sys/fs/cgroup', isUnified ? '' : 'unified', 'tsswarm-systemd-'))
+}
+
+export function removeCgroupTree(folder: string): void {
+  for (const entry of readdirSync(folder, { withFileTypes: true }))
+    if (entry.isDirectory()) removeCgroupTree(join(folder, entry.name))
+  rmdirSync(folder)
+}
