@@ -15,7 +15,7 @@ import {
 } from '../command.ts'
 import { filterFlag, readFilters } from '../filters.ts'
 import { INSPECT_FLAGS, inspect } from '../inspect.ts'
-import { formatClosedNote } from '../service/closed-ports.ts'
+import { withClosedNote } from '../service/closed-ports.ts'
 import { CREATE_FLAGS, REFUSED, UPDATE_FLAGS, WAIT_FLAGS } from '../service/flags.ts'
 import {
   fetchNames,
@@ -202,7 +202,7 @@ export function printServices(world: World, flags: Flags, found: readonly Json[]
     compareNatural(textAt(a, 'Spec', 'Name'), textAt(b, 'Spec', 'Name')),
   )
   printListing(world, flags, {
-    rows: services.map((service) => rowOf(service, flags.has('no-trunc'))),
+    rows: services.map((service) => rowOf(service, flags.has('no-trunc'), world)),
     headings: HEADINGS,
     columns: [
       { cell: '{{.ID}}', weight: 1 },
@@ -226,7 +226,8 @@ export function printServices(world: World, flags: Flags, found: readonly Json[]
   })
 }
 
-function rowOf(service: Json, isFull: boolean): TemplateObject {
+function rowOf(service: Json, isFull: boolean, { columns }: World): TemplateObject {
+  const ports = formatPortRanges(listAt(service, 'Endpoint', 'Ports'))
   const labels = labelsAt(service, 'Spec', 'Labels')
   const max = numberAt(service, 'Spec', 'TaskTemplate', 'Placement', 'MaxReplicas')
   const image = textAt(service, 'Spec', 'TaskTemplate', 'ContainerSpec', 'Image')
@@ -238,7 +239,7 @@ function rowOf(service: Json, isFull: boolean): TemplateObject {
     Mode: modeName(service),
     Replicas: `${running}/${desired}${max > 0 ? ` (max ${max} per node)` : ''}${completions(service)}`,
     Image: isFull ? image : withoutDigest(image),
-    Ports: formatPortRanges(listAt(service, 'Endpoint', 'Ports')) + formatClosedNote(service),
+    Ports: withClosedNote(ports, service, columns !== undefined),
     Labels: [...labels].map(([key, value]) => `${key}=${value}`).join(','),
     Label: (key) => labels.get(String(key)) ?? '',
   }

@@ -1,6 +1,6 @@
 /** Tests the messages about a service's published ports that are not open on some nodes. */
 import { expect, test } from 'vitest'
-import { formatClosedNote, listClosedWarnings } from './closed-ports.ts'
+import { formatClosedNote, listClosedWarnings, withClosedNote } from './closed-ports.ts'
 
 const closedOn = (node: string) => ({
   ...{ Protocol: 'tcp', PublishedPort: 8086, NodeID: node, NodeName: node },
@@ -22,4 +22,13 @@ test('a warning names port, node and program', () => {
   expect([...listClosedWarnings({ ClosedPorts: [closedOn('h2')] }).values()]).toEqual([
     'warning: port 8086/tcp is not open on h2: httpd (pid 77) uses it',
   ])
+})
+
+test('on a terminal, the note comes before the ports', () => {
+  const service = { ClosedPorts: [closedOn('h2')] }
+  const note = '(not open on h2: httpd (pid 77) uses it)'
+
+  expect(withClosedNote('*:8086->80/tcp', service, true)).toBe(`${note} *:8086->80/tcp`)
+  expect(withClosedNote('*:8086->80/tcp', service, false)).toBe(`*:8086->80/tcp ${note}`)
+  expect(withClosedNote('*:8086->80/tcp', {}, true)).toBe('*:8086->80/tcp')
 })

@@ -7,6 +7,15 @@ import { type Json, listAt, numberAt, textAt } from '../../lib/json.ts'
 const NODES_MAX = 3
 
 /**
+ * Adds a note about closed ports to the list of a service's ports. On a terminal, the note comes
+ * first, because the end of a long cell is cut off there.
+ */
+export function withClosedNote(ports: string, service: Json, isTerminal: boolean): string {
+  const note = formatClosedNote(service)
+  return isTerminal ? `${note} ${ports}`.trim() : ports + note
+}
+
+/**
  * Returns a note such as ` (not open on h2: httpd (pid 77) uses it)`, or an empty string if all
  * ports are open.
  */

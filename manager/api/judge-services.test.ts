@@ -42,6 +42,17 @@ test('missing tasks are a problem with their last error', () => {
   ])
 })
 
+test('a task of a global service that waits for its restart is missing', () => {
+  const global = web({ spec: { mode: { kind: 'global', global: {} } } })
+  const tasks = [
+    { ...of('t1', { state: 'running' }), nodeId: 'h1' },
+    { ...of('t2', { state: 'failed', error: 'exit 1' }, 'shutdown'), nodeId: 'h2' },
+    { ...of('t3', { state: 'ready' }, 'ready'), nodeId: 'h2' },
+  ]
+
+  expect(judge(tasks, global)).toEqual([expect.stringMatching(/^problem .* 1 of 2 .*: exit 1$/)])
+})
+
 test('a registry that cannot be reached is a problem while tasks still wait for their image', () => {
   const error = 'registry reg.example:5000 cannot be reached: connection refused'
 

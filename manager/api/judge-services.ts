@@ -4,6 +4,7 @@
  * is down, this is a warning and not a problem, because the node is already reported as a problem.
  */
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
+import { isWanted } from '../../proto/task-state.ts'
 import { isJob } from '../model/mode.ts'
 import { nameOfNode } from '../model/node.ts'
 import type { View } from '../store/view.ts'
@@ -43,10 +44,11 @@ function judgeTasks(
   const mode = service.spec?.mode
   // Tasks on lost nodes are left out, because it is unknown whether they are still running.
   const wanted = tasks.filter(
-    ({ desiredState, lostClusterMs }) => desiredState === 'running' && lostClusterMs === 0,
+    ({ desiredState, lostClusterMs }) => isWanted(desiredState) && lostClusterMs === 0,
   )
   const running = wanted.filter(({ status }) => status?.state === 'running').length
-  const count = mode?.kind === 'replicated' ? mode.replicated.replicas : wanted.length
+  const nodeIds = new Set(wanted.map(({ nodeId }) => nodeId))
+  const count = mode?.kind === 'replicated' ? mode.replicated.replicas : nodeIds.size
   if (running >= count) return []
   const error = findError(tasks)
   const message = `"${name}" has ${running} of ${count} tasks running${error === '' ? '' : `: ${error}`}`

@@ -4,8 +4,10 @@
  * clients that connect to the port on one of these nodes reach another program or nothing at all.
  */
 import type { ClosedPort, Node, Service } from '../../proto/gen/objects.ts'
+import { isWanted } from '../../proto/task-state.ts'
 import type { View } from '../store/view.ts'
 import { listPorts } from './networks.ts'
+import { compareAge, getState } from './task.ts'
 
 export type PortClosedOn = { readonly port: ClosedPort; readonly node: Node }
 
@@ -32,6 +34,29 @@ export function findClosedPorts(
   return listPorts(service)
     .filter(({ publishMode }) => publishMode === 'ingress')
     .flatMap((port) => closed.get(keyOf(port)) ?? [])
+}
+
+/**
+ * Returns the ports in mode `host` because of which a task of the service is missing. Nodes do not
+ * describe such ports. Instead, the task fails with an error that begins with the port.
+ */
+export function findFailedHostPorts(view: View, service: Service): readonly PortClosedOn[] {
+  const ports = listPorts(service).filter(({ publishMode }) => publishMode === 'host')
+  if (ports.length === 0) return []
+  const tasks = [...view.tasks.by('service', service.id)].toSorted(compareAge)
+  const slots = Map.groupBy(tasks, ({ slot, nodeId }) => (slot === 0 ? nodeId : slot))
+  return [...slots.values()].flatMap((ofSlot) => {
+    const wanted = ofSlot.filter(({ desiredState }) => isWanted(desiredState))
+    if (wanted.length === 0 || wanted.some((task) => getState(task) === 'running')) return []
+    const { status, nodeId = '' } = ofSlot.findLast((task) => !wanted.includes(task)) ?? {}
+    const node = view.nodes.get(nodeId)
+    return ports.flatMap(({ protocol, publishedPort }) => {
+      const reason = status?.error ?? ''
+      if (node === undefined || !reason.startsWith(`port ${publishedPort}/${protocol} `)) return []
+      const user = /is in use on this node: (.+)/.exec(reason)?.[1]
+      return [{ node, port: { protocol, publishedPort, reason: user ?? reason } }]
+    })
+  })
 }
 
 function keyOf({

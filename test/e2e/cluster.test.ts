@@ -7,12 +7,21 @@ import { spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
+import { callApi } from '../../deploy/quickstart/api.ts'
 import { type Host, mustTsswarm, TSSWARM, waitFor } from '../../deploy/quickstart/cluster.ts'
 import { silentLog } from '../../lib/log.ts'
 import { KeeperClient } from '../../node/host/keeper-client.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import { readLogPieces, textOf } from '../log-pieces.ts'
-import { asJson, asList, type Cluster, joinTokens, openCluster, type TaskView } from './cluster.ts'
+import {
+  asJson,
+  asList,
+  type Cluster,
+  IMAGE,
+  joinTokens,
+  openCluster,
+  type TaskView,
+} from './cluster.ts'
 import { killBetweenPieces } from './keeper-kill.ts'
 
 const WAIT_MS = 60_000
@@ -65,6 +74,30 @@ test('each host runs one replica, and containers have the ids of their tasks', a
     expect(own.map((task) => task.containerId)).toEqual(own.map((task) => task.id))
   }
   await remove('spread')
+})
+
+test('Docker’s socket in a container leads to the daemon of its node, also after a restart', async () => {
+  const path = '/var/run/docker.sock'
+  const flags = ['--detach', '--name', 'proxy', '--mode', 'global', '--stop-signal', 'KILL']
+  const mount = `type=bind,source=${path},target=${path},readonly`
+  await mustTsswarm(first, 'service', 'create', ...flags, '--mount', mount, IMAGE)
+  const tasks = await cluster.untilRunning(first, 'proxy', 4)
+  const askNodeIds = (): Promise<readonly unknown[]> =>
+    Promise.all(
+      tasks.map(async ({ pid }) => {
+        const { body } = await callApi({ socket: `/proc/${pid}/root${path}`, path: '/info' })
+        return asJson(asJson(body)['Swarm'])['NodeID']
+      }),
+    )
+  const nodeIds = tasks.map(({ nodeId }) => nodeId)
+
+  expect(await askNodeIds()).toEqual(nodeIds)
+  await cluster.end(worker, 'SIGTERM')
+  await cluster.start(worker)
+  await cluster.untilReady(first, 4)
+
+  expect(await askNodeIds()).toEqual(nodeIds)
+  await remove('proxy')
 })
 
 test.each(['SIGTERM', 'SIGKILL'] as const)(

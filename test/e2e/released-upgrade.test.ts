@@ -4,7 +4,7 @@
  */
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { type Host, mustTsswarm, sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
 import { makeReleasedTree } from '../released-tree.ts'
 import { asJson, type Cluster, IMAGE, openCluster } from './cluster.ts'
@@ -135,4 +135,23 @@ test('all hosts are upgraded, one after the other', async () => {
   isLoaded = false
   await load
   expect(failures).toEqual([])
+})
+
+test('new tasks work on the networks that the released version has created', async () => {
+  const first = cluster.host(1)
+  const files = ['--secret', 'token', '--config', 'settings', '--publish', `${PORT + 1}:80`]
+  await mustTsswarm(first, ...CREATE, '--name', 'late', ...files, IMAGE)
+  const late = await cluster.untilRunning(first, 'late', 3)
+  const web = await cluster.listTasks(first, 'web')
+  expect(new Set(late.map(({ nodeId }) => nodeId)).size).toBe(3)
+
+  await vi.waitFor(
+    async () => {
+      for (const { pid } of late) expect(await runIn(pid, LOOK)).toBe(SEEN)
+      for (const { pid } of web) expect(await runIn(pid, LOOK.replaceAll('web', 'late'))).toBe(SEEN)
+      for (const { address } of cluster.hosts)
+        expect(await findWebFailure(address, PORT + 1)).toBeUndefined()
+    },
+    { timeout: 60_000, interval: 200 },
+  )
 })

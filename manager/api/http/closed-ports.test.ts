@@ -60,3 +60,29 @@ test('ports of a node that is down are not reported', async () => {
   expect((await client.ask('GET /services/web')).body).not.toHaveProperty('ClosedPorts')
   expect((await client.ask('GET /tasks/t1')).body).not.toHaveProperty('Status.Err')
 })
+
+test.each([
+  ['ready', [{ PublishedPort: 8_086, NodeName: 'h7', Reason: closed.reason }]],
+  ['running', undefined],
+] as const)(
+  'a port in mode host that made a task fail is listed only while no successor runs: %s',
+  async (state, expected) => {
+    const ports = [{ ...port, publishMode: 'host' } as const]
+    const own = { serviceId: 'web', slot: 1, nodeId: 'n7' }
+    const error = `port 8086/tcp is in use on this node: ${closed.reason}`
+    const backend = new TestBackend({
+      ...SMALL_WORLD,
+      nodes: [...(SMALL_WORLD.nodes ?? []), node({ id: 'n7', description: { hostname: 'h7' } })],
+      services: [service({ id: 'web', spec: { endpoint: { ...endpoint, ports } } })],
+      tasks: [
+        task({ id: 't1', ...own, desiredState: 'shutdown', status: { state: 'failed', error } }),
+        task({ id: 't2', ...own, desiredState: state, status: { state } }),
+      ],
+    })
+
+    const { body } = await new ApiClient(backend).ask('GET /services/web')
+
+    if (expected === undefined) expect(body).not.toHaveProperty('ClosedPorts')
+    else expect(body).toMatchObject({ ClosedPorts: expected })
+  },
+)

@@ -5,7 +5,12 @@
  * ignore.
  */
 import type { Service, Task } from '../../../proto/gen/objects.ts'
-import { findClosedPorts, listClosedPorts, type PortClosedOn } from '../../model/closed-ports.ts'
+import {
+  findClosedPorts,
+  findFailedHostPorts,
+  listClosedPorts,
+  type PortClosedOn,
+} from '../../model/closed-ports.ts'
 import type { View } from '../../store/view.ts'
 import { nameOf } from './held-networks.ts'
 import type { JsonObject } from './shape/objects.ts'
@@ -17,7 +22,7 @@ import type { JsonObject } from './shape/objects.ts'
 export function newClosedPortsWriter(view: View): (service: Service) => JsonObject {
   const closed = listClosedPorts(view)
   return (service) => {
-    const found = findClosedPorts(closed, service)
+    const found = [...findClosedPorts(closed, service), ...findFailedHostPorts(view, service)]
     if (found.length === 0) return {}
     return {
       ClosedPorts: found.map(({ port, node }) => ({

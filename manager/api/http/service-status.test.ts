@@ -57,3 +57,18 @@ test('a task that was replaced because its node is down does not count as runnin
 
   expect(status).toMatchObject({ RunningTasks: 1, DesiredTasks: 1 })
 })
+
+test('a global service desires one task on each node, also while the task waits for a restart', () => {
+  const agent = service({ id: 'agent', spec: { mode: { kind: 'global', global: {} } } })
+  const own = { serviceId: 'agent', slot: 0 } as const
+  const waiting = { ...own, desiredState: 'ready', status: { state: 'ready' } } as const
+  const tasks = [
+    task({ id: 'old', nodeId: 'n1', ...own, status: { state: 'running' } }),
+    task({ id: 'successor', nodeId: 'n1', ...waiting }),
+    task({ id: 'restart', nodeId: 'n2', ...waiting }),
+  ]
+
+  const status = serviceStatusToJson(storeWith({ services: [agent], tasks }).view(), agent)
+
+  expect(status).toMatchObject({ RunningTasks: 1, DesiredTasks: 2 })
+})

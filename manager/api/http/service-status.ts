@@ -19,8 +19,10 @@ export function countTasks(
   view: View,
   service: Service,
 ): { readonly running: number; readonly desired: number; readonly completed: number } {
+  const replicas = getReplicas(service)
   let running = 0
-  let desired = 0
+  // A node counts once, even if it has both an old task and its successor.
+  const desired = new Set<string>()
   const done = new Set<number | string>()
   // All tasks of the service are counted in this one loop. It creates no lists, because it must be
   // fast: clients read all services several times a second.
@@ -28,14 +30,14 @@ export function countTasks(
     const state = getState(task)
     if (state === 'running' && !isReplaced(view, task)) running++
     if (isOfOldIteration(task, service)) continue
-    if (isDesired(service, task, state)) desired++
+    if (replicas === undefined && isDesired(service, task, state)) desired.add(task.nodeId)
     // Each task of a job is counted only once. If its node was lost, the task may have completed a
     // second time on another node.
     if (state === 'complete') done.add(task.slot === 0 ? task.nodeId : task.slot)
   }
   return {
     running,
-    desired: getReplicas(service) ?? desired,
+    desired: replicas ?? desired.size,
     completed: service.jobStatus === undefined ? 0 : done.size,
   }
 }
@@ -49,9 +51,10 @@ function isReplaced(view: View, { lostClusterMs, desiredState, nodeId }: Task): 
   return !isWanted(desiredState) && view.nodes.get(nodeId)?.status?.state === 'down'
 }
 
+/** A task that waits for its restart delay is desired too, so a crashing task shows as missing. */
 function isDesired({ spec }: Service, { desiredState }: Task, state: TaskState): boolean {
   if (spec?.mode?.kind === 'globalJob') return isWanted(desiredState) && state !== 'complete'
-  return desiredState === 'running'
+  return isWanted(desiredState)
 }
 
 /**

@@ -1,0 +1,88 @@
+/**
+ * Tests a daemon that is started while the disk of its state directory is full. The only node is a
+ * manager, so the swarm works again only if this node recovers by itself.
+ */
+import { execFileSync, spawnSync } from 'node:child_process'
+import { statfsSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { type Host, tsswarm } from '../../deploy/quickstart/cluster.ts'
+import { type Cluster, openCluster } from './cluster.ts'
+
+let cluster: Cluster
+let host: Host
+
+beforeAll(async () => {
+  cluster = await openCluster(56, {
+    ...{ hosts: 1, managers: 1 },
+    prepare: async ({ stateDirectory }) => {
+      execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=2g,mode=0700', 'tmpfs', stateDirectory])
+    },
+  })
+  host = cluster.host(1)
+  await cluster.createService(host, { name: 'web' })
+})
+
+afterAll(() => cluster?.close())
+
+/** Shrinks the disk and fills the rest. Returns a function that makes space again. */
+function fillDisk(): () => void {
+  const { stateDirectory } = host
+  const resize = (size: string): void =>
+    void execFileSync('mount', ['-o', `remount,size=${size}`, stateDirectory])
+  const { blocks, bfree, bsize } = statfsSync(stateDirectory)
+  resize(String((blocks - bfree + 256) * bsize))
+  const args = ['if=/dev/zero', `of=${join(stateDirectory, 'filling')}`, 'bs=4K']
+  expect(spawnSync('dd', args, { encoding: 'utf8' }).stderr).toContain('No space left on device')
+  return () => resize('2g')
+}
+
+async function untilFullDiskIsReported(): Promise<void> {
+  await vi.waitFor(
+    async () => {
+      const { stdout, stderr } = await tsswarm(host, ['doctor'])
+      expect(stdout + stderr).toMatch(/disk.* full/)
+    },
+    { timeout: 60_000, interval: 500 },
+  )
+}
+
+test('a daemon that starts on a full disk reports it, keeps its containers, and recovers', async () => {
+  const [task] = await cluster.untilRunning(host, 'web', 1)
+  await cluster.end(host, 'SIGKILL')
+  const free = fillDisk()
+
+  await cluster.start(host)
+  await untilFullDiskIsReported()
+  free()
+
+  await cluster.insist(host, 'POST', '/configs/create', { Name: 'first', Data: 'eA==' })
+  await cluster.scale(host, 'web', 2)
+  const tasks = await cluster.untilRunning(host, 'web', 2)
+  expect(tasks[0]).toEqual(task)
+})
+
+test('a host that boots with a full disk runs its tasks when there is space again', async () => {
+  const before = await cluster.untilRunning(host, 'web', 2)
+  // The power cut unmounts everything below the state directory, so a second mount keeps the disk.
+  const kept = join(cluster.state.place.folder, 'disk')
+  execFileSync('mount', ['--mkdir', '--bind', '--make-private', host.stateDirectory, kept])
+  cluster.cutPower(host)
+  execFileSync('mount', ['--bind', kept, host.stateDirectory])
+  execFileSync('umount', [kept])
+  const free = fillDisk()
+
+  await cluster.start(host)
+  await untilFullDiskIsReported()
+  free()
+
+  await vi.waitFor(
+    async () => {
+      const tasks = await cluster.untilRunning(host, 'web', 2)
+      const containers = await cluster.listContainers(host)
+      expect(tasks.map(({ id }) => id).toSorted()).toEqual([...containers.keys()].toSorted())
+      expect(tasks).not.toContainEqual(before[0])
+    },
+    { timeout: 60_000, interval: 500 },
+  )
+})

@@ -1,0 +1,90 @@
+/**
+ * Tests what a real keeper does by itself after some time: it rotates the log of containerd, and
+ * ends when nothing needs it. The keeper's intervals are shortened, and the test moves its clock.
+ */
+import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { kill, killAll, removeCgroups } from '../../deploy/quickstart/processes.ts'
+import { silentLog } from '../../lib/log.ts'
+import { KeeperClient } from '../../node/host/keeper-client.ts'
+import { type HostPaths, openHostPaths } from '../../node/keeper/host-paths.ts'
+import { isGone } from './cluster.ts'
+
+/** Repeats every interval after 50 ms, and lets a minute pass at each signal SIGUSR2. */
+const FAST_CLOCK = `
+const every = setInterval
+globalThis.setInterval = (run, ms) => every(run, Math.min(ms, 50))
+const now = performance.now.bind(performance)
+let passedMs = 0
+performance.now = () => now() + passedMs
+process.on('SIGUSR2', () => { passedMs += 60000 })`
+const PATIENCE = { timeout: 60_000, interval: 100 }
+
+let folder = ''
+let paths: HostPaths
+let keeper: KeeperClient
+let containerd = 0
+
+beforeEach(async () => {
+  folder = mkdtempSync(join(tmpdir(), 'keeper-timers-'))
+  paths = openHostPaths(join(folder, 'state'), join(folder, 'run'))
+  vi.stubEnv('NODE_OPTIONS', `--import=data:text/javascript,${encodeURIComponent(FAST_CLOCK)}`)
+  keeper = new KeeperClient({ paths, log: silentLog })
+  await keeper.ensureContainerd()
+  containerd = JSON.parse(readFileSync(join(paths.runDirectory, 'containerd.json'), 'utf8')).pid
+})
+
+afterEach(() => {
+  vi.unstubAllEnvs()
+  keeper.close()
+  killAll([folder])
+  removeCgroups(paths.hash)
+  rmSync(folder, { recursive: true, force: true })
+})
+
+/** Returns the ids of the keeper, of the shell that would restart it, and of containerd. */
+async function listProcesses(): Promise<readonly number[]> {
+  const pid = await keeper.pid()
+  const shell = /^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]
+  return [pid, Number(shell), containerd]
+}
+
+test('the log of a running containerd is rotated, and containerd writes to the new one', async () => {
+  const path = join(paths.stateDirectory, 'containerd.log')
+  const bytes = 11 * 1024 * 1024
+
+  appendFileSync(path, Buffer.alloc(bytes, 'x\n'))
+  await vi.waitFor(() => expect(statSync(`${path}.1`).size).toBeGreaterThan(bytes), PATIENCE)
+  // After this signal, containerd writes the stacks of its threads to its log.
+  kill(containerd, 'SIGUSR1')
+
+  await vi.waitFor(() => expect(readFileSync(path, 'utf8')).toContain('stack dump'), PATIENCE)
+  expect(statSync(path).size).toBeLessThan(1024 * 1024)
+})
+
+test('a keeper and its containerd end a minute after the last daemon', async () => {
+  const processes = await listProcesses()
+  const [pid = 0] = processes
+
+  keeper.close()
+
+  await vi.waitFor(() => {
+    kill(pid, 'SIGUSR2')
+    expect(readFileSync(paths.keeperLog, 'utf8')).toContain('"why":"idle"')
+  }, PATIENCE)
+  await vi.waitFor(() => expect(processes.filter((each) => !isGone(each))).toEqual([]), PATIENCE)
+  keeper = new KeeperClient({ paths, log: silentLog })
+  await keeper.ensureContainerd()
+})
+
+test('a keeper whose state directory was deleted ends and removes its files', async () => {
+  const processes = await listProcesses()
+
+  keeper.close()
+  rmSync(paths.stateDirectory, { recursive: true, maxRetries: 10 })
+
+  await vi.waitFor(() => expect(processes.filter((each) => !isGone(each))).toEqual([]), PATIENCE)
+  expect(existsSync(paths.keeperSocket)).toBe(false)
+})
