@@ -2,7 +2,9 @@
  * Lists the commands. The module of each command is loaded on demand. All modules are loaded only
  * for completion, man pages and hints on unknown commands.
  */
-import type { Entry, Loaded } from './command.ts'
+import { defined } from '../lib/assert.ts'
+import type { CommandSpec, Entry, Loaded } from './command.ts'
+import { withNodeFlag } from './node-flag.ts'
 
 /** All commands and groups of commands, in the order in which `--help` lists them. */
 export const ENTRIES: readonly Entry[] = [
@@ -99,13 +101,35 @@ export const ENTRIES: readonly Entry[] = [
   {
     name: 'build',
     summary: 'Build an image from a Dockerfile',
-    load: async () => (await import('./command/build.ts')).buildCommand,
+    load: async () => withNodeFlag((await import('./command/build.ts')).buildCommand),
   },
   {
     name: 'image',
     summary: 'Manage the images of all nodes',
-    load: async () => (await import('./command/image.ts')).imageCommands,
+    load: async () => (await import('./command/image.ts')).imageCommands.map(withNodeFlag),
   },
+  ...listOfModule(async () => (await import('./command/image.ts')).imageShortcuts, {
+    images: 'List the images of all nodes',
+    pull: 'Pull an image from its registry to this node',
+    push: 'Push an image that any node has to its registry',
+    tag: 'Give an image of this node another name',
+    rmi: 'Remove images from all nodes',
+  }),
+  ...listOfModule(async () => (await import('./command/container.ts')).containerCommands, {
+    run: 'Create a container and start it',
+    create: 'Create a container without starting it',
+    ps: 'List the containers of a node',
+    logs: 'Show the output of a container',
+    exec: 'Run a command in a container',
+    attach: 'Attach to the first process of a container',
+    cp: 'Copy files between here and a container',
+    start: 'Start containers',
+    stop: 'Stop containers',
+    restart: 'Stop containers and start them again',
+    kill: 'Send a signal to the first process of containers',
+    rm: 'Remove containers',
+    inspect: 'Show the details of containers, images and other objects',
+  }),
   {
     name: 'completion',
     summary: 'Print the completion script of a shell',
@@ -118,6 +142,20 @@ export const ENTRIES: readonly Entry[] = [
     load: async () => (await import('./command/completion.ts')).newCompleteCommand(loadAll),
   },
 ]
+
+/** Returns the entries for top-level commands that share a module and take the flag `--node`. */
+function listOfModule(
+  load: () => Promise<readonly CommandSpec[]>,
+  summaries: Readonly<Record<string, string>>,
+): readonly Entry[] {
+  return Object.entries(summaries).map(([name, summary]) => ({
+    ...{ name, summary },
+    load: async () => {
+      const found = (await load()).find((spec) => spec.name === name)
+      return withNodeFlag(defined(found, `the module has the command ${name}`))
+    },
+  }))
+}
 
 export async function loadEntry(entry: Entry): Promise<Loaded> {
   const loaded = await entry.load()

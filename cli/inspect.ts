@@ -11,15 +11,21 @@ import { expandEscapes } from './text/list.ts'
 import { compileTemplate } from './text/template.ts'
 import { usageError } from './usage-error.ts'
 
+export const INSPECT_FORMAT_FLAG: FlagSpec = {
+  flags: '-f, --format <TEMPLATE>',
+  help: 'Print by a Go template, or json',
+}
+
 export const INSPECT_FLAGS: readonly FlagSpec[] = [
-  { flags: '-f, --format <TEMPLATE>', help: 'Print by a Go template, or json' },
+  INSPECT_FORMAT_FLAG,
   { flags: '--pretty', help: 'Print for people' },
 ]
 
 export type Inspection = {
   readonly refs: readonly string[]
   readonly find: (ref: string) => Promise<Json>
-  readonly formatPretty: (object: Json) => string
+  /** Undefined if the command does not have the flag `--pretty`. */
+  readonly formatPretty?: (object: Json) => string
   /**
    * The key of the user's default format in Docker's config.json. Undefined for kinds of objects
    * without a default format.
@@ -33,9 +39,13 @@ export async function inspect(
   flags: Flags,
   { refs, find, formatPretty, configKey }: Inspection,
 ): Promise<void> {
-  if (flags.has('pretty') && flags.isGiven('format'))
+  const isPretty = formatPretty !== undefined && flags.has('pretty')
+  if (isPretty && flags.isGiven('format'))
     throw usageError('--format is incompatible with human friendly format: leave out --pretty')
-  const toTexts = newFormatter(formatOf(world, flags, configKey), formatPretty)
+  const toTexts = newFormatter(
+    isPretty ? 'pretty' : formatOf(world, flags, configKey),
+    formatPretty,
+  )
   const found: Json[] = []
   try {
     await forEachArgument(refs, async (ref) => {
@@ -51,7 +61,6 @@ export async function inspect(
  * format.
  */
 function formatOf(world: World, flags: Flags, configKey: string | undefined): string {
-  if (flags.has('pretty')) return 'pretty'
   const given = flags.text('format')
   if (given !== undefined || flags.has('json') || configKey === undefined) return given ?? ''
   return findFormat(world, configKey) ?? ''
@@ -59,11 +68,11 @@ function formatOf(world: World, flags: Flags, configKey: string | undefined): st
 
 function newFormatter(
   format: string,
-  formatPretty: (object: Json) => string,
+  formatPretty: Inspection['formatPretty'],
 ): (found: readonly Json[]) => readonly string[] {
   if (format === '') return (found) => [JSON.stringify(found, undefined, 4)]
   if (format === 'json') return (found) => found.map((object) => JSON.stringify(object))
-  if (format === 'pretty')
+  if (format === 'pretty' && formatPretty !== undefined)
     return (found) =>
       found.length === 0
         ? []

@@ -12,6 +12,9 @@ import { REFUSED_COMMANDS } from './usage-hint.ts'
 
 const ALIASES: Readonly<Record<string, string>> = { deploy: 'up', ls: 'list', rm: 'remove' }
 
+/** Top-level commands that refuse the same flags as another command, such as `swarm init`. */
+const SHORTCUTS = ['init', 'images', 'pull', 'push', 'rmi', 'cp', 'create']
+
 const specs = new Map<string, CommandSpec>()
 for (const { entry, isGroup, commands } of await loadAll())
   for (const spec of commands) specs.set(isGroup ? `${entry.name} ${spec.name}` : spec.name, spec)
@@ -61,8 +64,7 @@ function* listRefused(): Generator<string> {
       const flags = Object.keys(refused).filter(
         (name) => refused[name] === reason && !name.startsWith('-'),
       )
-      // The top-level command `init` is skipped, because it is the same as `swarm init`.
-      if (command !== 'init')
+      if (!SHORTCUTS.includes(command))
         yield `| \`${command}\` | ${flags.map((name) => `\`--${name}\``).join(', ')} | ${reason} |`
     }
   for (const [command, reason] of Object.entries(REFUSED_COMMANDS))

@@ -43,7 +43,10 @@ describe('command line', () => {
     ...['config', 'deploy', 'ls', 'plan', 'ps', 'rm', 'rollback', 'services'].map(
       (n) => `stack ${n}`,
     ),
-    ...['load', 'ls', 'pull', 'push', 'rm', 'tag'].map((name) => `image ${name}`),
+    ...['run', 'create', 'ps', 'logs', 'exec', 'cp', 'start', 'stop', 'rm', 'inspect', 'images'],
+    ...['inspect', 'prune', 'save', 'load', 'ls', 'pull', 'push', 'rm', 'tag'].map(
+      (name) => `image ${name}`,
+    ),
     ...['create', 'update', 'ls', 'inspect', 'rm'].flatMap((name) => [
       `config ${name}`,
       `secret ${name}`,
@@ -61,7 +64,7 @@ describe('command line', () => {
   test.each([
     ['nonsense', "tsswarm: unknown command 'nonsense'"],
     ['nod', "tsswarm: unknown command 'nod'\n(Did you mean node?)"],
-    ['ps', "(Did you mean 'tsswarm node ps' or 'tsswarm service ps' or 'tsswarm stack ps'?)"],
+    ['rollback', "(Did you mean 'tsswarm service rollback' or 'tsswarm stack rollback'?)"],
     ['node ls --quite', "unknown flag '--quite'\n(Did you mean --quiet?)"],
     ['network connect a b', "'connect' is a command of Docker's that is not supported yet"],
     ['node nonsense', "tsswarm node: unknown command 'nonsense'"],

@@ -1,7 +1,7 @@
 /**
  * Explains invalid command lines. The library commander already suggests similar words. This file
  * adds the reasons why some of Docker's flags and commands are not supported. If a user omits the
- * command group, as in `tsswarm ps`, it suggests the full commands. This file is loaded on demand,
+ * command group, as in `tsswarm scale`, it suggests the full commands. This file is loaded on demand,
  * because it may load all commands.
  */
 import type { CommandSpec, Loaded } from './command.ts'

@@ -5,7 +5,7 @@
  * provide them, even without a leader.
  */
 
-import { type Json, listAt, parseJson, textAt } from '../../lib/json.ts'
+import { type Json, listAt, parseJson, textAt, textsAt } from '../../lib/json.ts'
 import { Client, encodeFilters, findEndpoint } from '../client.ts'
 import type { CommandSpec, Invocation, Loaded, World } from '../command.ts'
 import { complete, type Kind, readHostFlags } from '../completion/complete.ts'
@@ -106,6 +106,10 @@ async function fetchNames(
       return listAt(await get('/networks')).map((each) => textAt(each, 'Name'))
     case 'volume':
       return listAt(await get('/volumes'), 'Volumes').map((each) => textAt(each, 'Name'))
+    case 'container':
+      return listAt(await get('/containers/json?all=1')).map(
+        (each) => textsAt(each, 'Names')[0]?.slice(1) ?? '',
+      )
     case 'task': {
       const running = encodeFilters({ 'desired-state': ['running'] })
       const [tasks, services] = await Promise.all([get('/tasks', running), get('/services')])

@@ -3,16 +3,24 @@
  * `rm` apply to all nodes of the swarm, or to a single one with `tsswarm --node NAME`. The other
  * commands apply to the connected node.
  */
-import { createReadStream } from 'node:fs'
+import { createReadStream, statSync } from 'node:fs'
+import { rename, rm, writeFile } from 'node:fs/promises'
 import { formatSpace } from '../../lib/amount.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { compact, type Json, numberAt, parseJson, setAt, textAt, textsAt } from '../../lib/json.ts'
-import type { Client, Query } from '../client.ts'
-import { encodeFilters } from '../client.ts'
-import { type CommandSpec, forEachArgument, messageOf, type World } from '../command.ts'
+import { type Json, labelsAt, listAt, numberAt, setAt, textAt, textsAt } from '../../lib/json.ts'
+import { type Client, encodeFilters } from '../client.ts'
+import {
+  type CommandSpec,
+  forEachArgument,
+  type Invocation,
+  messageOf,
+  type World,
+} from '../command.ts'
+import { confirm } from '../confirm.ts'
 import { filterFlag, readFilters } from '../filters.ts'
 import { listImageNodes, listSwarmImages, type SwarmImage } from '../image/swarm-images.ts'
-import { findRegistryAuth } from '../service/registry-auth.ts'
+import { hasTarget, pullQuery, readJsonLines, type Transfer, transfer } from '../image/transfer.ts'
+import { INSPECT_FORMAT_FLAG, inspect } from '../inspect.ts'
 import { formatAgo, formatTime } from '../text/ago.ts'
 import { FORMAT_FLAG, printListing } from '../text/list.ts'
 import { compareNatural } from '../text/table.ts'
@@ -119,20 +127,14 @@ const pullCommand: CommandSpec = {
     platform: 'a node pulls images of its own platform',
   },
   examples: ['tsswarm image pull nginx:alpine', 'tsswarm --node h2 image pull nginx:alpine'],
-  run: async ({ args, flags, world, client }) => {
+  run: async (invocation) => {
+    const { args, flags, world, client } = invocation
     const [name = ''] = args
-    const hasTarget = name.includes('@') || name.lastIndexOf(':') > name.lastIndexOf('/')
-    if (flags.has('all-tags') && hasTarget)
-      throw usageError('--all-tags needs a name without a tag')
-    const query = {
-      fromImage: name,
-      tag: hasTarget || flags.has('all-tags') ? undefined : 'latest',
-    }
-    const isQuiet = flags.has('quiet')
-    await transfer({ world, client, isQuiet, isJson: flags.has('json') }, '/images/create', {
-      ...{ query, name },
-    })
-    if (isQuiet) world.print(name)
+    const isAll = flags.has('all-tags')
+    if (isAll && hasTarget(name)) throw usageError('--all-tags needs a name without a tag')
+    const query = isAll ? { fromImage: name } : pullQuery(name)
+    await transfer(newTransfer(invocation, client), '/images/create', { query, name })
+    if (flags.has('quiet')) world.print(name)
   },
 }
 
@@ -149,7 +151,8 @@ const pushCommand: CommandSpec = {
     platform: 'a node has images of its own platform',
   },
   examples: ['tsswarm image push registry.example.org/shop:7'],
-  run: async ({ args, flags, world, client }) => {
+  run: async (invocation) => {
+    const { args, flags, world, client } = invocation
     const [name = ''] = args
     const colon = name.lastIndexOf(':')
     const hasTag = colon > name.lastIndexOf('/')
@@ -157,11 +160,9 @@ const pushCommand: CommandSpec = {
     const repository = hasTag ? name.slice(0, colon) : name
     const tag = hasTag ? name.slice(colon + 1) : flags.has('all-tags') ? '' : 'latest'
     const wanted = tag === '' ? repository : `${repository}:${tag}`
-    const holder = await findHolder(client, wanted, world)
-    const isQuiet = flags.has('quiet')
-    const to = { world, client: holder, isQuiet, isJson: flags.has('json') }
+    const to = newTransfer(invocation, await findHolder(client, wanted, world))
     await transfer(to, `/images/${encodeURI(repository)}/push`, { query: { tag }, name })
-    if (isQuiet) world.print(name)
+    if (flags.has('quiet')) world.print(name)
   },
 }
 
@@ -189,10 +190,7 @@ const rmCommand: CommandSpec = {
           const gone = await node.client.delete(`/images/${encodeURI(name)}`, query)
           isRemoved = true
           if (flags.has('json')) world.print(JSON.stringify(gone))
-          else
-            for (const each of Array.isArray(gone) ? gone : [])
-              for (const [key, value] of Object.entries(compact({ ...each })))
-                world.print(`${prefix}${key}: ${String(value)}`)
+          else for (const line of formatRemoved(listAt(gone))) world.print(`${prefix}${line}`)
         } catch (error) {
           last = error
           if (!(error instanceof SwarmError && error.code === 'not-found'))
@@ -227,8 +225,82 @@ const loadCommand: CommandSpec = {
     )
     if (flags.has('json')) world.print(text.trim())
     else if (!flags.has('quiet'))
-      for (const line of readLines(text)) world.print(textAt(line, 'stream').trimEnd())
+      for (const line of readJsonLines(text)) world.print(textAt(line, 'stream').trimEnd())
   },
+}
+
+const saveCommand: CommandSpec = {
+  name: 'save',
+  summary: 'Write images of this node to an archive',
+  args: '<image...>',
+  flags: [{ flags: '-o, --output <FILE>', help: 'The archive, instead of standard output' }],
+  refused: { platform: 'a node has images of its own platform' },
+  examples: [
+    'tsswarm image save -o shop.tar shop:7',
+    'tsswarm image save shop:7 | tsswarm image load --node h2',
+  ],
+  run: async ({ args, flags, world, client }) => {
+    const path = flags.text('output')
+    if (path === undefined && world.columns !== undefined)
+      throw usageError('name the archive with --output, or redirect standard output')
+    const query = new URLSearchParams(args.map((name): [string, string] => ['names', name]))
+    const archive = client.stream(`/images/get?${query}`, {})
+    if (path === undefined) for await (const data of archive) await world.writeBytes('stdout', data)
+    else await writeWhole(path, archive)
+  },
+}
+
+/** Writes a file. If the data is incomplete, an existing file stays unchanged. */
+async function writeWhole(path: string, data: AsyncIterable<Uint8Array>): Promise<void> {
+  // A device or a pipe, such as /dev/stdout, must not be replaced with a file.
+  if (statSync(path, { throwIfNoEntry: false })?.isFile() === false) return writeFile(path, data)
+  const partial = `${path}.partial`
+  try {
+    await writeFile(partial, data)
+    await rename(partial, path)
+  } finally {
+    await rm(partial, { force: true })
+  }
+}
+
+const inspectCommand: CommandSpec = {
+  name: 'inspect',
+  summary: 'Show the details of images of this node',
+  args: '<image...>',
+  flags: [INSPECT_FORMAT_FLAG],
+  examples: ["tsswarm image inspect -f '{{.Config.Cmd}}' shop:7"],
+  run: ({ args, flags, world, client }) =>
+    inspect(world, flags, {
+      refs: args,
+      find: (name) => client.get(`/images/${encodeURI(name)}/json`),
+    }),
+}
+
+const pruneCommand: CommandSpec = {
+  name: 'prune',
+  summary: 'Remove images of this node that have no tag and no container',
+  args: '',
+  flags: [
+    { flags: '-a, --all', help: 'Also pulled images that have a tag' },
+    { flags: '--filter <KEY=VALUE>', help: 'Only those that match: label, until', isList: true },
+    { flags: '-f, --force', help: 'Do not ask' },
+  ],
+  examples: ['tsswarm image prune --all --filter until=24h'],
+  run: async ({ flags, world, client }) => {
+    const isAll = flags.has('all')
+    const filters = encodeFilters({ ...readFilters(flags), dangling: [String(!isAll)] })
+    const warning = `This will remove all ${isAll ? 'unused' : 'dangling'} images of the node.`
+    await confirm(world, flags, { command: 'image prune', warning })
+    const reply = await client.post('/images/prune', { query: { filters } })
+    if (flags.has('json')) return world.print(JSON.stringify(reply))
+    for (const line of formatRemoved(listAt(reply, 'ImagesDeleted'))) world.print(line)
+    world.print(`Total reclaimed space: ${formatSpace(numberAt(reply, 'SpaceReclaimed'))}`)
+  },
+}
+
+/** Returns lines such as `Untagged: shop:6` for the daemon's list of removed names and images. */
+function formatRemoved(removed: readonly Json[]): readonly string[] {
+  return removed.flatMap((each) => [...labelsAt(each)].map(([key, value]) => `${key}: ${value}`))
 }
 
 const tagCommand: CommandSpec = {
@@ -259,46 +331,21 @@ async function findHolder(client: Client, name: string, world: World): Promise<C
   return client
 }
 
-/**
- * Sends a request to transfer an image, such as a push, and prints each new status that the daemon
- * reports.
- */
-async function transfer(
-  to: {
-    readonly world: World
-    readonly client: Client
-    readonly isQuiet: boolean
-    readonly isJson: boolean
-  },
-  path: string,
-  { query, name }: { readonly query: Query; readonly name: string },
-): Promise<void> {
-  const auth = findRegistryAuth(name, to.world.env)
-  const headers = { 'X-Registry-Auth': auth === '' ? 'e30=' : auth }
-  let rest = ''
-  for await (const chunk of to.client.stream(path, { method: 'POST', query, headers })) {
-    const lines = `${rest}${chunk.toString()}`.split('\n')
-    rest = lines.pop() ?? ''
-    for (const line of readLines(lines.join('\n'))) {
-      const error = textAt(line, 'error')
-      if (error !== '') throw new SwarmError('unknown', error)
-      if (to.isJson) to.world.print(JSON.stringify(line))
-      else if (!to.isQuiet) printStatus(to.world, line)
-    }
-  }
-}
-
-/** Prints a status line of an image transfer. The byte counts of single layers are omitted. */
-function printStatus(world: World, line: Json): void {
-  const [status, id] = [textAt(line, 'status'), textAt(line, 'id')]
-  if (status === '' || numberAt(line, 'progressDetail', 'total') > 0) return
-  world.print(id === '' ? status : `${id}: ${status}`)
-}
-
-function readLines(text: string): readonly Json[] {
-  return text.split('\n').flatMap((line) => parseJson(line) ?? [])
+/** Returns how a pull or a push shows its progress. */
+function newTransfer({ flags, world }: Invocation, client: Client): Transfer {
+  const isJson = flags.has('json')
+  const print = isJson || !flags.has('quiet') ? world.print : undefined
+  return { client, env: world.env, print, isJson }
 }
 
 export const imageCommands: readonly CommandSpec[] = [
-  ...[loadCommand, lsCommand, pullCommand, pushCommand, rmCommand, tagCommand],
+  ...[inspectCommand, loadCommand, lsCommand, pruneCommand, pullCommand, pushCommand],
+  ...[rmCommand, saveCommand, tagCommand],
+]
+
+/** Docker's short forms of image commands, such as `images` for `image ls`. */
+export const imageShortcuts: readonly CommandSpec[] = [
+  { ...lsCommand, name: 'images', aliases: [] },
+  { ...rmCommand, name: 'rmi', aliases: [] },
+  ...[pullCommand, pushCommand, tagCommand],
 ]

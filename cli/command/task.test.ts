@@ -120,7 +120,7 @@ describe('task exec', () => {
     [['web.1', 'nosuch'], 127, 'executable file not found'],
     [['web.7', 'say'], 1, 'No such container: web.7'],
     [['-it', 'web.1', 'sh'], 125, 'the input device is not a TTY'],
-    [['--env-file', 'x', 'web.1', 'sh'], 125, 'not supported yet'],
+    [['--env-file', 'x', 'web.1', 'sh'], 125, '--env-file x cannot be read'],
     [['web.1'], 125, "missing required argument 'command'"],
   ])('%j ends with %i: %s', async (args, code, message) => {
     expect(await exec(args)).toMatchObject({ code, err: expect.stringContaining(message) })

@@ -4,15 +4,18 @@
  */
 
 import { at, flagAt, numberAt, textAt } from '../../lib/json.ts'
-import { type CommandSpec, forEachArgument, type Invocation } from '../command.ts'
+import type { Query } from '../client.ts'
+import type { CommandSpec, Invocation } from '../command.ts'
+import { postEach } from '../container/change-state.ts'
+import { readEnv } from '../service/label.ts'
 import { attach } from '../task/attach.ts'
 import { copy } from '../task/copy.ts'
 import { listProcesses, showUsage } from '../task/usage.ts'
-import { findContainer, visit } from '../task/visit.ts'
+import { findContainer, resizeAt, visit } from '../task/visit.ts'
 import { NO_TRUNC_FLAG } from '../text/list.ts'
 import { exitWith, usageError } from '../usage-error.ts'
 
-const execCommand: CommandSpec = {
+export const execCommand: CommandSpec = {
   name: 'exec',
   summary: 'Run a command in the container of a task',
   args: '<task> <command...>',
@@ -22,6 +25,7 @@ const execCommand: CommandSpec = {
     { flags: '-t, --tty', help: 'Give it a terminal' },
     { flags: '-d, --detach', help: 'Leave it running, without its output' },
     { flags: '-e, --env <KEY=VALUE>', help: 'Set a variable', isList: true },
+    { flags: '--env-file <FILE>', help: 'File of variables', isList: true },
     { flags: '-u, --user <USER>', help: 'User of the image, or its number; with :GROUP' },
     { flags: '-w, --workdir <PATH>', help: 'Where it starts' },
     { flags: '--privileged', help: 'All capabilities' },
@@ -30,7 +34,6 @@ const execCommand: CommandSpec = {
       help: 'Keys to detach (default "ctrl-p,ctrl-q")',
     },
   ],
-  refused: { 'env-file': 'variables are given one by one, with --env' },
   examples: [
     'tsswarm task exec -it web.1 sh',
     'tsswarm task exec web.1 cat /etc/hosts',
@@ -50,7 +53,11 @@ async function exec({ args, flags, world, client }: Invocation): Promise<void> {
   const created = await client.post(`/containers/${container}/exec`, {
     body: {
       Cmd: command,
-      Env: flags.list('env'),
+      Env: readEnv({
+        files: flags.list('env-file'),
+        entries: flags.list('env'),
+        environment: world.env,
+      }),
       User: flags.text('user') ?? '',
       WorkingDir: flags.text('workdir') ?? '',
       Privileged: flags.has('privileged'),
@@ -75,14 +82,7 @@ async function exec({ args, flags, world, client }: Invocation): Promise<void> {
     client.post(`/tsswarm/v1${path}/kill`, { query }).catch(() => connection.socket.destroy())
   })
   try {
-    await visit(world, connection, {
-      hasInput,
-      isTerminal,
-      resize: async ({ width, height }) => {
-        const query = { h: String(height), w: String(width) }
-        await client.post(`${path}/resize`, { query })
-      },
-    })
+    await visit(world, connection, { hasInput, isTerminal, resize: resizeAt(client, path) })
   } finally {
     release()
   }
@@ -91,7 +91,7 @@ async function exec({ args, flags, world, client }: Invocation): Promise<void> {
   else if (at(ended, 'ExitCode') !== 0) throw exitWith(numberAt(ended, 'ExitCode'))
 }
 
-const attachCommand: CommandSpec = {
+export const attachCommand: CommandSpec = {
   name: 'attach',
   summary: 'Attach to the first process of a task',
   args: '<task>',
@@ -116,7 +116,7 @@ const attachCommand: CommandSpec = {
 
 const SIGNAL_FLAG = { flags: '-s, --signal <SIGNAL>' }
 
-const killCommand: CommandSpec = {
+export const killCommand: CommandSpec = {
   name: 'kill',
   summary: 'Send a signal to the first process of tasks',
   args: '<task...>',
@@ -125,35 +125,26 @@ const killCommand: CommandSpec = {
   run: (invocation) => signal(invocation, 'kill', {}),
 }
 
-const stopCommand: CommandSpec = {
+export const stopCommand: CommandSpec = {
   name: 'stop',
   summary: 'Stop the containers of tasks; their services may replace them',
   args: '<task...>',
   flags: [
-    { ...SIGNAL_FLAG, help: 'By name or number (default: that of service or image)' },
+    { ...SIGNAL_FLAG, help: 'By name or number (default: the container’s own)' },
     {
       flags: '-t, --timeout <SECONDS>',
-      help: 'Until SIGKILL, -1 for never (default: the service’s)',
+      help: 'Until SIGKILL, -1 for never (default: the container’s own)',
     },
   ],
   examples: ['tsswarm task stop web.1', 'tsswarm task stop -t 60 db.1'],
   run: (invocation) => signal(invocation, 'stop', { t: invocation.flags.text('timeout') }),
 }
 
-function signal(
-  { args, flags, world, client }: Invocation,
-  verb: 'kill' | 'stop',
-  query: Readonly<Record<string, string | undefined>>,
-): Promise<void> {
-  return forEachArgument(args, async (ref) => {
-    const container = encodeURIComponent(await findContainer(client, ref))
-    const all = { ...query, signal: flags.text('signal') }
-    await client.post(`/containers/${container}/${verb}`, { query: all })
-    world.print(flags.has('json') ? JSON.stringify({ Name: ref }) : ref)
-  })
+function signal(invocation: Invocation, verb: 'kill' | 'stop', query: Query): Promise<void> {
+  return postEach(invocation, verb, { ...query, signal: invocation.flags.text('signal') })
 }
 
-const copyCommand: CommandSpec = {
+export const copyCommand: CommandSpec = {
   name: 'cp',
   summary: 'Copy files between here and the container of a task',
   args: '<from> <to>',

@@ -8,7 +8,15 @@ import { HOST_OPTIONS, isHostFlag } from '../host-options.ts'
 import { FILE_PLACEHOLDERS, FLAG_NAMES, FLAG_VALUES } from './values.ts'
 
 /** The kinds of objects whose names the daemon provides. */
-export type Kind = 'service' | 'task' | 'node' | 'network' | 'config' | 'secret' | 'volume'
+export type Kind =
+  | 'service'
+  | 'task'
+  | 'node'
+  | 'network'
+  | 'config'
+  | 'secret'
+  | 'volume'
+  | 'container'
 
 export type Candidate = { readonly text: string; readonly help: string }
 export type Completion = {
@@ -25,7 +33,7 @@ type Sources = {
 const NOTHING: Completion = { candidates: [], hasFiles: false }
 const KINDS: ReadonlySet<string> = new Set<Kind>([
   ...(['service', 'task', 'node', 'network'] as const),
-  ...(['config', 'secret', 'volume'] as const),
+  ...(['config', 'secret', 'volume', 'container'] as const),
 ])
 
 /**

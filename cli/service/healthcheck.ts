@@ -19,16 +19,17 @@ const SETTINGS = [
   ['health-start-interval', 'StartInterval', parseDuration],
 ] as const
 
-export function applyHealthcheck(before: Json, flags: Flags): Json {
+/** `path` is the place of the health check in `before`. The default is that in a service's spec. */
+export function applyHealthcheck(before: Json, flags: Flags, path: readonly string[] = PATH): Json {
   const given = ['health-cmd', ...SETTINGS.map(([flag]) => flag)].filter((name) =>
     flags.isGiven(name),
   )
   if (flags.choice('no-healthcheck') === true) {
     if (given.length > 0) throw usageError('--no-healthcheck conflicts with --health-* options')
-    return setAt(before, PATH, { Test: ['NONE'] })
+    return setAt(before, path, { Test: ['NONE'] })
   }
   if (given.length === 0) return before
-  let check: Json = { ...objectAt(before, ...PATH) }
+  let check: Json = { ...objectAt(before, ...path) }
   if (textsAt(check, 'Test')[0] === 'NONE') check = without(check, 'Test')
   for (const [flag, name, parse] of SETTINGS) {
     const text = flags.text(flag)
@@ -37,7 +38,7 @@ export function applyHealthcheck(before: Json, flags: Flags): Json {
   const command = flags.text('health-cmd')
   if (command === '') check = without(check, 'Test')
   else if (command !== undefined) check = setAt(check, ['Test'], ['CMD-SHELL', command])
-  return setAt(before, PATH, check)
+  return setAt(before, path, check)
 }
 
 function without(check: Json, name: string): Json {

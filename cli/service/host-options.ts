@@ -69,7 +69,7 @@ export function applyHostOptions(spec: Json, flags: Flags, how: 'create' | 'upda
  * Parses the value of `--device`: a path such as `/dev/x` with an optional path in the container
  * and optional permissions, or a CDI name.
  */
-function parseDevice(text: string): Json {
+export function parseDevice(text: string): Json {
   // A string that is not a path is a CDI name. It can contain colons and is therefore not split.
   if (!text.startsWith('/')) return { PathOnHost: text }
   const [path = '', ...rest] = text.split(':')
@@ -97,7 +97,7 @@ function isOfHost(line: string, host: string): boolean {
  * Parses a limit such as `nofile=1024:2048`. It contains a name, a soft limit and optionally a hard
  * limit.
  */
-function parseUlimit(text: string): Json {
+export function parseUlimit(text: string): Json {
   const match = /^([a-z]+)=(-?\d+)(?::(-?\d+))?$/.exec(text)
   if (match === null)
     throw usageError(

@@ -78,24 +78,39 @@ function parseLong(text: string, flag: string): JsonObject {
 }
 
 function parseShort(text: string, flag: string): readonly JsonObject[] {
-  const match = SHORT.exec(text)
-  const [, hostIp, published, target, protocol = 'tcp'] = match ?? []
+  return parseShortPorts(text, flag).map(({ address, ...port }) => {
+    if (address === '') return portConfig({ ...port, mode: 'ingress' })
+    throw usageError(
+      `hostip is not supported in "--${flag} ${text}": use published=…,target=…,address=${address}`,
+    )
+  })
+}
+
+export type ShortPort = {
+  readonly address: string
+  readonly published: number | undefined
+  readonly target: number
+  readonly protocol: string
+}
+
+/** Parses `[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]`. A range results in one entry for each port. */
+export function parseShortPorts(text: string, flag: string): readonly ShortPort[] {
+  const [, address = '', published, target, protocol = 'tcp'] = SHORT.exec(text) ?? []
   if (target === undefined)
     throw usageError(
       `invalid publish opts format in "--${flag} ${text}": use [PUBLISHED:]TARGET[/PROTOCOL]`,
-    )
-  if (hostIp)
-    throw usageError(
-      `hostip is not supported in "--${flag} ${text}": use published=…,target=…,address=${hostIp}`,
     )
   const targets = parseRange(target, flag)
   const outside = published === undefined ? [] : parseRange(published, flag)
   if (outside.length > 0 && outside.length !== targets.length)
     throw usageError(`invalid ranges in "--${flag} ${text}": they must be as long as each other`)
   const known = parseChoice(protocol.toLowerCase(), `${flag} protocol`, PROTOCOLS)
-  return targets.map((port, at) =>
-    portConfig({ protocol: known, target: port, published: outside[at], mode: 'ingress' }),
-  )
+  return targets.map((port, at) => ({
+    address,
+    protocol: known,
+    target: port,
+    published: outside[at],
+  }))
 }
 
 function portConfig(port: {

@@ -6,13 +6,8 @@
 import { flagAt, numberAt } from '../../lib/json.ts'
 import type { Invocation } from '../command.ts'
 import { exitWith } from '../usage-error.ts'
-import { findContainer, visit } from './visit.ts'
+import { findContainer, forwardSignals, resizeAt, visit } from './visit.ts'
 
-/**
- * After this number of SIGINT or SIGTERM signals, the client detaches from the process. Earlier
- * signals are passed on to the process, as in Docker.
- */
-const ENDINGS_MAX = 3
 /**
  * The maximum time to wait for the exit code after the end of the output. The exit code comes from
  * a separate request.
@@ -25,13 +20,7 @@ export async function attach({ args, flags, world, client }: Invocation): Promis
   const isTerminal = flagAt(found, 'Config', 'Tty')
   const hasInput = flagAt(found, 'Config', 'OpenStdin') && !flags.has('no-stdin')
   const over = new AbortController()
-  const resize = async (size: {
-    readonly width: number
-    readonly height: number
-  }): Promise<void> => {
-    const query = { h: String(size.height), w: String(size.width) }
-    await client.post(`${path}/resize`, { query })
-  }
+  const resize = resizeAt(client, path)
   const connection = await client.takeOver(`${path}/attach`, {
     query: {
       ...{ stream: '1', stdout: '1', stderr: '1', stdin: hasInput ? '1' : undefined },
@@ -48,13 +37,8 @@ export async function attach({ args, flags, world, client }: Invocation): Promis
   // Whether signals are passed on to the process. With a terminal this is not necessary, because
   // Ctrl-C is sent as a normal key.
   const isPassedOn = !isTerminal && flags.choice('sig-proxy') !== false
-  let endings = 0
   const release = isPassedOn
-    ? world.onSignal((signal) => {
-        if (signal === 'SIGINT' || signal === 'SIGTERM') endings += 1
-        if (endings === ENDINGS_MAX) leave()
-        else client.post(`${path}/kill`, { query: { signal } }).catch(leave)
-      })
+    ? forwardSignals({ world, client }, path, leave)
     : world.onInterrupt(leave)
   try {
     if (isTerminal && world.terminal !== undefined) await resize(world.terminal.size())

@@ -35,7 +35,7 @@ const { O_CREAT, O_EXCL, O_NOFOLLOW, O_WRONLY } = constants
 export async function copy({ args, flags, world, client }: Invocation): Promise<void> {
   const [from, to] = [parseEnd(args[0] ?? ''), parseEnd(args[1] ?? '')]
   if ((from.task === undefined) === (to.task === undefined))
-    throw usageError('one side must be TASK:PATH, and the other a local path')
+    throw usageError('one side must be TASK:PATH or CONTAINER:PATH, and the other a local path')
   const isOwnerKept = flags.has('archive')
   if (from.task !== undefined) {
     const container = encodeURIComponent(await findContainer(client, from.task))

@@ -5,7 +5,7 @@
 import { SwarmError } from '../../lib/errors.ts'
 import { listAt, textAt } from '../../lib/json.ts'
 import { type Client, type Connection, encodeFilters } from '../client.ts'
-import type { World } from '../command.ts'
+import type { Invocation, World } from '../command.ts'
 import { readFrames, STDERR } from '../frames.ts'
 
 export type Visit = {
@@ -16,7 +16,15 @@ export type Visit = {
    */
   readonly isTerminal: boolean
   readonly resize: (size: { readonly width: number; readonly height: number }) => Promise<void>
+  /** Called with each piece of the user's input before it is sent. */
+  readonly onInput?: (data: Uint8Array) => void
 }
+
+/**
+ * After this number of SIGINT or SIGTERM signals, the client detaches from the process. Earlier
+ * signals are passed on to the process, as in Docker.
+ */
+const ENDINGS_MAX = 3
 
 /**
  * Returns the ID of a task's container. The task is given by ID or name. `web.1` means the current
@@ -51,7 +59,7 @@ export async function findContainer(client: Client, ref: string): Promise<string
 export async function visit(
   world: World,
   { socket, received }: Connection,
-  { hasInput, isTerminal, resize }: Visit,
+  { hasInput, isTerminal, resize, onInput }: Visit,
 ): Promise<void> {
   const terminal = isTerminal ? world.terminal : undefined
   const undo: (() => void)[] = []
@@ -66,7 +74,7 @@ export async function visit(
     socket.on('error', () => undefined)
     // The input is sent in the background, so that this command can end together with the process.
     // Otherwise, it would first wait until the user's input ends.
-    if (hasInput) sendInput(world, socket).catch(() => undefined)
+    if (hasInput) sendInput(world, socket, onInput).catch(() => undefined)
     if (isTerminal) for await (const data of received) await world.writeBytes('stdout', data)
     else
       for await (const { stream, data } of readFrames(received))
@@ -76,9 +84,38 @@ export async function visit(
   }
 }
 
-async function sendInput(world: World, socket: Connection['socket']): Promise<void> {
+/** Returns a function that changes the size of the terminal of a container or an exec. */
+export function resizeAt(client: Client, path: string): Visit['resize'] {
+  return async ({ width, height }) => {
+    await client.post(`${path}/resize`, { query: { h: String(height), w: String(width) } })
+  }
+}
+
+/**
+ * Passes the signals of this process on to the container. Calls `leave` if that fails, or if the
+ * user keeps interrupting. Returns a function that ends the forwarding.
+ */
+export function forwardSignals(
+  { world, client }: Pick<Invocation, 'world' | 'client'>,
+  path: string,
+  leave: () => void,
+): () => void {
+  let endings = 0
+  return world.onSignal((signal) => {
+    if (signal === 'SIGINT' || signal === 'SIGTERM') endings += 1
+    if (endings === ENDINGS_MAX) leave()
+    else client.post(`${path}/kill`, { query: { signal } }).catch(leave)
+  })
+}
+
+async function sendInput(
+  world: World,
+  socket: Connection['socket'],
+  onInput: Visit['onInput'],
+): Promise<void> {
   for await (const piece of world.stdin) {
     if (socket.destroyed) return
+    onInput?.(typeof piece === 'string' ? Buffer.from(piece) : piece)
     await new Promise<void>((resolve) => socket.write(piece, () => resolve()))
   }
   socket.end()

@@ -68,6 +68,17 @@ async function readUntil(connection: Duplex, text: string): Promise<string> {
   throw new Error(`"${text}" did not come: ${all}`)
 }
 
+/** Types into the child's input, and waits until its output contains `text`. */
+async function show(child: ChildProcess, typed: string, text: string): Promise<void> {
+  child.stdin?.write(typed)
+  let all = ''
+  for await (const piece of child.stdout?.iterator({ destroyOnReturn: false }) ?? []) {
+    all += String(piece)
+    if (all.includes(text)) return
+  }
+  throw new Error(`"${text}" did not come: ${all}`)
+}
+
 function ps(): Promise<string> {
   return mustTsswarm(runner, 'task', 'exec', 'web.1', 'ps')
 }
@@ -319,15 +330,6 @@ test('attach connects to the first process, which continues after a detach', asy
     const child = spawn('script', ['-qec', command, '/dev/null'], { env })
     return { child, ended: collect(child) }
   }
-  const show = async (child: ChildProcess, typed: string, text: string): Promise<void> => {
-    child.stdin?.write(typed)
-    let all = ''
-    for await (const piece of child.stdout?.iterator({ destroyOnReturn: false }) ?? []) {
-      all += String(piece)
-      if (all.includes(text)) return
-    }
-    throw new Error(`"${text}" did not come: ${all}`)
-  }
 
   const first = attach(`docker attach ${task?.id}`)
   await show(first.child, 'A=$((6 * 7)); test -t 0 && echo "terminal $A"\n', 'terminal 42')
@@ -349,6 +351,43 @@ test('attach connects to the first process, which continues after a detach', asy
     spawn('docker', ['service', 'logs', '--raw', 'console'], { env: dockerEnvironment() }),
   )
   expect(raw.out).toContain('still 42')
+})
+
+test('tsswarm runs a standalone container on another node, with Docker’s exit codes', async () => {
+  const there = ['--node', runner.name]
+  const script = 'read line; echo "out $line"; echo err >&2; exit 42'
+  const child = spawn(CLI, ['run', ...there, '-i', '--name', 'once', IMAGE, 'sh', '-c', script], {
+    env: dockerEnvironment(),
+  })
+  child.stdin.end('in\n')
+
+  expect(await collect(child)).toEqual({ code: 42, out: 'out in\n', err: 'err\n' })
+  expect(await tsswarm(asked, ['logs', ...there, 'once'])).toEqual({
+    ...{ exitCode: 0, stdout: 'out in\n', stderr: 'err\n' },
+  })
+  const missing = await tsswarm(asked, ['run', ...there, '--rm', IMAGE, 'nothing'])
+  expect(missing).toMatchObject({ exitCode: 127, stderr: expect.stringContaining('nothing') })
+  expect(await mustTsswarm(runner, 'rm', 'once')).toContain('once')
+})
+
+test('tsswarm run has a terminal on another node, and the container continues after a detach', async () => {
+  const inTerminal = (command: string): ChildProcess =>
+    spawn('script', ['-qec', `${CLI} --node ${runner.name} ${command}`, '/dev/null'], {
+      env: dockerEnvironment(),
+    })
+  const first = inTerminal(`run -it --rm --name kept --detach-keys ctrl-x ${IMAGE} sh`)
+  const detached = collect(first)
+  await show(first, 'A=$((6 * 7)); test -t 0 && echo "terminal $A"\n', 'terminal 42')
+  first.stdin?.write('\x18')
+  expect(await detached).toMatchObject({ code: 0 })
+
+  const second = inTerminal('start -ai kept')
+  const ended = collect(second)
+  await show(second, 'echo "still $A"\n', 'still 42')
+  second.stdin?.write('exit 7\n')
+
+  expect(await ended).toMatchObject({ code: 7 })
+  expect(await mustTsswarm(runner, 'ps', '-a', '--format', '{{.Names}}')).not.toContain('kept')
 })
 
 test('a stopped task gets its whole grace period and is replaced', async () => {

@@ -7,10 +7,10 @@
 import { once } from 'node:events'
 import type { Duplex } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
+import type { DetachKeys } from '../../../../lib/detach-keys.ts'
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { ContainerStream } from '../../backend.ts'
 import { newRefusal } from './container-messages.ts'
-import type { DetachKeys } from './detach-keys.ts'
 import { frame, STREAMS } from './frame.ts'
 
 /**

@@ -6,6 +6,7 @@
 
 import { PassThrough } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
+import { checkDetachKeys, DetachKeys } from '../../../../lib/detach-keys.ts'
 import { SwarmError } from '../../../../lib/errors.ts'
 import {
   type ContainerAttach,
@@ -18,7 +19,6 @@ import {
   type StandaloneContainer,
 } from '../../../../proto/gen/standalone.ts'
 import { askOnce } from '../container/container-messages.ts'
-import { checkDetachKeys, DetachKeys } from '../container/detach-keys.ts'
 import { streamType } from '../container/frame.ts'
 import { findStandalone } from '../container/standalone-task.ts'
 import { tellContainer } from '../container/tell-event.ts'

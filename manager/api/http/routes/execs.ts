@@ -6,12 +6,12 @@
  */
 
 import { PassThrough } from 'node:stream'
+import { checkDetachKeys, DetachKeys } from '../../../../lib/detach-keys.ts'
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { ContainerExec } from '../../../../proto/gen/container-streams.ts'
 import { parseSignal } from '../../../../proto/signal.ts'
 import { checkGrants } from '../../../model/grants.ts'
 import type { ContainerStream } from '../../backend.ts'
-import { checkDetachKeys, DetachKeys } from '../container/detach-keys.ts'
 import type { HeldExec } from '../container/exec-table.ts'
 import { streamType } from '../container/frame.ts'
 import { tellContainer } from '../container/tell-event.ts'

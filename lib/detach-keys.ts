@@ -4,7 +4,7 @@
  * these keys. Input that could be the start of them is held back until the next key shows whether
  * it is.
  */
-import { SwarmError } from '../../../../lib/errors.ts'
+import { SwarmError } from './errors.ts'
 
 const DEFAULT = 'ctrl-p,ctrl-q'
 /** The characters that can follow `ctrl-`, in the order of their control codes from 0 to 31. */

@@ -1,0 +1,243 @@
+/**
+ * The commands for single containers, such as `tsswarm run` and `tsswarm ps`, with Docker's flags.
+ * They apply to the connected node, or to any node of the swarm with `--node`. Commands that also
+ * work for tasks, such as `exec` and `cp`, share their code with `tsswarm task`.
+ */
+import { SwarmError } from '../../lib/errors.ts'
+import { flagAt, type Json } from '../../lib/json.ts'
+import type { Client } from '../client.ts'
+import type { CommandSpec, FlagSpec, Invocation } from '../command.ts'
+import { changeEach, postEach } from '../container/change-state.ts'
+import { CONTAINER_FLAGS, REFUSED } from '../container/flags.ts'
+import { startInForeground } from '../container/foreground.ts'
+import { listContainers } from '../container/list.ts'
+import { printContainerLogs } from '../container/logs.ts'
+import { createContainer, runContainer } from '../container/run.ts'
+import { filterFlag } from '../filters.ts'
+import { INSPECT_FORMAT_FLAG, inspect } from '../inspect.ts'
+import { findContainer } from '../task/visit.ts'
+import { FORMAT_FLAG } from '../text/list.ts'
+import { parseChoice } from '../text/units.ts'
+import { usageError } from '../usage-error.ts'
+import { attachCommand, copyCommand, execCommand, killCommand, stopCommand } from './task.ts'
+
+const DETACH_KEYS_FLAG: FlagSpec = {
+  flags: '--detach-keys <KEYS>',
+  help: 'Keys to detach (default "ctrl-p,ctrl-q")',
+}
+const NO_CHECKPOINTS = 'there are no checkpoints'
+
+const runCommand: CommandSpec = {
+  name: 'run',
+  summary: 'Create a container and start it',
+  args: '<image> [command...]',
+  isPassThrough: true,
+  flags: [
+    { flags: '-d, --detach', help: 'Print its ID and leave it running in the background' },
+    DETACH_KEYS_FLAG,
+    { flags: '--sig-proxy', help: 'Pass Ctrl-C and other signals on to it (default true)' },
+    ...CONTAINER_FLAGS,
+  ],
+  refused: REFUSED,
+  examples: [
+    'tsswarm run --rm -it alpine sh',
+    'tsswarm run -d --name web --restart unless-stopped -p 8080:80 nginx:alpine',
+    'tsswarm run --node h2 --rm --network app shop:7 bin/migrate',
+  ],
+  run: runContainer,
+}
+
+const createCommand: CommandSpec = {
+  name: 'create',
+  summary: 'Create a container without starting it',
+  args: '<image> [command...]',
+  isPassThrough: true,
+  flags: CONTAINER_FLAGS,
+  refused: REFUSED,
+  examples: ['tsswarm create --name web -p 8080:80 nginx:alpine'],
+  run: createContainer,
+}
+
+const psCommand: CommandSpec = {
+  name: 'ps',
+  summary: 'List the containers of a node',
+  args: '',
+  flags: [
+    { flags: '-a, --all', help: 'Also those that do not run' },
+    filterFlag('ancestor, exited, health, id, is-task, label, name, network, status, volume, …'),
+    FORMAT_FLAG,
+    { flags: '-n, --last <N>', help: 'Only the newest N, in any state' },
+    { flags: '-l, --latest', help: 'Only the newest one, in any state' },
+    { flags: '--no-trunc', help: 'Show all columns in full' },
+    { flags: '-q, --quiet', help: 'Print IDs alone' },
+    { flags: '-s, --size', help: 'Show the size of their files' },
+  ],
+  examples: ['tsswarm ps', 'tsswarm ps --node h2 -a --filter is-task=false'],
+  run: listContainers,
+}
+
+const logsCommand: CommandSpec = {
+  name: 'logs',
+  summary: 'Show the output of a container',
+  args: '<container>',
+  flags: [
+    { flags: '--details', help: 'Show the labels and variables that the log options name' },
+    { flags: '-f, --follow', help: 'Wait for new output' },
+    { flags: '--since <TIME>', help: 'From this date or duration on, such as 10m' },
+    { flags: '-n, --tail <N>', help: 'Only the last N lines (default all)' },
+    { flags: '-t, --timestamps', help: 'Show the time of each line' },
+    { flags: '--until <TIME>', help: 'Up to this date or duration' },
+  ],
+  examples: ['tsswarm logs -f --tail 20 web', 'tsswarm logs --node h2 db'],
+  run: printContainerLogs,
+}
+
+const startCommand: CommandSpec = {
+  name: 'start',
+  summary: 'Start containers',
+  args: '<container...>',
+  flags: [
+    { flags: '-a, --attach', help: 'Show its output and return its exit code' },
+    { flags: '-i, --interactive', help: 'Also give it what is typed or piped in' },
+    DETACH_KEYS_FLAG,
+  ],
+  refused: { checkpoint: NO_CHECKPOINTS, 'checkpoint-dir': NO_CHECKPOINTS },
+  examples: ['tsswarm start web', 'tsswarm start -ai shell'],
+  run: start,
+}
+
+async function start(invocation: Invocation): Promise<void> {
+  const { args, flags, world, client } = invocation
+  if (!flags.has('attach') && !flags.has('interactive')) return postEach(invocation, 'start')
+  if (args.length > 1) throw usageError('--attach and --interactive need a single container')
+  const path = `/containers/${encodeURIComponent(args[0] ?? '')}`
+  const found = await client.get(`${path}/json`)
+  const hasInput = flags.has('interactive') && flagAt(found, 'Config', 'OpenStdin')
+  const isTerminal = flagAt(found, 'Config', 'Tty')
+  if (hasInput && isTerminal && world.terminal === undefined)
+    throw usageError('the input device is not a TTY')
+  await startInForeground(invocation, {
+    ...{ path, hasInput, isTerminal, forwardsSignals: true },
+    isRemoved: flagAt(found, 'HostConfig', 'AutoRemove'),
+  })
+}
+
+const restartCommand: CommandSpec = {
+  name: 'restart',
+  summary: 'Stop containers and start them again',
+  args: '<container...>',
+  flags: stopCommand.flags,
+  examples: ['tsswarm restart web', 'tsswarm restart -t 60 db'],
+  run: (invocation) => {
+    const { flags } = invocation
+    return postEach(invocation, 'restart', {
+      signal: flags.text('signal'),
+      t: flags.text('timeout'),
+    })
+  },
+}
+
+const rmCommand: CommandSpec = {
+  name: 'rm',
+  summary: 'Remove containers',
+  args: '<container...>',
+  flags: [
+    { flags: '-f, --force', help: 'Kill those that run, and ignore those that do not exist' },
+    { flags: '-v, --volumes', help: 'Also remove their anonymous volumes' },
+  ],
+  refused: { link: 'links end with their container', '-l': 'links end with their container' },
+  examples: ['tsswarm rm web', 'tsswarm rm --node h2 -fv db'],
+  run: (invocation) => {
+    const { flags, client } = invocation
+    const isForced = flags.has('force')
+    const query = { force: isForced ? '1' : undefined, v: flags.has('volumes') ? '1' : undefined }
+    return changeEach(invocation, (path) =>
+      client.delete(path, query).catch((error: unknown) => {
+        if (!isForced || !isNoSuch(error, 'container')) throw error
+      }),
+    )
+  },
+}
+
+/** The kinds of objects that `inspect` searches, in this order. */
+const TYPES = ['container', 'image', 'network', 'volume', 'service', 'task', 'node']
+
+const inspectCommand: CommandSpec = {
+  name: 'inspect',
+  summary: 'Show the details of containers, images and other objects',
+  args: '<name...>',
+  flags: [
+    INSPECT_FORMAT_FLAG,
+    { flags: '-s, --size', help: 'Add the size of a container’s files' },
+    { flags: '--type <TYPE>', help: TYPES.join(', ') },
+  ],
+  examples: ["tsswarm inspect -f '{{.State.Status}}' web", 'tsswarm inspect --type image shop:7'],
+  run: ({ args, flags, world, client }) => {
+    const type = flags.text('type')
+    const types = type === undefined ? TYPES : [parseChoice(type, 'type', TYPES)]
+    const size = flags.has('size') ? '1' : undefined
+    return inspect(world, flags, {
+      refs: args,
+      find: (ref) => findObject(client, ref, { types, size }),
+    })
+  },
+}
+
+async function findObject(
+  client: Client,
+  ref: string,
+  { types, size }: { readonly types: readonly string[]; readonly size: string | undefined },
+): Promise<Json> {
+  for (const type of types)
+    try {
+      if (type === 'image') return await client.get(`/images/${encodeURI(ref)}/json`)
+      if (type !== 'container') return await client.get(`/${type}s/${encodeURIComponent(ref)}`)
+      const id = encodeURIComponent(await findContainer(client, ref))
+      return await client.get(`/containers/${id}/json`, { size })
+    } catch (error) {
+      // A name can be invalid for an image, and only managers know services, tasks and nodes.
+      const isOtherType = type === 'container' ? isNoSuch(error, type) : isRefusal(error)
+      if (types.length === 1 || !isOtherType) throw error
+    }
+  throw new SwarmError('not-found', `Error: No such object: ${ref}`)
+}
+
+/** Whether the object is missing. The code `not-found` alone may also concern the node. */
+function isNoSuch(error: unknown, type: string): boolean {
+  return error instanceof SwarmError && error.message.includes(`No such ${type}`)
+}
+
+function isRefusal(error: unknown): boolean {
+  const codes = ['not-found', 'invalid-argument', 'unavailable', 'unimplemented']
+  return error instanceof SwarmError && codes.includes(error.code)
+}
+
+export const containerCommands: readonly CommandSpec[] = [
+  ...[runCommand, createCommand, psCommand, logsCommand, startCommand, restartCommand],
+  ...[rmCommand, inspectCommand],
+  {
+    ...execCommand,
+    ...{ summary: 'Run a command in a container', args: '<container> <command...>' },
+    examples: ['tsswarm exec -it web sh', 'tsswarm exec --node h2 db psql -c "select 1"'],
+  },
+  {
+    ...attachCommand,
+    ...{ summary: 'Attach to the first process of a container', args: '<container>' },
+    examples: ['tsswarm attach shell'],
+  },
+  {
+    ...copyCommand,
+    summary: 'Copy files between here and a container',
+    examples: ['tsswarm cp web:/etc/nginx/nginx.conf .', 'tsswarm cp --node h2 ./site web:/srv'],
+  },
+  {
+    ...stopCommand,
+    ...{ summary: 'Stop containers', args: '<container...>' },
+    examples: ['tsswarm stop web', 'tsswarm stop -t 60 db'],
+  },
+  {
+    ...killCommand,
+    ...{ summary: 'Send a signal to the first process of containers', args: '<container...>' },
+    examples: ['tsswarm kill web', 'tsswarm kill -s HUP proxy'],
+  },
+]

@@ -1,0 +1,32 @@
+/** Starts, stops, signals and removes containers, and prints the name of each one, as Docker does. */
+import { SwarmError } from '../../lib/errors.ts'
+import type { Client, Query } from '../client.ts'
+import { forEachArgument, type Invocation } from '../command.ts'
+import { findContainer } from '../task/visit.ts'
+
+const NOT_MODIFIED = 304
+
+/** Calls `change` with the API path of each container that the user has named. */
+export function changeEach(
+  { args, flags, world, client }: Invocation,
+  change: (path: string) => Promise<unknown>,
+): Promise<void> {
+  return forEachArgument(args, async (ref) => {
+    await change(`/containers/${encodeURIComponent(await findContainer(client, ref))}`)
+    world.print(flags.has('json') ? JSON.stringify({ Name: ref }) : ref)
+  })
+}
+
+/** Sends a request such as `start` or `stop` for each container that the user has named. */
+export function postEach(invocation: Invocation, verb: string, query: Query = {}): Promise<void> {
+  return changeEach(invocation, (path) => postChange(invocation.client, `${path}/${verb}`, query))
+}
+
+/** Sends a request that changes a container. It is no error if the container is in that state. */
+export async function postChange(client: Client, path: string, query: Query): Promise<void> {
+  try {
+    await client.post(path, { query })
+  } catch (error) {
+    if (!(error instanceof SwarmError && error.facts['status'] === NOT_MODIFIED)) throw error
+  }
+}

@@ -1,0 +1,203 @@
+/**
+ * Builds the body of `POST /containers/create` from the flags of `tsswarm run` and `tsswarm create`.
+ * Settings without a flag are omitted. The daemon checks the values that are passed on as text.
+ */
+import { resolve } from 'node:path'
+import { at, compact, type Json, type JsonObject } from '../../lib/json.ts'
+import type { Flags } from '../command.ts'
+import { applyHealthcheck } from '../service/healthcheck.ts'
+import { parseDevice, parseUlimit } from '../service/host-options.ts'
+import { type Environment, parseLabels, readEnv } from '../service/label.ts'
+import { parseMount } from '../service/mount.ts'
+import { parseShortPorts } from '../service/publish.ts'
+import { readJsonText } from '../text/read-text.ts'
+import { parseBytes, parseCount, parseCpus, parseInteger } from '../text/units.ts'
+import { usageError } from '../usage-error.ts'
+
+type Parse = (text: string, flag: string) => Json
+/** A flag, the name of its field in the request, and the function that converts its value. */
+type Field = readonly [flag: string, name: string, parse?: Parse]
+
+const CONFIG_VALUES: readonly Field[] = [
+  ['hostname', 'Hostname'],
+  ['user', 'User'],
+  ['workdir', 'WorkingDir'],
+  ['entrypoint', 'Entrypoint', (text) => [text]],
+  ['stop-signal', 'StopSignal'],
+  ['stop-timeout', 'StopTimeout', parseInteger],
+]
+const HOST_VALUES: readonly Field[] = [
+  ['restart', 'RestartPolicy', parseRestart],
+  ['cpus', 'NanoCpus', parseCpus],
+  ['cpu-shares', 'CpuShares', parseCount],
+  ['cpu-period', 'CpuPeriod', parseCount],
+  ['cpu-quota', 'CpuQuota', parseInteger],
+  ['cpuset-cpus', 'CpusetCpus'],
+  ['cpuset-mems', 'CpusetMems'],
+  ['blkio-weight', 'BlkioWeight', parseCount],
+  ['memory', 'Memory', parseBytes],
+  ['memory-reservation', 'MemoryReservation', parseBytes],
+  ['memory-swap', 'MemorySwap', (text, flag) => (text === '-1' ? -1 : parseBytes(text, flag))],
+  ['memory-swappiness', 'MemorySwappiness', parseInteger],
+  ['oom-score-adj', 'OomScoreAdj', parseInteger],
+  ['pids-limit', 'PidsLimit', parseInteger],
+  ['shm-size', 'ShmSize', parseBytes],
+  ['gpus', 'DeviceRequests', parseGpus],
+  ['pid', 'PidMode'],
+  ['ipc', 'IpcMode'],
+]
+const HOST_LISTS: readonly Field[] = [
+  ['group-add', 'GroupAdd'],
+  ['link', 'Links'],
+  ['add-host', 'ExtraHosts', (text) => text.replace(/^([^:=]*)=/, '$1:')],
+  ['dns', 'Dns'],
+  ['dns-search', 'DnsSearch'],
+  ['dns-option', 'DnsOptions'],
+  ['volume', 'Binds', withAbsoluteSource],
+  ['mount', 'Mounts', parseMount],
+  ['volumes-from', 'VolumesFrom'],
+  ['ulimit', 'Ulimits', parseUlimit],
+  ['device', 'Devices', parseDevice],
+  ['cap-add', 'CapAdd'],
+  ['cap-drop', 'CapDrop'],
+  ['security-opt', 'SecurityOpt', withSeccompProfile],
+]
+const HOST_SWITCHES: readonly Field[] = [
+  ['rm', 'AutoRemove'],
+  ['init', 'Init'],
+  ['publish-all', 'PublishAllPorts'],
+  ['read-only', 'ReadonlyRootfs'],
+  ['privileged', 'Privileged'],
+]
+
+export type Wanted = {
+  /** The image, followed by the command and its arguments. */
+  readonly args: readonly string[]
+  readonly flags: Flags
+  readonly environment: Environment
+  /** Whether the container runs in the background, so that no client sends its input at first. */
+  readonly isDetached: boolean
+}
+
+/** Returns the request. Throws a usage error that names a flag with an invalid value. */
+export function newContainerRequest({ args, flags, environment, isDetached }: Wanted): JsonObject {
+  const [image = '', ...command] = args
+  const env = readEnv({ files: flags.list('env-file'), entries: flags.list('env'), environment })
+  const bindings = readBindings(flags)
+  const exposed = [...Object.keys(bindings), ...flags.list('expose').flatMap(parseExposed)]
+  const networks = [...flags.list('network'), ...flags.list('net')]
+  return withoutEmpty({
+    ...{ Image: image, Cmd: command, Env: env },
+    ...readFields(CONFIG_VALUES, (field) => readValue(flags, field)),
+    Tty: flags.choice('tty'),
+    OpenStdin: flags.choice('interactive'),
+    // The process sees the end of its input when the first client stops sending.
+    StdinOnce: (flags.has('interactive') && !isDetached) || undefined,
+    Labels: parseLabels(flags.list('label'), 'label'),
+    ExposedPorts: Object.fromEntries(exposed.map((port) => [port, {}])),
+    Healthcheck: at(applyHealthcheck({}, flags, ['Healthcheck']), 'Healthcheck'),
+    HostConfig: withoutEmpty({
+      ...readFields(HOST_VALUES, (field) => readValue(flags, field)),
+      ...readFields(HOST_LISTS, (field) => readList(flags, field)),
+      ...readFields(HOST_SWITCHES, ([flag]) => flags.choice(flag)),
+      NetworkMode: networks[0],
+      PortBindings: bindings,
+      Tmpfs: Object.fromEntries(flags.list('tmpfs').map(parseTmpfs)),
+      Sysctls: parseLabels(flags.list('sysctl'), 'sysctl'),
+      StorageOpt: parseLabels(flags.list('storage-opt'), 'storage-opt'),
+      LogConfig: withoutEmpty({
+        Type: flags.text('log-driver'),
+        Config: parseLabels(flags.list('log-opt'), 'log-opt'),
+      }),
+    }),
+    NetworkingConfig: withoutEmpty({ EndpointsConfig: readEndpoints(flags, networks) }),
+  })
+}
+
+function readFields(fields: readonly Field[], read: (field: Field) => Json): JsonObject {
+  return Object.fromEntries(fields.map((field) => [field[1], read(field)]))
+}
+
+function readValue(flags: Flags, [flag, , parse]: Field): Json {
+  const text = flags.text(flag)
+  return text === undefined || parse === undefined ? text : parse(text, flag)
+}
+
+function readList(flags: Flags, [flag, , parse]: Field): Json {
+  return flags.list(flag).map((text) => (parse === undefined ? text : parse(text, flag)))
+}
+
+/** Returns the published ports, grouped by the port in the container. */
+function readBindings(flags: Flags): JsonObject {
+  const ports = flags.list('publish').flatMap((text) => parseShortPorts(text, 'publish'))
+  const groups = Map.groupBy(ports, ({ target, protocol }) => `${target}/${protocol}`)
+  return Object.fromEntries(
+    [...groups].map(([key, group]) => [
+      key,
+      group.map(({ address, published }) => ({
+        HostIp: address.replace(/^\[(.*)\]$/, '$1'),
+        HostPort: String(published ?? ''),
+      })),
+    ]),
+  )
+}
+
+function parseExposed(text: string): readonly string[] {
+  if (text.includes(':'))
+    throw usageError(`invalid argument "${text}" for "--expose": use --publish`)
+  return parseShortPorts(text, 'expose').map(({ target, protocol }) => `${target}/${protocol}`)
+}
+
+function readEndpoints(flags: Flags, networks: readonly string[]): JsonObject {
+  const [first, ...others] = networks
+  const settings = withoutEmpty({
+    Aliases: flags.list('network-alias'),
+    IPAMConfig: compact({ IPv4Address: flags.text('ip') }),
+  })
+  if (Object.keys(settings).length === 0 && others.length === 0) return {}
+  if (first === undefined) throw usageError('--network-alias and --ip need --network')
+  return Object.fromEntries([[first, settings], ...others.map((name) => [name, {}])])
+}
+
+function parseRestart(text: string, flag: string): Json {
+  if (['no', 'always', 'unless-stopped', 'on-failure'].includes(text)) return { Name: text }
+  const count = /^on-failure:(\d{1,9})$/.exec(text)?.[1]
+  if (count !== undefined) return { Name: 'on-failure', MaximumRetryCount: Number(count) }
+  throw usageError(
+    `invalid argument "${text}" for "--${flag}": use no, always, unless-stopped or on-failure[:N]`,
+  )
+}
+
+function parseGpus(text: string, flag: string): Json {
+  const Capabilities = [['gpu']]
+  const ids = /^"?device=([^"=]+)"?$/.exec(text)?.[1]
+  if (ids !== undefined) return [{ DeviceIDs: ids.split(','), Capabilities }]
+  if (/^(?:all|\d{1,3})$/.test(text))
+    return [{ Count: text === 'all' ? -1 : Number(text), Capabilities }]
+  throw usageError(`invalid argument "${text}" for "--${flag}": use all, a number or device=0,1`)
+}
+
+function parseTmpfs(text: string): readonly [string, string] {
+  const [target = '', ...options] = text.split(':')
+  return [target, options.join(':')]
+}
+
+/** Resolves a source such as `./data`. A source without a dot or a slash names a volume. */
+function withAbsoluteSource(text: string): string {
+  const [source = '', ...rest] = text.split(':')
+  return source.startsWith('.') && rest.length > 0 ? [resolve(source), ...rest].join(':') : text
+}
+
+/** Replaces the file name in `seccomp=FILE` with the file's content, as the API expects it. */
+function withSeccompProfile(text: string): string {
+  const path = /^seccomp[=:](.+)$/.exec(text)?.[1]
+  if (path === undefined || path === 'unconfined' || path === 'builtin') return text
+  return `seccomp=${readJsonText(path, `seccomp profile ${path}`)}`
+}
+
+/** Removes the fields that are undefined, an empty list or an empty object. */
+function withoutEmpty(object: JsonObject): JsonObject {
+  const isEmpty = (value: Json): boolean =>
+    typeof value === 'object' && value !== null && Object.keys(value).length === 0
+  return compact(Object.fromEntries(Object.entries(object).filter(([, value]) => !isEmpty(value))))
+}

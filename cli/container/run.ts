@@ -1,0 +1,89 @@
+/**
+ * `tsswarm create` creates a standalone container, and `tsswarm run` also starts it. A missing image
+ * is pulled first. The exit codes of `run` are Docker's: that of the container, or 125 if the daemon
+ * refuses it, 126 if its program cannot be executed, and 127 if its program does not exist.
+ */
+import { SwarmError } from '../../lib/errors.ts'
+import { type Json, textAt, textsAt } from '../../lib/json.ts'
+import type { Invocation } from '../command.ts'
+import { pullQuery, transfer } from '../image/transfer.ts'
+import { parseChoice } from '../text/units.ts'
+import { USAGE_EXIT_CODE, usageError } from '../usage-error.ts'
+import { startInForeground } from './foreground.ts'
+import { newContainerRequest } from './request.ts'
+
+const MISSING = /executable file not found|no such file or directory/i
+const FORBIDDEN = /permission denied|is a directory/i
+
+export async function createContainer(invocation: Invocation): Promise<void> {
+  printCreated(invocation, await create(invocation, false))
+}
+
+export async function runContainer(invocation: Invocation): Promise<void> {
+  const { flags, world, client } = invocation
+  const isDetached = flags.has('detach')
+  const [hasInput, isTerminal] = [flags.has('interactive'), flags.has('tty')]
+  if (hasInput && isTerminal && !isDetached && world.terminal === undefined)
+    throw usageError('the input device is not a TTY')
+  const created = await create(invocation, isDetached).catch((error: unknown) => {
+    throw withExitCode(error, () => USAGE_EXIT_CODE)
+  })
+  const path = `/containers/${textAt(created, 'Id')}`
+  try {
+    if (isDetached) {
+      printCreated(invocation, created)
+      await client.post(`${path}/start`, {})
+    } else
+      await startInForeground(invocation, {
+        ...{ path, hasInput, isTerminal },
+        isRemoved: flags.has('rm'),
+        forwardsSignals: flags.choice('sig-proxy') !== false,
+      })
+  } catch (error) {
+    throw withExitCode(error, exitCodeOfStart)
+  }
+}
+
+async function create(invocation: Invocation, isDetached: boolean): Promise<Json> {
+  const { args, flags, world, client } = invocation
+  const [name = ''] = args
+  const request = newContainerRequest({ args, flags, environment: world.env, isDetached })
+  const policy = parseChoice(flags.text('pull') ?? 'missing', 'pull', [
+    'always',
+    'missing',
+    'never',
+  ])
+  const query = { name: flags.text('name'), platform: flags.text('platform') }
+  const send = (): Promise<Json> => client.post('/containers/create', { query, body: request })
+  // The progress goes to stderr, because stdout belongs to the container.
+  const print = flags.has('quiet') ? undefined : world.warn
+  const pull = (): Promise<void> =>
+    transfer({ client, env: world.env, print }, '/images/create', { query: pullQuery(name), name })
+  if (policy === 'always') await pull()
+  try {
+    return await send()
+  } catch (error) {
+    const isMissing = error instanceof SwarmError && error.code === 'not-found'
+    if (!isMissing || policy !== 'missing') throw error
+  }
+  print?.(`Unable to find image '${name}' locally`)
+  await pull()
+  return send()
+}
+
+function printCreated({ flags, world }: Invocation, created: Json): void {
+  for (const warning of textsAt(created, 'Warnings')) world.warn(`WARNING: ${warning}`)
+  world.print(flags.has('json') ? JSON.stringify(created) : textAt(created, 'Id'))
+}
+
+function exitCodeOfStart({ message }: SwarmError): number {
+  if (MISSING.test(message)) return 127
+  return FORBIDDEN.test(message) ? 126 : USAGE_EXIT_CODE
+}
+
+/** Gives an error an exit code, unless it already has one. */
+function withExitCode(error: unknown, choose: (error: SwarmError) => number): unknown {
+  if (!(error instanceof SwarmError) || error.facts['exitCode'] !== undefined) return error
+  const facts = { exitCode: choose(error) }
+  return new SwarmError(error.code, error.message, { cause: error, facts })
+}

@@ -1,0 +1,59 @@
+/** Pulls and pushes images with the user's stored credentials, and prints the daemon's progress. */
+import { SwarmError } from '../../lib/errors.ts'
+import { type Json, numberAt, parseJson, textAt } from '../../lib/json.ts'
+import type { Client, Query } from '../client.ts'
+import type { World } from '../command.ts'
+import { findRegistryAuth } from '../service/registry-auth.ts'
+
+export type Transfer = {
+  readonly client: Client
+  readonly env: World['env']
+  /** Prints a line of progress. If it is undefined, no progress is shown. */
+  readonly print: ((line: string) => void) | undefined
+  readonly isJson?: boolean
+}
+
+/** Whether the image's name contains a tag or a digest. */
+export function hasTarget(name: string): boolean {
+  return name.includes('@') || name.lastIndexOf(':') > name.lastIndexOf('/')
+}
+
+/** Returns the query that pulls one image. Without a tag, the daemon would pull all tags. */
+export function pullQuery(name: string): Query {
+  return { fromImage: name, tag: hasTarget(name) ? undefined : 'latest' }
+}
+
+/**
+ * Sends a request to transfer an image, such as a push, and prints each new status that the daemon
+ * reports.
+ */
+export async function transfer(
+  { client, env, print, isJson }: Transfer,
+  path: string,
+  { query, name }: { readonly query: Query; readonly name: string },
+): Promise<void> {
+  const auth = findRegistryAuth(name, env)
+  const headers = { 'X-Registry-Auth': auth === '' ? 'e30=' : auth }
+  let rest = ''
+  for await (const chunk of client.stream(path, { method: 'POST', query, headers })) {
+    const lines = `${rest}${chunk.toString()}`.split('\n')
+    rest = lines.pop() ?? ''
+    for (const line of readJsonLines(lines.join('\n'))) {
+      const error = textAt(line, 'error')
+      if (error !== '') throw new SwarmError('unknown', error)
+      const text = isJson === true ? JSON.stringify(line) : formatStatus(line)
+      if (text !== '') print?.(text)
+    }
+  }
+}
+
+/** Returns the status of a transfer. It is empty for the byte counts of single layers. */
+function formatStatus(line: Json): string {
+  const [status, id] = [textAt(line, 'status'), textAt(line, 'id')]
+  if (status === '' || numberAt(line, 'progressDetail', 'total') > 0) return ''
+  return id === '' ? status : `${id}: ${status}`
+}
+
+export function readJsonLines(text: string): readonly Json[] {
+  return text.split('\n').flatMap((line) => parseJson(line) ?? [])
+}
