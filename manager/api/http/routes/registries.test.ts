@@ -79,6 +79,24 @@ test('an image that was loaded here is not replaced by that of another node', as
   expect(await client.ask('GET /distribution/shop:7/json')).toMatchObject({ status: 409 })
 })
 
+test('a loaded image is pinned only if other nodes can get it from this node', async () => {
+  const digest = `sha256:${'ab'.repeat(32)}`
+  const image = { digest, mediaType: 'application/vnd.oci.image.manifest.v1+json', sizeBytes: 500 }
+  const ask = (imagePort: number) => {
+    const loadedImages = [{ ...image, name: 'docker.io/library/shop:7' }]
+    const nodes = (SMALL_WORLD.nodes ?? []).map(({ id }) =>
+      node({ id, description: { imagePort, loadedImages } }),
+    )
+    const client = new ApiClient(new TestBackend({ ...SMALL_WORLD, nodes }))
+    client.backend.images.registry.set('shop:7', { ...image, platforms: [], isLoaded: true })
+    return client.ask('GET /distribution/shop:7/json')
+  }
+
+  expect(await ask(2_377)).toMatchObject({ status: 200, body: { Descriptor: { digest } } })
+  // Managers store no port for images while one of them has the released version.
+  expect(await ask(0)).toMatchObject({ status: 409 })
+})
+
 test.each([
   ['https://index.docker.io/v1/', 'docker.io'],
   ['', 'docker.io'],

@@ -8,7 +8,9 @@ import { formatFamiliar, parseReference } from '../../../../lib/image-reference.
 import type { ServiceSpec } from '../../../../proto/gen/specs.ts'
 import type { PullRequest, ResolvedImage } from '../../../../proto/node-image.ts'
 import { findLoadedImage } from '../../../model/image-peers.ts'
+import type { View } from '../../../store/view.ts'
 import type { Backend } from '../../backend.ts'
+import { untilState } from '../await-state.ts'
 import { type Answer, type Api, type Ask, json, type Route } from '../route.ts'
 import { fieldsOf, object, type Shape, text } from '../shape/shape.ts'
 import { goArchitecture } from './system.ts'
@@ -54,6 +56,8 @@ const HUB_ADDRESSES = ['', 'index.docker.io', 'registry-1.docker.io', HUB]
  * service. 130 stands for 1.30.
  */
 const PINNING_VERSION = 130
+/** How long a client waits until the managers know a new image of this node, in milliseconds. */
+const OFFERED_MS = 3_000
 
 export const registryRoutes: readonly Route[] = [
   { method: 'GET', path: '/distribution/*', answer: resolveImage },
@@ -119,7 +123,9 @@ async function resolveImage({ backend }: Api, ask: Ask): Promise<Answer> {
  */
 async function resolveName(backend: Backend, request: PullRequest): Promise<ResolvedImage> {
   try {
-    return await backend.images.resolve(request)
+    const image = await backend.images.resolve(request)
+    if (image.isLoaded === true) await untilOffered(backend, request.image, image.digest)
+    return image
   } catch (error) {
     // This node has an image of its own with this name. Other nodes could not find it by its
     // digest, so the request is refused.
@@ -139,6 +145,22 @@ async function resolveName(backend: Backend, request: PullRequest): Promise<Reso
     const platform = { os, architecture: goArchitecture(architecture), variant: '' }
     return { ...found.image, platforms: [platform] }
   }
+}
+
+/**
+ * Waits until the managers know that this node has the image, so that they can send other nodes
+ * here. Throws a SwarmError `already-exists` if nodes cannot exchange images, because managers of
+ * an older version are still in the cluster.
+ */
+async function untilOffered(backend: Backend, name: string, digest: string): Promise<void> {
+  const view = await backend.read('stale').catch(() => undefined)
+  if (view === undefined) return
+  const { nodeId } = backend.local()
+  if ((view.nodes.get(nodeId)?.description?.imagePort ?? 0) === 0)
+    throw new SwarmError('already-exists', `image ${name} was loaded here: no registry is asked`)
+  const isOffered = ({ nodes }: View): boolean =>
+    nodes.get(nodeId)?.description?.loadedImages.some((image) => image.digest === digest) === true
+  await untilState(backend, isOffered, OFFERED_MS)
 }
 
 async function checkLogin({ backend }: Api, ask: Ask): Promise<Answer> {
