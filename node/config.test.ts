@@ -43,6 +43,7 @@ test('flags are read, lists and labels too', () => {
     ...['--label', 'zone=a', '--label', 'flag', '--label', 'e=a=b', '--metrics', '127.0.0.1:9090'],
     ...['--node-generic-resource', 'GPU=a,GPU=b', '--node-generic-resource', 'SSD=3'],
     ...['--reserve-cpu', '0.5', '--reserve-memory', '1g', '--image-exchange', 'off'],
+    ...['--docker-engine', 'unix:///d.sock'],
     ...['--manager-addr', '10.0.0.1', '--manager-addr', '[fd00::1]:99'],
     ...['--registry-mirror', 'https://m', '--insecure-registry', 'r:5000', '--log-level=debug'],
     ...[
@@ -61,6 +62,7 @@ test('flags are read, lists and labels too', () => {
     managerAddrs: ['10.0.0.1:2377', '[fd00::1]:99'],
     ...{ registryMirrors: ['https://m'], insecureRegistries: ['r:5000', '10.0.0.0/8'] },
     ...{ reserved: { nanoCpus: 5e8, memoryBytes: 2 ** 30 }, exchangesImages: false },
+    engineSocket: '/d.sock',
     genericResources: [
       { kind: 'GPU', name: 'a', count: 1 },
       { kind: 'GPU', name: 'b', count: 1 },
@@ -127,6 +129,8 @@ describe('refused with the name of the setting', () => {
     [['--metrics', 'nowhere'], /--metrics "nowhere" is no address/],
     [['--registry-mirror', 'mirror'], /--registry-mirror "mirror" is no URL/],
     [['--manager-addr', 'a:b:c'], /--manager-addr "a:b:c" is no address/],
+    [['--docker-engine', 'tcp://a:1'], /--docker-engine "tcp:\/\/a:1" is not the socket/],
+    [['--api', 'unix:///a', '--docker-engine', 'unix:///a'], /is not the socket of a Docker/],
     [['--image-exchange', 'maybe'], /--image-exchange "maybe" is none of on, off/],
     [['--insecure-registry', 'http://r'], /--insecure-registry "http:\/\/r" is neither HOST/],
     [['--insecure-registry', '10.0.0.0/33'], /"10\.0\.0\.0\/33" is neither HOST/],

@@ -54,6 +54,8 @@ export type Config = {
   readonly insecureRegistries: readonly string[]
   /** Whether this node may get images from other nodes and send its own images to them. */
   readonly exchangesImages: boolean
+  /** The socket of a Docker Engine on this host, whose images and volumes the node may use. */
+  readonly engineSocket: string | undefined
   /**
    * Whether the manager's Raft log is replaced with a copy from the other managers when the daemon
    * starts. The configuration file must not contain this setting, because it applies to a single
@@ -98,6 +100,7 @@ const OPTIONS = {
   'registry-mirror': { type: 'string', multiple: true },
   'insecure-registry': { type: 'string', multiple: true },
   'image-exchange': { type: 'string' },
+  'docker-engine': { type: 'string' },
   config: { type: 'string' },
   rebuild: { type: 'boolean' },
 } as const
@@ -152,6 +155,7 @@ export function parseConfig(args: readonly string[]): Config {
     registryMirrors: listOf(values, 'registry-mirror').map(checkMirror),
     insecureRegistries: listOf(values, 'insecure-registry').map(checkRegistry),
     exchangesImages: choiceOf(values, 'image-exchange', ['on', 'off'], 'on') === 'on',
+    engineSocket: engineSocketOf(values),
     isRebuild: flags['rebuild'] === true,
   }
 }
@@ -254,6 +258,17 @@ function checkApi(address: string): string {
   throw new SwarmError(
     'invalid-argument',
     `--api "${address}" is neither unix:///PATH nor tcp://HOST:PORT`,
+  )
+}
+
+function engineSocketOf(values: Values): string | undefined {
+  const address = textOf(values, 'docker-engine')
+  if (address === undefined) return undefined
+  const path = /^unix:\/\/(\/.+)$/.exec(address)?.[1]
+  if (path !== undefined && !listOf(values, 'api').includes(address)) return path
+  throw new SwarmError(
+    'invalid-argument',
+    `--docker-engine "${address}" is not the socket of a Docker Engine, such as unix:///var/run/docker.sock`,
   )
 }
 

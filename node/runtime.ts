@@ -84,6 +84,7 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
       config.registryMirrors.length === 0 ? [] : [['docker.io', config.registryMirrors]],
     ),
     insecureRegistries: config.insecureRegistries,
+    engineSocket: config.engineSocket,
     ...(config.imagesDirectory === undefined ? {} : { imagesDirectory: config.imagesDirectory }),
     ...(target === undefined ? {} : { apiSocket: paths.apiRelay }),
   })

@@ -58,6 +58,10 @@ export const daemonCommand: CommandSpec = {
       flags: '--image-exchange <on|off>',
       help: 'Get images from other nodes, and send them those of this node (default on)',
     },
+    {
+      flags: '--docker-engine <ADDRESS>',
+      help: 'Use the images and volumes of the Docker Engine at unix:///PATH (default: none)',
+    },
     { flags: '--log-level <LEVEL>', help: 'error, warn, info, debug or trace (default info)' },
     { flags: '--config <FILE>', help: 'JSON file with these flags by their names' },
     {

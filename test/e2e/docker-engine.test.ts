@@ -1,7 +1,8 @@
 /**
  * Tests a host that also runs Docker Engine. Docker sets the default policy of the kernel's FORWARD
  * chain to drop, and creates its chains anew when it restarts. The containers of both programs must
- * stay reachable, and after the removal of tsswarm, Docker's rules must be unchanged.
+ * stay reachable, and after the removal of tsswarm, Docker's rules must be unchanged. The node
+ * also uses the Engine's images and volumes.
  */
 import { type ChildProcess, execFile, execFileSync, spawn } from 'node:child_process'
 import { closeSync, mkdirSync, openSync, rmSync, writeFileSync } from 'node:fs'
@@ -10,7 +11,7 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Host, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
 import {
   buildImage,
   busyboxLayer,
@@ -39,7 +40,7 @@ beforeAll(async () => {
   outside = createServer((_request, response) => response.end('the outside'))
   await new Promise<void>((resolve) => outside.listen(0, '0.0.0.0', resolve))
   cluster = await openCluster(8, {
-    ...{ hosts: 1, managers: 1 },
+    ...{ hosts: 1, managers: 1, flags: ['--docker-engine', SOCKET] },
     prepare: async (made) => {
       host = made
       // If Docker enables IP forwarding itself, it also drops all other forwarded traffic. The test
@@ -151,6 +152,22 @@ async function serves(port: number, text: string): Promise<void> {
     return (await answer?.text())?.includes(text) === true ? true : undefined
   })
 }
+
+test('the node takes missing images from Docker, and mounts Docker’s volumes in place', async () => {
+  // No registry listens at this address, so the image can only come from Docker.
+  const image = '127.0.0.1:4999/shop:1'
+  const run = ['run', '--rm', '--network', 'none', '-v', 'data:/data', image, 'sh', '-c']
+  await docker('tag', 'web:1', image)
+  await docker(...run, 'echo old > /data/file')
+
+  expect(await mustTsswarm(host, ...run, 'cat /data/file; echo new > /data/file')).toContain('old')
+  await mustTsswarm(host, 'volume', 'rm', 'data')
+  expect(await docker(...run, 'cat /data/file')).toBe('new')
+
+  const id = await docker('commit', '--pause=false', 'web', image)
+  await cluster.call(host, 'GET', `/distribution/${image}/json`)
+  expect(await cluster.call(host, 'GET', `/images/${image}/json`)).toMatchObject({ Id: id })
+})
 
 test('containers of Docker and tsswarm work in parallel, and Docker’s rules stay unchanged', async () => {
   await serves(DOCKER_PORT, 'docker')

@@ -39,12 +39,14 @@ import { Cgroups } from './cgroup.ts'
 import { type ContainerdClient, inNamespace, NAMESPACE, newContainerdClient } from './client.ts'
 import { ContainerdInspection } from './container-inspection.ts'
 import { ContainerRoot } from './container-root.ts'
+import { DockerEngine } from './docker-engine.ts'
 import { ExecProcesses } from './exec-processes.ts'
 import { Execs } from './execs.ts'
 import type { Host } from './host.ts'
 import { AirgapFolder } from './image/airgap.ts'
 import { BuildImages } from './image/build-images.ts'
 import { isCode } from './image/content.ts'
+import { EngineImages } from './image/engine-images.ts'
 import { ContainerdImageStore } from './image/image-store.ts'
 import { Images } from './image/images.ts'
 import type { ImageLimits } from './image/limits.ts'
@@ -98,6 +100,8 @@ export type ContainerdOptions = {
    * it gets this socket instead.
    */
   readonly apiSocket?: string
+  /** The socket of a Docker Engine on this host, whose images and volumes the node may use. */
+  readonly engineSocket?: string | undefined
   readonly imageLimits?: Partial<ImageLimits>
   readonly imageRetention?: Partial<Retention>
   /** Sends logs to log servers. If it is absent, logs are only kept in files. */
@@ -170,11 +174,17 @@ export class ContainerdRuntime implements Runtime {
     const images = new Images(client, registry, {
       ...{ snapshotter, platform, unpacker, pruner, limits, log },
       directory: stateDirectory,
+      takeFromEngine: async (name, signal) => (await engineImages?.take(name, signal)) === true,
     })
-    this.images = new ContainerdImageStore(client, images, {
+    const imageStore = new ContainerdImageStore(client, images, {
       ...{ pruner, registry, snapshotter, limits, host },
       directory: join(stateDirectory, 'loading'),
     })
+    this.images = imageStore
+    const { engineSocket } = options
+    const engine = engineSocket === undefined ? undefined : new DockerEngine(engineSocket)
+    const engineImages: EngineImages | undefined =
+      engine && new EngineImages({ client, engine, store: imageStore, log })
     // The folder in which the node's own containerd stores the contents of images. It does not
     // exist if the node uses an external containerd.
     const content = join(stateDirectory, 'containerd', 'io.containerd.content.v1.content')
@@ -186,6 +196,7 @@ export class ContainerdRuntime implements Runtime {
     const store = new VolumeStore(host, {
       directory: join(stateDirectory, 'volumes'),
       listUsers: () => listVolumeUsers(client),
+      engine,
     })
     const subpaths = new Subpaths(host, join(runDirectory, 'subpaths'))
     const volumes = new ContainerVolumes({

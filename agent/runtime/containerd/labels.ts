@@ -57,6 +57,9 @@ export const PUBLIC_LABEL = 'io.tsswarm.public'
 /** Marks a built or loaded image that a user has pushed to a registry under this name. */
 export const PUSHED_LABEL = 'io.tsswarm.pushed'
 
+/** Marks an image that was taken from a Docker Engine. The value is the image's ID there. */
+export const ENGINE_LABEL = 'io.tsswarm.engine'
+
 type LabelledImage = { readonly name: string; readonly labels: ReadonlyMap<string, string> }
 
 /** Whether the image was built on this node or loaded into it, and not pulled from a registry. */

@@ -35,6 +35,8 @@ export type ImportOptions = Unpacking & {
   readonly labels: ReadonlyMap<string, string>
   /** The folder in which compressed archives are unpacked. */
   readonly directory: string
+  /** The full name for the archive's image. It replaces the names in the archive. */
+  readonly name?: string | undefined
 }
 
 type Archive = {
@@ -77,7 +79,10 @@ async function importEntries(archive: Archive, baseName: string): Promise<readon
   const index = archive.entries.get('index.json')
   if (index !== undefined) {
     const found = parseIndex(await readDocument(archive, index), archive.what)
-    const named = found.map((entry) => ({ entry, name: nameOf(entry, baseName) }))
+    const named = found.map((entry) => ({
+      entry,
+      name: archive.options.name ?? nameOf(entry, baseName),
+    }))
     const isNamed = found.some((entry) => hasName(entry))
     // `docker save` writes both `index.json` and `manifest.json`. `index.json` is used if it
     // contains names of images, or if there is no `manifest.json`.
@@ -155,7 +160,8 @@ async function importDocker(
       layers.push(await importLayer(archive, entry(archive, path)))
     }
     const target = await writeManifest(archive, descriptor, layers)
-    const tags = textsAt(image, 'RepoTags')
+    const { name: given } = archive.options
+    const tags = given === undefined ? textsAt(image, 'RepoTags') : [given]
     for (const tag of tags.length === 0 ? [baseName] : tags) {
       const name = formatReference(parseReference(tag))
       await archive.images.adopt(name, target, archive.options)

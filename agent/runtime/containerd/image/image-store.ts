@@ -201,9 +201,13 @@ export class ContainerdImageStore implements LocalImages {
 
   /**
    * Loads the images in an archive. The archive is first stored in a file, because its parts can be
-   * in any order.
+   * in any order. `record` replaces the names in the archive and the labels of a loaded image.
    */
-  async load(archive: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<readonly string[]> {
+  async load(
+    archive: AsyncIterable<Uint8Array>,
+    signal: AbortSignal,
+    record?: { readonly name: string; readonly labels: ReadonlyMap<string, string> },
+  ): Promise<readonly string[]> {
     const { limits, directory, host } = this.#options
     const baseName = `loaded-${randomUUID().slice(0, 8)}`
     const path = join(directory, `${baseName}.tar`)
@@ -213,9 +217,9 @@ export class ContainerdImageStore implements LocalImages {
         refuseFullDisk('the archive', directory, limits)
       return await unlessRefused(refuse, signal, async (watched) => {
         await pipeline(archive, createWriteStream(path, { mode: 0o600 }), { signal: watched })
-        const labels = new Map([[AIRGAP_LABEL, baseName]])
+        const labels = record?.labels ?? new Map([[AIRGAP_LABEL, baseName]])
         return importArchive(this.#images, path, {
-          ...{ leaseId, labels, directory, host, signal: watched },
+          ...{ leaseId, labels, directory, host, signal: watched, name: record?.name },
         })
       })
     } finally {

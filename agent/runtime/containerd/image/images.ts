@@ -95,6 +95,8 @@ export type ImagesOptions = {
    * this folder.
    */
   readonly directory: string
+  /** Imports a missing image from a Docker Engine on this host, and returns whether it did. */
+  readonly takeFromEngine?: (name: string, signal: AbortSignal) => Promise<boolean>
   readonly log: Log
 }
 
@@ -105,6 +107,8 @@ export type ImagesOptions = {
  */
 const RESOLVE_LIMITS = { dialMs: 3_000, stepMs: 10_000 }
 const RESOLVE_MS = 30_000
+/** How long `docker service create` waits for the copy of an image from a Docker Engine. */
+const ENGINE_MS: number = 30 * 60_000
 /** The interval at which the progress of a task's image download is reported, in milliseconds. */
 const PROGRESS_MS = 2_000
 const LEASE_LIFE_MS: number = 24 * 3_600_000
@@ -189,6 +193,7 @@ export class Images {
     const name = formatReference(reference)
     await pruner.note(name, request.serviceId)
     if (request.isStored) return this.#getStored(name, request.image)
+    await this.#options.takeFromEngine?.(name, signal)
     const settled = await this.#findSettled(fetch)
     if (settled !== undefined) return settled
     const key = newKey(name, credentials)
@@ -218,10 +223,12 @@ export class Images {
     const name = formatReference(reference)
     await this.#options.pruner.note(name, undefined)
     const before = await this.#findRecord(name)
-    const { failure } = await this.#ensureOnce(newKey(name, credentials), {
-      ...{ reference, credentials, signal },
-    })
-    if (failure !== undefined) throw failure
+    const isTaken = before === undefined && (await this.#options.takeFromEngine?.(name, signal))
+    if (isTaken !== true) {
+      const fetch = { reference, credentials, signal }
+      const { failure } = await this.#ensureOnce(newKey(name, credentials), fetch)
+      if (failure !== undefined) throw failure
+    }
     const after = await this.#findRecord(name)
     if (after === undefined) throw new SwarmError('not-found', `image ${name} was removed again`)
     const { digest } = after.target
@@ -237,6 +244,7 @@ export class Images {
   async resolve({ image, registryAuth }: PullRequest): Promise<ResolvedImage> {
     const reference = parseReference(image)
     const name = formatReference(reference)
+    await this.#options.takeFromEngine?.(name, AbortSignal.timeout(ENGINE_MS))
     const record = await this.#findRecord(name)
     const isOnlyHere = record?.isAirgap === true && !record.isPushed
     if (isOnlyHere && this.#peers === undefined)

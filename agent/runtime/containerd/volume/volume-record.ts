@@ -10,6 +10,11 @@ import { integerAt, labelsAt, parseJsonObject } from '../../../../lib/json.ts'
 export type VolumeRecord = {
   readonly labels: ReadonlyMap<string, string>
   readonly options: ReadonlyMap<string, string>
+  /**
+   * The options that mount the files of a Docker Engine's volume. They are not shown as `options`,
+   * because Compose refuses a volume whose options differ from those in its file.
+   */
+  readonly engineOptions?: ReadonlyMap<string, string> | undefined
   readonly createdMs: number
 }
 
@@ -24,7 +29,9 @@ export async function findRecord(folder: string): Promise<VolumeRecord | undefin
   const text = await readFile(join(folder, FILE), 'utf8').catch(ignoreMissing)
   if (text !== undefined) {
     const json = parseJsonObject(text, join(folder, FILE))
+    const engineOptions = labelsAt(json, 'engineOptions')
     return {
+      ...(engineOptions.size === 0 ? {} : { engineOptions }),
       labels: labelsAt(json, 'labels'),
       options: labelsAt(json, 'options'),
       createdMs: integerAt(json, 'createdMs'),
@@ -49,9 +56,10 @@ export async function findShownRecord(folder: string): Promise<VolumeRecord | un
 
 /** Writes the record of a volume to `folder`, the volume's folder. */
 export async function writeRecord(folder: string, record: VolumeRecord): Promise<void> {
-  const { labels, options, createdMs } = record
+  const { labels, options, engineOptions, createdMs } = record
   const json = {
     ...{ labels: Object.fromEntries(labels), options: Object.fromEntries(options) },
+    engineOptions: engineOptions && Object.fromEntries(engineOptions),
     createdMs,
   }
   // The file with the volume's options is readable only by root, because the options may contain

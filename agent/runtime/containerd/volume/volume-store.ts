@@ -8,7 +8,7 @@
 import { randomUUID } from 'node:crypto'
 import { lookup } from 'node:dns/promises'
 import { type FileHandle, mkdir, open, readdir, rename, rm, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { sha256 } from '../../../../lib/crypto.ts'
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { LocalVolumes } from '../../../../proto/node-stores.ts'
@@ -20,6 +20,7 @@ import {
   type VolumeDevice,
   type WantedVolume,
 } from '../../../../proto/volume-options.ts'
+import type { DockerEngine, EngineVolume } from '../docker-engine.ts'
 import { measureFiles } from '../files/measure.ts'
 import { O_PATH } from '../files/open-in-root.ts'
 import type { Host } from '../host.ts'
@@ -45,6 +46,8 @@ export type VolumeStoreOptions = {
   readonly directory: string
   /** Returns all containers that have a record in containerd. */
   readonly listUsers: () => Promise<readonly VolumeUser[]>
+  /** A Docker Engine on this host. A new volume uses the files of its volume with the same name. */
+  readonly engine?: Pick<DockerEngine, 'findVolume'> | undefined
 }
 
 export type VolumeFiles = {
@@ -283,13 +286,17 @@ export class VolumeStore implements LocalVolumes {
     const known = await findRecord(folder)
     if (known !== undefined) {
       if (options.size === 0 || isSame(options, known.options)) return known
-      const name = folder.slice(folder.lastIndexOf('/') + 1)
+      const name = basename(folder)
       throw new SwarmError(
         'already-exists',
         `create ${name}: driver 'local' already has volume '${name}' with other options: volume name must be unique`,
       )
     }
-    const record = { labels, options, createdMs: Date.now() }
+    const ofEngine = await this.#findInEngine(folder, { labels, options })
+    const record = {
+      ...{ labels: new Map([...(ofEngine?.labels ?? []), ...labels]), options },
+      ...{ engineOptions: ofEngine?.options, createdMs: Date.now() },
+    }
     const staged = join(this.#options.directory, 'staged', randomUUID())
     await mkdir(join(staged, '_data'), { recursive: true })
     await writeRecord(staged, record)
@@ -298,9 +305,19 @@ export class VolumeStore implements LocalVolumes {
     return record
   }
 
+  /**
+   * Returns the Docker Engine's volume with the same name. Throws if the Engine does not answer,
+   * because a database would otherwise start with an empty volume in place of its data.
+   */
+  async #findInEngine(folder: string, wanted: NewVolume): Promise<EngineVolume | undefined> {
+    const name = basename(folder)
+    const isNamed = folder === this.folderOf(name) && !wanted.labels.has(ANONYMOUS_LABEL)
+    return isNamed && wanted.options.size === 0 ? this.#options.engine?.findVolume(name) : undefined
+  }
+
   /** Mounts the device that the volume's options name. Returns false if they name none. */
-  async #mount(folder: string, { options }: VolumeRecord): Promise<boolean> {
-    const device = findVolumeDevice(options)
+  async #mount(folder: string, { options, engineOptions }: VolumeRecord): Promise<boolean> {
+    const device = findVolumeDevice(engineOptions ?? options)
     if (device === undefined) return false
     this.#hasMounts = true
     const data = join(folder, '_data')

@@ -60,7 +60,8 @@ const PINNING_VERSION = 130
 const OFFERED_MS = 3_000
 
 export const registryRoutes: readonly Route[] = [
-  { method: 'GET', path: '/distribution/*', answer: resolveImage },
+  // The request has no time limit, because the node may first copy the image from a Docker Engine.
+  { method: 'GET', path: '/distribution/*', answer: resolveImage, isPatient: true },
   { method: 'POST', path: '/auth', answer: checkLogin },
 ]
 

@@ -1,0 +1,89 @@
+/**
+ * Reads the images and volumes of a Docker Engine on the same host (the setting `docker-engine`).
+ * It sends only GET requests, so it never changes anything in the Engine. `image/engine-images.ts`
+ * imports the images, and `volume/volume-store.ts` mounts the volumes.
+ */
+import { get, type IncomingMessage } from 'node:http'
+import { SwarmError } from '../../../lib/errors.ts'
+import { type Json, labelsAt, parseJson, textAt } from '../../../lib/json.ts'
+import { readDocument } from './image/document.ts'
+
+export type EngineVolume = {
+  readonly labels: ReadonlyMap<string, string>
+  /** The options of the driver `local` with which the volume's files can be mounted. */
+  readonly options: ReadonlyMap<string, string>
+}
+
+const ANSWER_MS = 10_000
+const OK = 200
+const NOT_FOUND = 404
+
+export class DockerEngine {
+  readonly #socket: string
+
+  constructor(socket: string) {
+    this.#socket = socket
+  }
+
+  /** Returns the ID of the image with this name, or undefined if the Engine has no such image. */
+  async findImageId(name: string): Promise<string | undefined> {
+    const image = await this.#find(`/images/${encodeURI(name)}/json`)
+    return textAt(image, 'Id') || undefined
+  }
+
+  /** Returns the archive that `docker save` writes for the image. */
+  async saveImage(id: string, signal: AbortSignal): Promise<AsyncIterable<Uint8Array>> {
+    const answer = await this.#get(`/images/${encodeURIComponent(id)}/get`, signal)
+    if (answer.statusCode === OK) return answer
+    throw this.#failure(textAt(await readJson(answer), 'message'))
+  }
+
+  /** Returns the volume with this name, or undefined if the Engine has no such volume. */
+  async findVolume(name: string): Promise<EngineVolume | undefined> {
+    const volume = await this.#find(`/volumes/${encodeURIComponent(name)}`)
+    if (volume === undefined) return undefined
+    const driver = textAt(volume, 'Driver')
+    if (driver !== 'local')
+      throw new SwarmError(
+        'failed-precondition',
+        `volume ${name} of the Docker Engine has the driver "${driver}", and only "local" can be mounted: use another name`,
+      )
+    const own = labelsAt(volume, 'Options')
+    // The folder of a volume on a device or a server is empty unless a container of Docker uses it.
+    // So the device itself is mounted.
+    const options = own.has('device')
+      ? own
+      : new Map(Object.entries({ type: 'none', o: 'bind', device: textAt(volume, 'Mountpoint') }))
+    return { labels: labelsAt(volume, 'Labels'), options }
+  }
+
+  async #find(path: string): Promise<Json> {
+    try {
+      const answer = await this.#get(path, AbortSignal.timeout(ANSWER_MS))
+      const body = await readJson(answer)
+      if (answer.statusCode === NOT_FOUND) return undefined
+      if (answer.statusCode === OK && body !== undefined) return body
+      throw new Error(textAt(body, 'message') || `status ${answer.statusCode}`)
+    } catch (cause) {
+      throw this.#failure(cause instanceof Error ? cause.message : String(cause))
+    }
+  }
+
+  #get(path: string, signal: AbortSignal): Promise<IncomingMessage> {
+    return new Promise((resolve, reject) => {
+      get({ socketPath: this.#socket, path, signal, agent: false }, resolve).on('error', reject)
+    })
+  }
+
+  #failure(reason: string): SwarmError {
+    return new SwarmError(
+      'unavailable',
+      `the Docker Engine at ${this.#socket} cannot be read (${reason}): start it, or remove the setting docker-engine`,
+      { retriable: true },
+    )
+  }
+}
+
+async function readJson(answer: IncomingMessage): Promise<Json> {
+  return parseJson(Buffer.from(await readDocument(answer, 'an answer of Docker')).toString())
+}

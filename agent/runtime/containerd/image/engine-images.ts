@@ -1,0 +1,71 @@
+/**
+ * Takes images that this node lacks from a Docker Engine on the same host, before a registry is
+ * asked. If a tag moves to a new image in the Engine, the node takes the new image when it next
+ * needs the tag. An image that came from elsewhere is never replaced.
+ */
+import {
+  formatReference,
+  type ImageReference,
+  parseReference,
+} from '../../../../lib/image-reference.ts'
+import type { Log } from '../../../../lib/log.ts'
+import { type ContainerdClient, inNamespace } from '../client.ts'
+import type { DockerEngine } from '../docker-engine.ts'
+import { AIRGAP_LABEL, ENGINE_LABEL } from '../labels.ts'
+import type { ContainerdImageStore } from './image-store.ts'
+import { SingleFlight } from './single-flight.ts'
+
+export type EngineImagesOptions = {
+  readonly client: ContainerdClient
+  readonly engine: DockerEngine
+  readonly store: Pick<ContainerdImageStore, 'load'>
+  readonly log: Log
+}
+
+export class EngineImages {
+  readonly #options: EngineImagesOptions
+  readonly #imports = new SingleFlight<boolean>()
+
+  constructor(options: EngineImagesOptions) {
+    this.#options = options
+  }
+
+  /**
+   * Imports the image with this full name if necessary, and returns whether it did. A failure of
+   * the Engine is only logged, because the image may still come from a node or a registry.
+   */
+  async take(name: string, signal: AbortSignal): Promise<boolean> {
+    try {
+      return await this.#imports.join(name, signal, (shared) => this.#import(name, shared))
+    } catch (error) {
+      if (signal.aborted) throw error
+      this.#options.log.warn({ image: name, error: String(error) }, 'image not taken from Docker')
+      return false
+    }
+  }
+
+  async #import(name: string, signal: AbortSignal): Promise<boolean> {
+    const { client, engine, store, log } = this.#options
+    const reference = parseReference(name)
+    const { digest } = reference
+    const filters = [`name=="${name}"`, ...(digest ? [`target.digest=="${digest}"`] : [])]
+    const [known] = (await client.images.list({ filters }, inNamespace())).images
+    const knownId = known?.labels.get(ENGINE_LABEL)
+    if (known !== undefined && (knownId === undefined || digest !== undefined)) return false
+    const id = await engine.findImageId(nameInEngine(reference))
+    if (id === undefined || id === knownId) return false
+    const labels = new Map([[ENGINE_LABEL, id]])
+    // A tag may exist only in the Engine, so other nodes can get it like a loaded image. A digest
+    // comes from a registry, so that image is removed when it is no longer used.
+    if (digest === undefined) labels.set(AIRGAP_LABEL, name)
+    await store.load(await engine.saveImage(id, signal), signal, { name, labels })
+    log.info({ image: name, id }, 'image taken from Docker')
+    return true
+  }
+}
+
+/** The Engine finds an image either by its tag or by its digest. */
+function nameInEngine(reference: ImageReference): string {
+  const { registry, repository, digest } = reference
+  return digest === undefined ? formatReference(reference) : `${registry}/${repository}@${digest}`
+}
