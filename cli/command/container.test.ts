@@ -86,6 +86,13 @@ describe('run', () => {
     expect(daemon.calls[1]).toBe('POST /images/create?fromImage=web&tag=latest')
   })
 
+  test('pulls nothing if the node does not exist', async () => {
+    answer = () => refusal(404, 'node h9 not found')
+
+    expect((await run('run --node h9 web')).code).toBe(125)
+    expect(daemon.calls).toEqual(['POST /containers/create'])
+  })
+
   test.each([
     ['create', 404, 'No such image: web', 125],
     ['start', 400, 'exec: "x": executable file not found in $PATH', 127],

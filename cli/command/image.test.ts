@@ -28,7 +28,7 @@ function answer({ call, headers }: Asked): Told {
     const wanted = /"reference":\["([^"]+)"\]/.exec(call)?.[1]
     return { body: images.filter(({ RepoTags }) => !wanted || RepoTags.includes(wanted)) }
   }
-  if (call.startsWith('DELETE') && !isSecond)
+  if ((call.startsWith('DELETE') || call.startsWith('GET /images/')) && !isSecond)
     return { status: 404, body: { message: 'No such image: shop:7' } }
   if (call.startsWith('DELETE')) return { body: [{ Untagged: 'shop:7' }, { Deleted: OTHER }] }
   if (call.includes('/push')) {
@@ -75,6 +75,21 @@ test('an image is removed from all nodes that have it', async () => {
     out: `h2: Untagged: shop:7\nh2: Deleted: ${OTHER}\n`,
   })
   expect(missing).toMatchObject({ code: 1, err: expect.stringContaining('No such image') })
+})
+
+test('copies that nodes got for services are listed and removed with the tag', async () => {
+  const daemon = await ScriptedDaemon.start((asked) => {
+    if (asked.headers['tsswarm-node'] !== 'id-h1') return answer(asked)
+    if (asked.call === 'GET /images/json') return { body: [newImage(OTHER)] }
+    if (asked.call === `GET /images/${OTHER}/json`) return { body: newImage(OTHER) }
+    return asked.call === `DELETE /images/${OTHER}` ? { body: [{ Deleted: OTHER }] } : answer(asked)
+  })
+  const listed = await daemon.run(['images', '--format', '{{.Tag}} {{.Nodes}}'])
+  const removed = await daemon.run(['rmi', 'shop:7'])
+  await daemon.close()
+
+  expect(listed.out).toBe('7 h1, h2\n1 h2\n')
+  expect(removed).toMatchObject({ code: 0, out: expect.stringContaining(`h1: Deleted: ${OTHER}`) })
 })
 
 test('a node that has the image pushes it', async () => {

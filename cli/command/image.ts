@@ -6,18 +6,12 @@
 import { createReadStream, statSync } from 'node:fs'
 import { rename, rm, writeFile } from 'node:fs/promises'
 import { formatSpace } from '../../lib/amount.ts'
-import { SwarmError } from '../../lib/errors.ts'
-import { type Json, labelsAt, listAt, numberAt, setAt, textAt, textsAt } from '../../lib/json.ts'
+import { listAt, numberAt, setAt, textAt, textsAt } from '../../lib/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
-import {
-  type CommandSpec,
-  forEachArgument,
-  type Invocation,
-  messageOf,
-  type World,
-} from '../command.ts'
+import { type CommandSpec, forEachArgument, type Invocation, type World } from '../command.ts'
 import { confirm } from '../confirm.ts'
 import { filterFlag, readFilters } from '../filters.ts'
+import { formatRemoved, removeEverywhere } from '../image/remove.ts'
 import { listImageNodes, listSwarmImages, type SwarmImage } from '../image/swarm-images.ts'
 import { hasTarget, pullQuery, readJsonLines, type Transfer, transfer } from '../image/transfer.ts'
 import { INSPECT_FORMAT_FLAG, inspect } from '../inspect.ts'
@@ -177,29 +171,9 @@ const rmCommand: CommandSpec = {
     platform: 'a node has images of its own platform',
   },
   examples: ['tsswarm image rm shop:6', 'tsswarm --node h2 image rm shop:6'],
-  run: async ({ args, flags, world, client }) => {
-    const nodes = await listImageNodes(client)
-    const query = flags.has('force') ? { force: '1' } : {}
-    await forEachArgument(args, async (name) => {
-      const failures: string[] = []
-      let last: unknown
-      let isRemoved = false
-      for (const node of nodes) {
-        const prefix = node.name === '' || nodes.length === 1 ? '' : `${node.name}: `
-        try {
-          const gone = await node.client.delete(`/images/${encodeURI(name)}`, query)
-          isRemoved = true
-          if (flags.has('json')) world.print(JSON.stringify(gone))
-          else for (const line of formatRemoved(listAt(gone))) world.print(`${prefix}${line}`)
-        } catch (error) {
-          last = error
-          if (!(error instanceof SwarmError && error.code === 'not-found'))
-            failures.push(`${prefix}${messageOf(error)}`)
-        }
-      }
-      if (failures.length > 0) throw new Error(failures.join('\n'))
-      if (!isRemoved) throw last
-    })
+  run: async (invocation) => {
+    const nodes = await listImageNodes(invocation.client)
+    await forEachArgument(invocation.args, (name) => removeEverywhere(invocation, nodes, name))
   },
 }
 
@@ -296,11 +270,6 @@ const pruneCommand: CommandSpec = {
     for (const line of formatRemoved(listAt(reply, 'ImagesDeleted'))) world.print(line)
     world.print(`Total reclaimed space: ${formatSpace(numberAt(reply, 'SpaceReclaimed'))}`)
   },
-}
-
-/** Returns lines such as `Untagged: shop:6` for the daemon's list of removed names and images. */
-function formatRemoved(removed: readonly Json[]): readonly string[] {
-  return removed.flatMap((each) => [...labelsAt(each)].map(([key, value]) => `${key}: ${value}`))
 }
 
 const tagCommand: CommandSpec = {

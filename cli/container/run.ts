@@ -63,7 +63,7 @@ async function create(invocation: Invocation, isDetached: boolean): Promise<Json
   try {
     return await send()
   } catch (error) {
-    const isMissing = error instanceof SwarmError && error.code === 'not-found'
+    const isMissing = error instanceof SwarmError && error.message.includes('No such image')
     if (!isMissing || policy !== 'missing') throw error
   }
   print?.(`Unable to find image '${name}' locally`)

@@ -66,7 +66,24 @@ export async function listSwarmImages(
     for (const [at, images] of lists.entries())
       for (const image of images) add(found, image, some[at]?.name ?? '')
   }
-  return [...found.values()]
+  return withCopies([...found.values()])
+}
+
+/**
+ * A node that got an image for a service knows only its digest. Such a copy is shown with the tag
+ * that the image has on other nodes, and not in a row of its own.
+ */
+function withCopies(images: readonly SwarmImage[]): readonly SwarmImage[] {
+  return [...Map.groupBy(images, ({ image }) => textAt(image, 'Id')).values()].flatMap((same) => {
+    const copies = same.find(({ image }) => !hasTags(image))
+    const tagged = same.filter((each) => each !== copies)
+    if (copies === undefined || tagged.length === 0) return same
+    return tagged.map(({ image, nodes }) => ({ image, nodes: [...nodes, ...copies.nodes] }))
+  })
+}
+
+export function hasTags(image: Json): boolean {
+  return textsAt(image, 'RepoTags').length > 0
 }
 
 /**

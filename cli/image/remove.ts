@@ -1,0 +1,57 @@
+/**
+ * Removes an image from all nodes. Nodes that got the image for a service know only its digest and
+ * not its tag. Their copies are removed by ID when the node with the tag has deleted the image.
+ */
+import { SwarmError } from '../../lib/errors.ts'
+import { type Json, labelsAt, listAt, textAt } from '../../lib/json.ts'
+import { type Invocation, messageOf } from '../command.ts'
+import { hasTags, type ImageNode } from './swarm-images.ts'
+
+/** Throws if no node has the image, or with a line for each node that refuses the removal. */
+export async function removeEverywhere(
+  { flags, world }: Invocation,
+  nodes: readonly ImageNode[],
+  name: string,
+): Promise<void> {
+  const query = flags.has('force') ? { force: '1' } : {}
+  const failures: string[] = []
+  const missing = new Map<ImageNode, unknown>()
+  const prefixOf = (node: ImageNode): string => (nodes.length === 1 ? '' : `${node.name}: `)
+  const remove = async (node: ImageNode, reference: string): Promise<readonly Json[]> => {
+    try {
+      const gone = listAt(await node.client.delete(`/images/${encodeURI(reference)}`, query))
+      if (flags.has('json')) world.print(JSON.stringify(gone))
+      else for (const line of formatRemoved(gone)) world.print(`${prefixOf(node)}${line}`)
+      return gone
+    } catch (error) {
+      if (error instanceof SwarmError && error.code === 'not-found') missing.set(node, error)
+      else failures.push(`${prefixOf(node)}${messageOf(error)}`)
+      return []
+    }
+  }
+  const ids = new Set<string>()
+  for (const node of nodes) {
+    // The image itself comes first. Further IDs are those of its build steps.
+    const id = (await remove(node, name)).map((each) => textAt(each, 'Deleted')).find(Boolean)
+    if (id !== undefined) ids.add(id)
+  }
+  if (missing.size === nodes.length) throw missing.values().next().value
+  for (const node of [...missing.keys()])
+    for (const id of ids) if (await hasCopy(node, id)) await remove(node, id)
+  if (failures.length > 0) throw new Error(failures.join('\n'))
+}
+
+/** Whether the node has the image without any tag. */
+async function hasCopy({ client }: ImageNode, id: string): Promise<boolean> {
+  try {
+    return !hasTags(await client.get(`/images/${id}/json`))
+  } catch (error) {
+    if (error instanceof SwarmError && error.code === 'not-found') return false
+    throw error
+  }
+}
+
+/** Returns lines such as `Untagged: shop:6` for the daemon's list of removed names and images. */
+export function formatRemoved(removed: readonly Json[]): readonly string[] {
+  return removed.flatMap((each) => [...labelsAt(each)].map(([key, value]) => `${key}: ${value}`))
+}
