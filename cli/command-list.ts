@@ -44,6 +44,11 @@ export const ENTRIES: readonly Entry[] = [
     load: async () => (await import('./command/doctor.ts')).doctorCommand,
   },
   {
+    name: 'ui',
+    summary: 'Open the web dashboard',
+    load: async () => (await import('./command/ui.ts')).uiCommand,
+  },
+  {
     name: 'events',
     summary: 'Show the events of the swarm',
     load: async () => (await import('./command/events.ts')).eventsCommand,

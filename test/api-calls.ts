@@ -51,6 +51,8 @@ export type Call = {
   readonly id?: string
   readonly query?: string
   readonly body?: unknown
+  /** The code of a link to the dashboard, which becomes the body. */
+  readonly code?: string
   readonly node?: keyof typeof NODES
   /** A folder in which the simulated containers have their files. */
   readonly root?: string
@@ -248,6 +250,10 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   'GET /tasks/{id}/logs': { id: 'here', query: 'stdout=1' },
   'GET /tsswarm/v1/metrics': {},
   'GET /tsswarm/v1/whoami': {},
+  'POST /tsswarm/v1/ui/links': { also: { 400: { query: 'role=none' } } },
+  'DELETE /tsswarm/v1/ui/links/{id}': { id: 'link' },
+  'POST /tsswarm/v1/ui/sessions': { code: 'code', also: { 401: { code: 'wrong' } } },
+  'DELETE /tsswarm/v1/ui/sessions': {},
   'GET /tsswarm/v1/usage': {},
   'GET /tsswarm/v1/usage/history': {
     query: 'service=web',
@@ -323,7 +329,8 @@ export function toUrl(operation: string, { id = '', query = '' }: Call, ids: Ids
 export function toRequest(operation: string, call: Call, ids: Ids): Parameters<ApiClient['ask']> {
   const [method] = operation.split(' ')
   const headers = call.body instanceof Buffer ? { 'content-type': 'application/x-tar' } : {}
-  return [`${method} ${toUrl(operation, call, ids)}`, call.body, headers]
+  const body = call.code === undefined ? call.body : { Code: ids.get(call.code) ?? call.code }
+  return [`${method} ${toUrl(operation, call, ids)}`, body, headers]
 }
 
 /** Returns a simulated node that has objects of every kind. One of its two volumes is in use. */
@@ -377,7 +384,10 @@ function* pullKnown(_signal: AbortSignal, { image }: PullRequest): Generator<Pul
   yield { kind: 'done', digest: 'sha256:new', isNew: true }
 }
 
-/** Creates two commands in a container, as `docker exec` does, and starts one of them. */
+/**
+ * Creates two commands in a container, as `docker exec` does, and starts one of them. Also creates
+ * a link to the dashboard.
+ */
 export async function createExecs(client: Pick<ApiClient, 'ask'>): Promise<Ids> {
   const ids = new Map<string, string>()
   for (const [name, command] of [
@@ -388,6 +398,7 @@ export async function createExecs(client: Pick<ApiClient, 'ask'>): Promise<Ids> 
     ids.set(name, String(member(body, 'Id')))
   }
   await client.ask(`POST /exec/${ids.get('running')}/start`, { Detach: true })
+  ids.set('code', String(member((await client.ask('POST /tsswarm/v1/ui/links')).body, 'Code')))
   return ids
 }
 

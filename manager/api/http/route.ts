@@ -11,6 +11,7 @@ import type { View } from '../../store/view.ts'
 import type { Backend } from '../backend.ts'
 import type { EventLog } from '../event-log.ts'
 import type { SpecHistory } from '../spec-history.ts'
+import type { BrowserSessions } from './browser-sessions.ts'
 import type { ExecTable } from './container/exec-table.ts'
 import type { LocalEvents } from './local-events.ts'
 import type { JsonObject } from './shape/objects.ts'
@@ -22,6 +23,9 @@ export type Api = {
   readonly localEvents: LocalEvents
   readonly specs: SpecHistory
   readonly execs: ExecTable
+  readonly sessions: BrowserSessions
+  /** Serves the API on a connection until it closes. Each request on it needs credentials. */
+  readonly serveUntrusted: (connection: Duplex) => Promise<void>
   readonly wallMs: () => number
   /** The oldest API version that clients may use. 140 stands for 1.40. */
   readonly versionMin: number
@@ -139,6 +143,8 @@ export type TakeoverRoute = {
   /** The path of the route. A part such as `:id` is variable. */
   readonly path: string
   readonly permission?: RoutePermission
+  /** If true, the request is a WebSocket handshake instead of a POST with `Upgrade: tcp`. */
+  readonly isWebSocket?: boolean
   readonly take: (api: Api, ask: Ask) => Promise<Takeover>
 }
 

@@ -4,6 +4,7 @@
 import type { Route, TakeoverRoute } from '../route.ts'
 import { archiveRoutes } from './archives.ts'
 import { attachRoutes, attachTakeovers } from './attach.ts'
+import { browserLoginRoutes, browserLoginTakeovers } from './browser-login.ts'
 import { buildRoutes } from './builds.ts'
 import { clusterUsageRoutes } from './cluster-usage.ts'
 import { commitRoutes } from './commits.ts'
@@ -58,6 +59,7 @@ const DESCRIBED_ROUTES: readonly Route[] = [
   ...archiveRoutes,
   ...usageRoutes,
   ...clusterUsageRoutes,
+  ...browserLoginRoutes,
   ...attachRoutes,
   ...signalRoutes,
   ...examineRoutes,
@@ -72,4 +74,8 @@ export const ROUTES: readonly Route[] = [...DESCRIBED_ROUTES, newOpenApiRoute(DE
  * All routes that turn the connection of a request into a two-way stream, such as those for `docker
  * exec`.
  */
-export const TAKEOVERS: readonly TakeoverRoute[] = [...execTakeovers, ...attachTakeovers]
+export const TAKEOVERS: readonly TakeoverRoute[] = [
+  ...execTakeovers,
+  ...attachTakeovers,
+  ...browserLoginTakeovers,
+]

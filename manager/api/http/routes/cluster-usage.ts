@@ -88,7 +88,8 @@ async function showUsage(api: Api): Promise<Answer> {
   // The figures are not replicated, so this manager answers even if the cluster has no leader.
   const view = await api.backend.read('stale')
   const { history, nowMs } = api.backend.usage()
-  const nodes = [...history.listNodes(nowMs)].map(([id, usage]) => [
+  const visible = [...history.listNodes(nowMs)].filter(([id]) => view.nodes.get(id) !== undefined)
+  const nodes = visible.map(([id, usage]) => [
     id,
     {
       ...loadToJson(toLoad(usage)),

@@ -61,7 +61,19 @@ export const execRoutes: readonly Route[] = [
   },
 ]
 
-export const execTakeovers: readonly TakeoverRoute[] = [{ path: '/exec/:id/start', take: takeExec }]
+export const execTakeovers: readonly TakeoverRoute[] = [
+  { path: '/exec/:id/start', take: takeExec },
+  {
+    path: '/tsswarm/v1/exec/:id/ws',
+    permission: 'container:exec',
+    isWebSocket: true,
+    // A WebSocket handshake has no body, so the settings of the command apply.
+    take: (api, ask) => {
+      const { config } = api.execs.get(ask.params['id'] ?? '')
+      return takeExec(api, { ...ask, body: { Tty: config.isTerminal } })
+    },
+  },
+]
 
 /** The exit codes that Docker uses for commands that could not be started. */
 const EXIT_CODES: ReadonlyMap<string, number> = new Map([

@@ -15,28 +15,26 @@ import {
   type ApiCaller,
   getCaller,
   getLocalCaller,
-  type Identity,
   newInvalidToken,
 } from '../../../model/access.ts'
 import type { View } from '../../../store/view.ts'
+import { findSessionSecret } from '../browser-sessions.ts'
 import type { Api } from '../route.ts'
+import { checkSameOrigin } from './cross-site.ts'
 import { findForwarded } from './forwarded-caller.ts'
 import { findAdmissionError, isTrusted } from './listen.ts'
 
-/**
- * Returns the identity of the browser session to which a request belongs, or undefined if it has
- * none. Throws a SwarmError to refuse the request.
- */
-export type FindSession = (request: IncomingMessage) => Identity | undefined
-
-export type Gate = Pick<Api, 'backend' | 'wallMs'> & { readonly findSession: FindSession }
+export type Gate = Pick<Api, 'backend' | 'sessions' | 'wallMs'>
 
 /** Returns the caller of a request. Throws SwarmError `unauthenticated` if there is none. */
 export async function authenticate(gate: Gate, request: IncomingMessage): Promise<ApiCaller> {
   const { socket } = request
   const refusal = findAdmissionError(socket)
   if (refusal !== undefined) throw refusal
-  const session = gate.findSession(request)
+  // No browser can connect to the local socket, and a proxy in front of it has its own rules.
+  if (socket instanceof TLSSocket || !isTrusted(socket)) checkSameOrigin(request)
+  const secret = findSessionSecret(request.headers)
+  const session = secret === undefined ? undefined : gate.sessions.getIdentity(secret)
   if (session?.tokenId === '') return getLocalCaller(session.narrowedTo)
   if (session !== undefined) return getCaller(await readState(gate), session, gate.wallMs())
   const bearer = /^bearer +(\S+)$/i.exec(request.headers.authorization ?? '')?.[1]

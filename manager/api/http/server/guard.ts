@@ -7,13 +7,14 @@ import { isEqual } from '../../../../lib/equal.ts'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { ADMIN, type ApiCaller, checkAdmin, checkMay, NOBODY } from '../../../model/access.ts'
 import { checkGrants, listNeededGrants } from '../../../model/grants.ts'
+import { findSessionSecret } from '../browser-sessions.ts'
 import { ExecTable } from '../container/exec-table.ts'
 import { findStandalone } from '../container/standalone-task.ts'
 import { findPermission, type Guarded } from '../permissions.ts'
 import type { Api, Ask } from '../route.ts'
 import { findContainer } from '../routes/containers.ts'
 import { scopeBackend } from '../scoped-backend.ts'
-import { authenticate, type FindSession, type Gate } from './authenticate.ts'
+import { authenticate } from './authenticate.ts'
 
 /** How often the credentials of open requests are checked again, in milliseconds. */
 const RECHECK_MS = 1_000
@@ -26,15 +27,13 @@ type Held = { readonly request: IncomingMessage; readonly caller: ApiCaller }
 
 export class Guard {
   readonly #api: Api
-  readonly #gate: Gate
   /** The commands of each caller that is no administrator, so that nobody else can start them. */
   readonly #execs = new Map<string, ExecTable>()
   readonly #held = new Map<Closable, Held>()
   #timer: NodeJS.Timeout | undefined
 
-  constructor(api: Api, findSession: FindSession) {
+  constructor(api: Api) {
     this.#api = api
-    this.#gate = { backend: api.backend, wallMs: api.wallMs, findSession }
   }
 
   /**
@@ -43,7 +42,7 @@ export class Guard {
    */
   async admit(request: IncomingMessage, route: Guarded | undefined): Promise<Admission> {
     const permission = route === undefined ? 'authenticated' : (findPermission(route) ?? 'admin')
-    const caller = await authenticate(this.#gate, request).catch((error: unknown) => {
+    const caller = await authenticate(this.#api, request).catch((error: unknown) => {
       const isAnonymous = error instanceof SwarmError && error.code === 'unauthenticated'
       if (permission === 'public' && isAnonymous) return NOBODY
       throw error
@@ -57,7 +56,8 @@ export class Guard {
   /** Closes the connection as soon as the request would no longer have the rights of `caller`. */
   hold(request: IncomingMessage, connection: Closable, caller: ApiCaller): void {
     // The administrator on the local socket has no credentials that could end.
-    if (caller === NOBODY || (caller === ADMIN && request.headers.cookie === undefined)) return
+    const isLocal = caller === ADMIN && findSessionSecret(request.headers) === undefined
+    if (caller === NOBODY || isLocal) return
     this.#held.set(connection, { request, caller })
     connection.once('close', () => this.#held.delete(connection))
     this.#timer ??= setInterval(() => this.#recheck(), RECHECK_MS).unref()
@@ -73,7 +73,7 @@ export class Guard {
         this.#held.delete(connection)
         connection.destroy()
       }
-      authenticate(this.#gate, request).then(
+      authenticate(this.#api, request).then(
         (now) => isEqual(rightsOf(now), rightsOf(caller)) || end(),
         end,
       )

@@ -6,6 +6,7 @@
  * library. `listen.ts` opens the addresses of the server.
  */
 
+import { createServer, type Server } from 'node:http'
 import type { Duplex } from 'node:stream'
 import { type FastifyInstance, type FastifyReply, type FastifyRequest, fastify } from 'fastify'
 import { defined } from '../../../../lib/assert.ts'
@@ -22,6 +23,7 @@ import {
   parseApiVersion,
 } from '../api-version.ts'
 import { BODY_BYTES_MAX, parseBody } from '../body.ts'
+import { BrowserSessions } from '../browser-sessions.ts'
 import { ExecTable } from '../container/exec-table.ts'
 import { errorBody, type HttpError, NO_CACHE, toHttpError } from '../errors.ts'
 import { LocalEvents } from '../local-events.ts'
@@ -29,16 +31,16 @@ import { withNames } from '../named-ids.ts'
 import type { Answer, Api, Ask, Route } from '../route.ts'
 import { ROUTES, TAKEOVERS } from '../routes/all-routes.ts'
 import { newUnserved } from '../unserved.ts'
-import type { FindSession } from './authenticate.ts'
 import { drain } from './drain.ts'
 import { type Admission, checkEntry, Guard } from './guard.ts'
-import { type ApiListener, type Listening, listen } from './listen.ts'
+import { type ApiListener, type Listening, listen, type Requests } from './listen.ts'
 import {
   findForwarding,
   forwardConnection,
   forwardRequest,
   isForwardingExpected,
 } from './node-forward.ts'
+import { serveInside } from './relayed.ts'
 import { sendStream } from './stream.ts'
 import { isTakeover, takeOver } from './takeover.ts'
 
@@ -54,7 +56,6 @@ export type ApiOptions = {
   readonly wallMs?: () => number
   /** The oldest API version that clients may use. 140 stands for 1.40. */
   readonly versionMin?: number
-  readonly findSession?: FindSession
 }
 
 export type ApiServer = {
@@ -80,7 +81,6 @@ export function newApi({
   log,
   wallMs = Date.now,
   versionMin = API_VERSION_MIN,
-  findSession = () => undefined,
 }: ApiOptions): ApiServer {
   const events = new EventLog(backend)
   const localEvents = new LocalEvents(backend.standalone)
@@ -94,12 +94,14 @@ export function newApi({
       localEvents,
       specs,
       execs: new ExecTable(wallMs),
+      sessions: new BrowserSessions(wallMs),
+      serveUntrusted: (connection) => serveInside(relayed, connection),
       wallMs,
       headers,
       versionMin,
     },
   }
-  const guard = new Guard(api, findSession)
+  const guard = new Guard(api)
   const app = newApp(api, guard)
   const servers: Listening[] = []
   /**
@@ -107,29 +109,34 @@ export function newApi({
    * them, so the function `close` ends them separately.
    */
   const connections = new Set<Duplex>()
+  const requests: Requests = {
+    onRequest: (request, response) => {
+      const node = findForwarding(request)
+      if (node === undefined) app.routing(request, response)
+      else void forwardRequest(api, guard, { node, request, response })
+    },
+    isUpgrade: (request) => isTakeover(TAKEOVERS, request),
+  }
+  const handleSpecialRequests = (server: Server): void => {
+    server.on('checkExpectation', (request, response) => {
+      if (isForwardingExpected(request)) server.emit('request', request, response)
+      else response.writeHead(417).end()
+    })
+    server.on('upgrade', (request, connection, head) => {
+      connections.add(connection)
+      connection.once('close', () => connections.delete(connection))
+      const node = findForwarding(request)
+      if (node === undefined) void takeOver(api, guard, TAKEOVERS, { request, connection, head })
+      else void forwardConnection(api, guard, { node, request, connection, head })
+    })
+  }
+  const relayed = createServer({ shouldUpgradeCallback: requests.isUpgrade }, requests.onRequest)
+  handleSpecialRequests(relayed)
   return {
     listen: async (listener) => {
       await app.ready()
-      const listening = await listen(listener, {
-        onRequest: (request, response) => {
-          const node = findForwarding(request)
-          if (node === undefined) app.routing(request, response)
-          else void forwardRequest(api, guard, { node, request, response })
-        },
-        isUpgrade: (request) => isTakeover(TAKEOVERS, request),
-      })
-      const { server } = listening
-      server.on('checkExpectation', (request, response) => {
-        if (isForwardingExpected(request)) server.emit('request', request, response)
-        else response.writeHead(417).end()
-      })
-      server.on('upgrade', (request, connection, head) => {
-        connections.add(connection)
-        connection.once('close', () => connections.delete(connection))
-        const node = findForwarding(request)
-        if (node === undefined) void takeOver(api, guard, TAKEOVERS, { request, connection, head })
-        else void forwardConnection(api, guard, { node, request, connection, head })
-      })
+      const listening = await listen(listener, requests)
+      handleSpecialRequests(listening.server)
       servers.push(listening)
     },
     close: async () => {

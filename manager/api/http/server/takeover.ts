@@ -1,6 +1,7 @@
 /**
  * Handles requests with the header `Upgrade: tcp`, which turn their connection into a two-way
- * stream. Docker's clients use such streams to exchange data with a process in a container. The
+ * stream. Docker's clients use such streams to exchange data with a process in a container, and
+ * browsers use WebSockets instead. The
  * HTTP library does not check these requests, so this file checks permissions, API version and body
  * itself. If a request is refused, the client gets an ordinary reply and the connection is closed.
  */
@@ -39,9 +40,14 @@ export function isTakeover(
   { method, url = '', headers }: Pick<IncomingMessage, 'method' | 'url' | 'headers'>,
 ): boolean {
   const protocols = (headers.upgrade ?? '').split(',').map((name) => name.trim().toLowerCase())
-  if (method !== 'POST' || !protocols.includes('tcp')) return false
   const { path } = splitUrl(url)
-  return routes.some((route) => isMatch(route.path, path))
+  const route = routes.find((each) => isMatch(each.path, path))
+  if (route === undefined || method !== getMethod(route)) return false
+  return protocols.includes(route.isWebSocket ? 'websocket' : 'tcp')
+}
+
+export function getMethod({ isWebSocket }: TakeoverRoute): 'GET' | 'POST' {
+  return isWebSocket ? 'GET' : 'POST'
 }
 
 /**
@@ -69,6 +75,11 @@ export async function takeOver(
   }
   try {
     if (connection instanceof Socket) connection.setKeepAlive(true, KEEP_ALIVE_MS)
+    if (upgrade.request.method === 'GET') {
+      // The library for WebSockets is loaded on demand, because most daemons never need it.
+      await (await import('./websocket.ts')).runOverWebSocket(takeover, upgrade)
+      return
+    }
     connection.write(
       `HTTP/1.1 101 UPGRADED\r\nContent-Type: ${takeover.contentType}\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n`,
     )
@@ -91,7 +102,7 @@ async function find(
   const { version, path, query } = splitUrl(url)
   for (const route of routes) {
     if (!isMatch(route.path, path)) continue
-    const guarded = { ...route, method: 'POST' } as const
+    const guarded = { ...route, method: getMethod(route) }
     const { api, caller } = await guard.admit(request, guarded)
     guard.hold(request, connection, caller)
     const params = readParams(route.path, path)

@@ -1,0 +1,106 @@
+/**
+ * `tsswarm ui` opens the web dashboard (docs/dashboard-login.md). It gets a single-use link from
+ * the manager, and relays the browser's connections from a local port until Ctrl-C is pressed.
+ */
+import { textAt } from '../../lib/json.ts'
+import type { Client } from '../client.ts'
+import type { CommandSpec, Invocation, World } from '../command.ts'
+import { openBrowser } from '../ui/open-browser.ts'
+import { startRelay } from '../ui/relay.ts'
+import { openSshTunnel } from '../ui/ssh-tunnel.ts'
+import { usageError } from '../usage-error.ts'
+
+const LINKS = '/tsswarm/v1/ui/links'
+const PORT_MAX = 65_535
+
+export const uiCommand: CommandSpec = {
+  name: 'ui',
+  summary: 'Open the web dashboard',
+  args: '',
+  flags: [
+    { flags: '--role <role>', help: 'Limit the session to a built-in role, such as view' },
+    { flags: '--port <number>', help: 'Local port of the dashboard (default: any free port)' },
+    { flags: '--no-open', help: 'Print the link without opening a browser' },
+    { flags: '--ssh <destination>', help: 'Reach the manager through SSH, such as admin@host' },
+    { flags: '--url <url>', help: 'Only print a link for this HTTPS address of the manager' },
+  ],
+  examples: [
+    'tsswarm ui',
+    'tsswarm ui --ssh admin@manager1',
+    'tsswarm ui --role view --url https://swarm.example.com',
+  ],
+  run: openDashboard,
+}
+
+async function openDashboard(invocation: Invocation): Promise<void> {
+  const { flags, world, client } = invocation
+  const [port, url] = [parsePort(flags.text('port')), parseUrl(flags.text('url'))]
+  if (url !== undefined && flags.isGiven('port'))
+    throw usageError('--url opens no local port, so it cannot be combined with --port')
+  const run = async (each: Client, ended?: Promise<never>): Promise<void> => {
+    const connected = { ...invocation, client: each }
+    if (url === undefined) await serve(connected, port, ended)
+    else await printLink(connected, url)
+  }
+  const destination = flags.text('ssh')
+  if (destination === undefined) return run(client)
+  world.warn(`connecting to ${destination}`)
+  const tunnel = await openSshTunnel(destination, client.host, world)
+  await run(tunnel.client, tunnel.ended).finally(tunnel.close)
+}
+
+/** Relays the dashboard until the user presses Ctrl-C, or until `ended` reports a lost tunnel. */
+async function serve(invocation: Invocation, port: number, ended?: Promise<never>): Promise<void> {
+  const { flags, world, client } = invocation
+  const relay = await startRelay(client, port, world.warn)
+  const stopped = Promise.withResolvers<void>()
+  const release = world.onSignal((name) => {
+    if (['SIGINT', 'SIGTERM', 'SIGHUP'].includes(name)) stopped.resolve()
+  })
+  try {
+    const link = await printLink(invocation, `http://127.0.0.1:${relay.port}`)
+    if (!flags.has('json')) explain(world, relay.port)
+    if (!flags.has('no-open') && !flags.has('json')) openBrowser(link.url, world.env)
+    await Promise.race([stopped.promise, ...(ended === undefined ? [] : [ended])])
+    release()
+    // Another program may use this port later, and could then read the session from the browser.
+    await client.delete(`${LINKS}/${link.id}`).catch(() => undefined)
+  } finally {
+    release()
+    relay.close()
+  }
+}
+
+async function printLink(
+  { flags, world, client }: Invocation,
+  origin: string,
+): Promise<{ readonly id: string; readonly url: string }> {
+  const link = await client.post(LINKS, { query: { role: flags.text('role') } })
+  const url = `${origin}/ui/?link=${textAt(link, 'Code')}`
+  const details = { URL: url, ExpiresAt: textAt(link, 'ExpiresAt') }
+  world.print(flags.has('json') ? JSON.stringify(details) : url)
+  return { id: textAt(link, 'ID'), url }
+}
+
+function explain({ env, warn }: World, port: number): void {
+  warn('The link works once, within 5 minutes. Press Ctrl-C to end the session.')
+  // The value consists of the client's address and port, and the server's address and port.
+  const [, , host, sshPort] = (env['SSH_CONNECTION'] ?? '').split(' ')
+  if (host === undefined) return
+  const user = env['SUDO_USER'] ?? env['USER']
+  const target = `${sshPort === '22' ? '' : `-p ${sshPort} `}${user ? `${user}@` : ''}${host}`
+  warn('Before you open the link, run this command on your own computer:')
+  warn(`  ssh -N -L ${port}:127.0.0.1:${port} ${target}`)
+}
+
+function parsePort(text = '0'): number {
+  if (/^\d{1,5}$/.test(text) && Number(text) <= PORT_MAX) return Number(text)
+  throw usageError(`--port "${text}" is not a number from 0 to ${PORT_MAX}`)
+}
+
+function parseUrl(text: string | undefined): string | undefined {
+  if (text === undefined) return undefined
+  const url = URL.parse(text)
+  if (url?.protocol === 'https:' && url.href === `${url.origin}/`) return url.origin
+  throw usageError(`--url "${text}" does not have the form https://HOST or https://HOST:PORT`)
+}

@@ -1,0 +1,18 @@
+/** Opens an address in the user's browser, if the session has a desktop. */
+import { spawn } from 'node:child_process'
+import type { World } from '../command.ts'
+
+/** A failure is ignored, because the caller has also printed the address. */
+export function openBrowser(url: string, env: World['env']): void {
+  const program = env['BROWSER'] || findOpener(env)
+  if (program === undefined) return
+  spawn(program, [url], { env, stdio: 'ignore', detached: true })
+    .on('error', () => undefined)
+    .unref()
+}
+
+function findOpener(env: World['env']): string | undefined {
+  if (env['SSH_CONNECTION']) return undefined
+  if (process.platform === 'darwin') return 'open'
+  return env['DISPLAY'] || env['WAYLAND_DISPLAY'] ? 'xdg-open' : undefined
+}

@@ -1,0 +1,116 @@
+/**
+ * Signs browsers in to the web dashboard (docs/dashboard-login.md). `tsswarm ui` creates a link,
+ * and relays the browser's connections to this manager. The browser exchanges the link for a
+ * session. `browser-sessions.ts` keeps the links and the sessions.
+ */
+import { SwarmError } from '../../../../lib/errors.ts'
+import { narrow } from '../../../model/access.ts'
+import { findSessionSecret } from '../browser-sessions.ts'
+import {
+  type Answer,
+  type Api,
+  type Ask,
+  done,
+  json,
+  type Route,
+  type Takeover,
+  type TakeoverRoute,
+} from '../route.ts'
+
+const text = { type: 'string' }
+const created = { status: 201, contentType: 'application/json' }
+
+export const browserLoginRoutes: readonly Route[] = [
+  {
+    method: 'POST',
+    path: '/tsswarm/v1/ui/links',
+    permission: 'authenticated',
+    answer: createLink,
+    operation: {
+      id: 'createLink',
+      summary: 'Creates a single-use link to the dashboard, with the rights of the caller',
+      query: { role: { description: 'a built-in role that limits the rights', schema: text } },
+      success: {
+        ...{ ...created, description: 'the link is /ui/?link=CODE on this manager' },
+        schema: {
+          type: 'object',
+          required: ['ID', 'Code', 'ExpiresAt'],
+          properties: { ID: text, Code: text, ExpiresAt: text },
+        },
+      },
+      refusals: { 400: 'the role is not built in' },
+    },
+  },
+  {
+    method: 'DELETE',
+    path: '/tsswarm/v1/ui/links/:id',
+    permission: 'authenticated',
+    answer: async ({ sessions }, { params }) => {
+      sessions.end(params['id'] ?? '')
+      return done(204)
+    },
+    operation: {
+      id: 'endLink',
+      summary: 'Ends a link, or the session for which it was exchanged',
+      params: { id: 'the ID of the link' },
+      success: { status: 204, description: 'the link does not exist any more' },
+    },
+  },
+  {
+    method: 'POST',
+    path: '/tsswarm/v1/ui/sessions',
+    permission: 'public',
+    answer: signIn,
+    operation: {
+      id: 'signIn',
+      summary: 'Exchanges the field Code of a link for a session',
+      success: {
+        ...{ ...created, description: 'the session is a bearer token for this manager' },
+        schema: { type: 'object', required: ['Session'], properties: { Session: text } },
+      },
+      refusals: { 401: 'the link was already used or has expired' },
+    },
+  },
+  {
+    method: 'DELETE',
+    path: '/tsswarm/v1/ui/sessions',
+    permission: 'authenticated',
+    answer: async ({ sessions }, { headers }) => {
+      sessions.signOut(findSessionSecret(headers) ?? '')
+      return done(204)
+    },
+    operation: {
+      id: 'signOut',
+      summary: 'Ends the session of the caller',
+      success: { status: 204, description: 'the session has ended' },
+    },
+  },
+]
+
+export const browserLoginTakeovers: readonly TakeoverRoute[] = [
+  { path: '/tsswarm/v1/ui/connection', permission: 'authenticated', take: takeRelayed },
+]
+
+async function createLink(api: Api, { caller, headers, query }: Ask): Promise<Answer> {
+  // Otherwise, a session could renew itself forever.
+  if (findSessionSecret(headers) !== undefined)
+    throw new SwarmError('permission-denied', 'a session cannot create links: run "tsswarm ui"')
+  const identity = narrow(caller, query.get('role') ?? '')
+  // This call fails on a node that is no manager, and its error says so.
+  await api.backend.read('stale')
+  const { id, code, expiresMs } = api.sessions.newLink(identity)
+  return json({ ID: id, Code: code, ExpiresAt: new Date(expiresMs).toISOString() }, 201)
+}
+
+async function signIn({ sessions }: Api, { body }: Ask): Promise<Answer> {
+  const code = typeof body === 'object' && body !== null && 'Code' in body ? body.Code : ''
+  return json({ Session: sessions.redeem(typeof code === 'string' ? code : '') }, 201)
+}
+
+/**
+ * Serves HTTP inside the client's connection. Every local user can connect to the port of `tsswarm
+ * ui`, so the inner requests do not get the client's rights. They need their own credentials.
+ */
+async function takeRelayed({ serveUntrusted }: Api): Promise<Takeover> {
+  return { contentType: 'application/http', run: serveUntrusted }
+}

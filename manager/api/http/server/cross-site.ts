@@ -1,0 +1,30 @@
+/**
+ * Refuses requests that a page of another site makes in the user's browser. Such a page cannot read
+ * the session of the dashboard, but the browser may add a client certificate by itself.
+ */
+import type { IncomingMessage } from 'node:http'
+import { SwarmError } from '../../../../lib/errors.ts'
+import { findSessionSecret } from '../browser-sessions.ts'
+
+/** Throws SwarmError `permission-denied` if the request comes from a page of another origin. */
+export function checkSameOrigin(
+  request: Pick<IncomingMessage, 'method' | 'url' | 'headers'>,
+): void {
+  if (isCrossOrigin(request))
+    throw new SwarmError('permission-denied', 'pages of other sites may not use this API')
+}
+
+function isCrossOrigin({
+  method,
+  url = '',
+  headers,
+}: Parameters<typeof checkSameOrigin>[0]): boolean {
+  const site = headers['sec-fetch-site']
+  if (site === 'same-origin' || site === 'none') return false
+  // Other sites may link to the dashboard's page, which contains no data.
+  if (site !== undefined) return !(method === 'GET' && /^\/ui\/?(?:\?|$)/.test(url))
+  // Browsers omit Sec-Fetch-Site for WebSockets and for pages without TLS. Origin is compared only
+  // for sessions, because programs such as Portainer forward it with their own Host.
+  if (headers.origin === undefined || findSessionSecret(headers) === undefined) return false
+  return URL.parse(headers.origin)?.host !== headers.host
+}
