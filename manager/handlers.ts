@@ -21,6 +21,7 @@ import {
   handleSecretRemove,
   handleSecretUpdate,
 } from './api/secrets.ts'
+import { handleServicePause } from './api/service-pause.ts'
 import { handleServiceCreate, handleServiceRemove, handleServiceUpdate } from './api/services.ts'
 import { handleStackDeploy, handleStackRemove, handleStackRollback } from './api/stacks.ts'
 import { handleClusterCreate, handleClusterUpdate } from './api/swarm.ts'
@@ -62,6 +63,8 @@ export function handleWrite(view: View, request: WriteRequest, context: HandlerC
       return handleServiceCreate(view, body.serviceCreate, context)
     case 'serviceUpdate':
       return handleServiceUpdate(view, body.serviceUpdate, context)
+    case 'servicePause':
+      return handleServicePause(view, body.servicePause, context)
     case 'serviceRemove':
       return handleServiceRemove(view, body.serviceRemove, context)
     case 'registryAuthRenew':

@@ -57,6 +57,8 @@ export function findDowngrade(view: View, version: number = CLUSTER_VERSION): st
 export function refuseUnspoken(view: View, { body }: WriteRequest): SwarmError | undefined {
   if (isAboutStacks(body)) return refuseNewPart(view, { name: 'tsswarm stack', since: 3 })
   if (isAboutAccess(body)) return refuseNewPart(view, { name: 'access control', since: 3 })
+  if (body?.kind === 'servicePause')
+    return refuseNewPart(view, { name: 'pausing an update', since: 3 })
   const spec = findSpec(body)
   return spec && findUnspoken(view, spec)
 }

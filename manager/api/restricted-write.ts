@@ -43,6 +43,7 @@ type ScopedKind = 'service' | 'secret' | 'config' | 'network'
 const PERMISSIONS: Readonly<Partial<Record<Body['kind'], Permission>>> = {
   serviceCreate: 'service:create',
   serviceUpdate: 'service:update',
+  servicePause: 'service:update',
   serviceRemove: 'service:delete',
   registryAuthRenew: 'service:update',
   secretCreate: 'secret:create',

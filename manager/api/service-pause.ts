@@ -1,0 +1,40 @@
+/**
+ * Pauses or resumes the update or rollback of a service on a user's request. Only the update status
+ * changes, so the service can still be rolled back to its previous spec.
+ */
+import { SwarmError } from '../../lib/errors.ts'
+import type { ServicePause } from '../../proto/gen/control.ts'
+import type { UpdateStatus } from '../../proto/gen/objects.ts'
+import { findCurrentStatus, isPaused, isRollback, isUnderWay } from '../model/update-status.ts'
+import type { Handle } from '../store/handler.ts'
+
+export const handleServicePause: Handle<ServicePause> = (view, request) => {
+  const service = view.services.get(request.id)
+  if (service === undefined) throw new SwarmError('not-found', `service ${request.id} not found`)
+  const status = findCurrentStatus(service)
+  if (status === undefined || !(isUnderWay(status) || isPaused(status)))
+    throw new SwarmError(
+      'invalid-argument',
+      `service ${service.spec?.annotations?.name} has no unfinished update or rollback`,
+    )
+  const reply = { id: service.id }
+  if (isPaused(status) === request.isPaused) return { changes: [], reply }
+  const updateStatus = request.isPaused ? pause(status) : resume(status)
+  return {
+    changes: [{ kind: 'update', table: 'services', object: { ...service, updateStatus } }],
+    reply,
+  }
+}
+
+function pause(status: UpdateStatus): UpdateStatus {
+  return isRollback(status)
+    ? { ...status, state: 'rollback-paused', message: 'rollback paused on request' }
+    : { ...status, state: 'paused', message: 'update paused on request' }
+}
+
+/** Earlier failures still count, so the next failure may pause the update again. */
+function resume(status: UpdateStatus): UpdateStatus {
+  return isRollback(status)
+    ? { ...status, state: 'rollback-started', message: 'rollback in progress' }
+    : { ...status, state: 'updating', message: 'update in progress' }
+}
