@@ -29,7 +29,10 @@ const deployed = web.spec === undefined ? [] : [web.spec]
 const WORLD = {
   ...SMALL_WORLD,
   clusters: [cluster({ rootCa: {}, spec: { autolockManagers: true }, unlockKey: UNLOCK_KEY })],
-  services: [web],
+  services: [
+    web,
+    service({ id: 'stuck', updateStatus: { state: 'paused', targetSpecVersion: 1 } }),
+  ],
   stacks: [1, 2].map((revision) => stack({ id: `r${revision}`, revision, services: deployed })),
   secrets: [secret({ id: 'key', ...named('key') })],
   configs: [config({ id: 'key', ...named('key') })],
@@ -276,6 +279,9 @@ export const CALLS: Readonly<Record<string, Calls>> = {
     },
   },
   'GET /tsswarm/v1/reservations': {},
+  'GET /tsswarm/v1/overview': { query: 'history=web' },
+  'POST /tsswarm/v1/services/{id}/pause': { id: 'stuck', also: { 400: { id: 'web' } } },
+  'POST /tsswarm/v1/services/{id}/resume': { id: 'stuck', also: { 400: { id: 'web' } } },
   'POST /tsswarm/v1/services/plan': {
     body: { Spec: { Name: 'new', TaskTemplate: IMAGE } },
     also: { 400: { body: {} }, 404: { body: { ID: 'none', Spec: { TaskTemplate: IMAGE } } } },

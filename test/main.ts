@@ -34,6 +34,7 @@ const E2E_COMMANDS = [
   'iptables:iptables',
   'docker-compose:docker-compose',
   'curl:curl',
+  'chromium:chromium',
   'prometheus:prometheus',
   'journalctl:systemd',
   'rsyslogd:rsyslog',

@@ -88,6 +88,7 @@ const HOMES: Readonly<Record<string, readonly string[]>> = {
   'modern-tar': ['lib/tar.ts'],
   'dns-packet': ['*.test.ts', 'test/'],
   ajv: ['test/'],
+  'playwright-core': ['test/', 'bench/'],
   yaml: ['agent/runtime/containerd/cdi.ts', 'lib/compose/parse-yaml.ts', 'cli/stack/', 'test/'],
   'smol-toml': ['agent/runtime/containerd/image/host-config.ts'],
 }

@@ -1,4 +1,15 @@
-/** Starts the dashboard. */
-import { h, render } from 'preact'
+/** Starts the dashboard: signs in, connects to the manager and shows the page. */
+import { render } from 'preact'
+import { App } from './app.js'
+import { isSignedOut } from './data/api.js'
+import { followCaller } from './data/caller.js'
+import { followCluster } from './data/cluster.js'
+import { followUsage } from './data/usage.js'
+import { html } from './html.js'
+import { signIn } from './session.js'
 
-render(h('h1', {}, 'tsswarm'), document.body)
+isSignedOut.value = !(await signIn())
+followCluster()
+followCaller()
+followUsage()
+render(html`<${App} />`, document.body)

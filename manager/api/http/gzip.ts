@@ -1,4 +1,6 @@
 /** Compresses replies for clients that accept gzip, such as browsers. */
+import { pipeline } from 'node:stream'
+import { constants, createGzip } from 'node:zlib'
 import type { Ask } from './route.ts'
 
 export function acceptsGzip({ headers }: Ask): boolean {
@@ -8,4 +10,11 @@ export function acceptsGzip({ headers }: Ask): boolean {
       const [name, weight = 'q=1'] = coding.split(';').map((part) => part.trim())
       return name === 'gzip' && Number(weight.slice('q='.length)) > 0
     })
+}
+
+/** Compresses a stream so that the client can read each chunk as soon as it has arrived. */
+export function gzipLive(chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+  const gzip = createGzip({ level: constants.Z_BEST_SPEED, flush: constants.Z_SYNC_FLUSH })
+  // An error also destroys `gzip`, so the reader of the result gets it.
+  return pipeline(chunks, gzip, () => undefined)
 }

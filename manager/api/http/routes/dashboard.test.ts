@@ -39,7 +39,7 @@ test('a file is not sent again if the browser has it', async () => {
   const known = { 'if-none-match': String(headers['etag']) }
 
   expect((await client.ask('GET /ui/main.js', undefined, known)).status).toBe(304)
-  expect((await client.ask('GET /ui/style.css', undefined, known)).status).toBe(200)
+  expect((await client.ask('GET /ui/logo.svg', undefined, known)).status).toBe(200)
 })
 
 test.each(['..%2Fpackage.json', '..%2Fnode_modules%2Fhtm%2Fdist%2Fhtm.js', 'page.html', 'lib'])(

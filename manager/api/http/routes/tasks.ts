@@ -133,7 +133,7 @@ async function listTasks(api: Api, ask: Ask): Promise<Answer> {
  * Returns a function that adds details to the error of a task: why it is waiting, or which of its
  * ports is not open.
  */
-function newTaskErrors(view: View): (task: Task) => Task {
+export function newTaskErrors(view: View): (task: Task) => Task {
   const pending = new PendingTasks(view)
   const writePorts = newPortErrors(view)
   return (task) => explainWait(view, pending.explain(writePorts(task)))

@@ -1,0 +1,191 @@
+/**
+ * Creates the lines of the overview for one client: first all rows, and then only those that have
+ * changed. The feed notes which objects the store has changed and computes only their rows again,
+ * so its work depends on the number of changes and not on the size of the cluster.
+ */
+
+import type { FileKind } from '../../../proto/file-target.ts'
+import type { Task } from '../../../proto/gen/objects.ts'
+import type { TaskRow } from '../../../proto/overview.ts'
+import { isNewest, REFERENCE_TABLES } from '../../model/references.ts'
+import { getState } from '../../model/task.ts'
+import type { View } from '../../store/view.ts'
+import type { Backend, LocalNode } from '../backend.ts'
+import {
+  fileToRow,
+  isPresent,
+  networkToRow,
+  newOldTest,
+  nodeToRow,
+  type RowContext,
+  serviceToRow,
+  taskToRow,
+} from './overview-rows.ts'
+
+type Deliveries = Parameters<Parameters<Backend['watch']>[0]>[0]
+type StoreEvent = Extract<Deliveries[number], { readonly kind: 'entry' }>['events'][number]
+type Table = (typeof TABLES)[number]
+
+const TABLES = ['nodes', 'services', 'tasks', 'networks', 'secrets', 'configs'] as const
+
+/** The client gets a line at least this often, so that it notices a dead connection. */
+const HEARTBEAT_MS = 5_000
+/** The reason why a task waits depends on all nodes and tasks. It is renewed this often. */
+const EXPLAIN_MS = 5_000
+/** Limits the memory for a client that does not read. It later gets all rows again. */
+const STALE_TASKS_MAX = 100_000
+
+/** Remembers the rows that the client has, and which of them may be outdated. */
+class SentRows {
+  readonly stale: Set<string> = new Set()
+  readonly #texts = new Map<string, string>()
+
+  /** Marks all rows of the client as outdated, and also those of these objects. */
+  markAll(objects: Iterable<{ readonly id: string }>): void {
+    for (const id of this.#texts.keys()) this.stale.add(id)
+    for (const { id } of objects) this.stale.add(id)
+  }
+
+  /** Returns the outdated rows that have really changed, as members of a JSON object. */
+  take(findRow: (id: string) => object | undefined): string {
+    const members: string[] = []
+    for (const id of this.stale) {
+      const row = findRow(id)
+      const text = row && JSON.stringify(row)
+      if (text === this.#texts.get(id)) continue
+      if (text === undefined) this.#texts.delete(id)
+      else this.#texts.set(id, text)
+      members.push(`${JSON.stringify(id)}:${text ?? 'null'}`)
+    }
+    this.stale.clear()
+    return members.join(',')
+  }
+}
+
+export class OverviewFeed {
+  readonly #history: string
+  #rows = newTables()
+  /** Services that have changed themselves, so that their tasks may have become old. */
+  readonly #changedServices = new Set<string>()
+  readonly #pendingTasks = new Set<string>()
+  #isReset = true
+  #sentMs = 0
+  #explainedMs = 0
+
+  /** `history` is the name of a service whose ended tasks are included too, or empty. */
+  constructor(history: string) {
+    this.#history = history
+  }
+
+  note(deliveries: Deliveries): void {
+    for (const delivery of deliveries) {
+      if (delivery.kind === 'reset') this.#isReset = true
+      else if (!this.#isReset) for (const event of delivery.events) this.#noteEvent(event)
+    }
+    if (this.#rows.tasks.stale.size > STALE_TASKS_MAX) this.#isReset = true
+  }
+
+  /** Returns the next line. Returns undefined if there is nothing to send yet. */
+  take(context: RowContext, local: LocalNode, wallMs: number): string | undefined {
+    const isComplete = this.#isReset
+    this.#isReset = false
+    if (isComplete) this.#markEverything(context.view)
+    this.#markDependents(context.view, local, wallMs)
+    const changes = Object.entries(this.#takeChanges(context, local))
+    const isQuiet = !isComplete && changes.every(([, members]) => members === '')
+    if (isQuiet && Math.abs(wallMs - this.#sentMs) < HEARTBEAT_MS) return undefined
+    this.#sentMs = wallMs
+    const head = `"IsComplete":${isComplete},"Time":${wallMs},"Manager":${JSON.stringify(local.nodeId)}`
+    return `{${head},${changes.map(([name, members]) => `"${name}":{${members}}`).join(',')}}\n`
+  }
+
+  #noteEvent(event: StoreEvent): void {
+    const { table, id } = event
+    if (event.table === 'tasks')
+      this.#rows.services.stale.add((event.after ?? event.before).serviceId)
+    if (table === 'services') this.#changedServices.add(id)
+    if (isShown(table)) this.#rows[table].stale.add(id)
+  }
+
+  #markEverything(view: View): void {
+    this.#rows = newTables()
+    for (const table of TABLES) this.#rows[table].markAll(view[table].list())
+  }
+
+  /** Marks the rows that depend on other objects than their own. */
+  #markDependents(view: View, local: LocalNode, wallMs: number): void {
+    const { nodes, services, tasks, secrets, configs } = this.#rows
+    // Tasks on a node that is down do not count as running.
+    for (const id of nodes.stale)
+      for (const { serviceId } of view.tasks.by('node', id)) services.stale.add(serviceId)
+    // The leader and the reachability of managers are not part of the store.
+    for (const { id } of view.nodes.by('manager', 'manager')) nodes.stale.add(id)
+    for (const { nodeId } of local.managers) nodes.stale.add(nodeId)
+    for (const id of this.#changedServices)
+      for (const task of view.tasks.by('service', id)) tasks.stale.add(task.id)
+    this.#changedServices.clear()
+    // A new version hides the one before it.
+    if (secrets.stale.size > 0) secrets.markAll(view.secrets.list())
+    if (configs.stale.size > 0) configs.markAll(view.configs.list())
+    if (Math.abs(wallMs - this.#explainedMs) < EXPLAIN_MS) return
+    this.#explainedMs = wallMs
+    for (const id of this.#pendingTasks) {
+      tasks.stale.add(id)
+      services.stale.add(view.tasks.get(id)?.serviceId ?? '')
+    }
+  }
+
+  #takeChanges(context: RowContext, local: LocalNode): Readonly<Record<string, string>> {
+    const { view } = context
+    const { nodes, services, tasks, networks, secrets, configs } = this.#rows
+    const findFileRow = (kind: FileKind, id: string): object | undefined => {
+      const file = view[REFERENCE_TABLES[kind]].get(id)
+      return file !== undefined && isNewest(view, kind, file) ? fileToRow(file) : undefined
+    }
+    return {
+      Nodes: nodes.take((id) => {
+        const node = view.nodes.get(id)
+        const manager = local.managers.find(({ nodeId }) => nodeId === id)
+        return node && nodeToRow(node, manager)
+      }),
+      Services: services.take((id) => {
+        const service = view.services.get(id)
+        return service && serviceToRow(service, context)
+      }),
+      Tasks: tasks.take(this.#newTaskFinder(context)),
+      Networks: networks.take((id) => {
+        const network = view.networks.get(id)
+        return network && networkToRow(network)
+      }),
+      Secrets: secrets.take((id) => findFileRow('secret', id)),
+      Configs: configs.take((id) => findFileRow('config', id)),
+    }
+  }
+
+  #newTaskFinder({ view, explain }: RowContext): (id: string) => TaskRow | undefined {
+    const oldTests = new Map<string, (task: Task) => boolean>()
+    return (id) => {
+      const task = view.tasks.get(id)
+      if (task !== undefined && getState(task) === 'pending') this.#pendingTasks.add(id)
+      else this.#pendingTasks.delete(id)
+      const service = task && view.services.get(task.serviceId)
+      if (task === undefined || service === undefined) return undefined
+      const hasDetails = service.spec?.annotations?.name === this.#history
+      if (!hasDetails && !isPresent(task)) return undefined
+      const isOld = oldTests.get(service.id) ?? newOldTest(view, service)
+      oldTests.set(service.id, isOld)
+      return taskToRow(explain(task), { isOld: isOld(task), hasDetails })
+    }
+  }
+}
+
+function newTables(): Readonly<Record<Table, SentRows>> {
+  return {
+    ...{ nodes: new SentRows(), services: new SentRows(), tasks: new SentRows() },
+    ...{ networks: new SentRows(), secrets: new SentRows(), configs: new SentRows() },
+  }
+}
+
+function isShown(table: string): table is Table {
+  return TABLES.some((shown) => shown === table)
+}

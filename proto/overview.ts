@@ -1,0 +1,134 @@
+/**
+ * The lines of `GET /tsswarm/v1/overview`, a compact form of the cluster's state. The manager writes
+ * them and the dashboard in `ui/` reads them, so this file contains only types and imports nothing.
+ * All times are wall-clock times in milliseconds.
+ */
+
+/** Maps IDs to the rows that have changed. `null` stands for an object that is gone. */
+export type RowChanges<T> = Readonly<Record<string, T | null>>
+
+export type OverviewLine = {
+  /** If true, the line contains all rows, and the client must forget those that it has. */
+  readonly IsComplete: boolean
+  readonly Time: number
+  /** The ID of the manager that answers. */
+  readonly Manager: string
+  readonly Nodes: RowChanges<NodeRow>
+  readonly Services: RowChanges<ServiceRow>
+  readonly Tasks: RowChanges<TaskRow>
+  readonly Networks: RowChanges<NetworkRow>
+  readonly Secrets: RowChanges<FileRow>
+  readonly Configs: RowChanges<FileRow>
+}
+
+type Labels = Readonly<Record<string, string>>
+
+export type NodeRow = {
+  readonly Name: string
+  readonly Role: string
+  readonly Availability: string
+  readonly State: string
+  readonly Updated: number
+  readonly Message: string
+  /** Empty for a worker. */
+  readonly Raft: 'leader' | 'reachable' | 'unreachable' | ''
+  readonly Address: string
+  readonly Version: string
+  readonly Platform: string
+  readonly Runtime: string
+  readonly Cpus: number
+  readonly Memory: number
+  readonly Labels: Labels
+  readonly IsDiskFull: boolean
+  readonly Warnings: readonly string[]
+}
+
+export type ServiceRow = {
+  readonly Name: string
+  readonly Labels: Labels
+  readonly Image: string
+  readonly Mode: 'replicated' | 'global' | 'replicated job' | 'global job'
+  readonly Updated: number
+  readonly Running: number
+  /** For a job, this is the number of tasks that must complete. */
+  readonly Desired: number
+  readonly Completed: number
+  /** The number of tasks that have not ended and are not being stopped. */
+  readonly Active: number
+  /** Why a task waits. If none gives a reason, the error of the task that failed last. */
+  readonly Err: { readonly Text: string; readonly Since: number } | undefined
+  readonly Rollout: Rollout | undefined
+  /** The image of the previous spec. Empty if the service cannot be rolled back. */
+  readonly PreviousImage: string
+  readonly Ports: readonly PortRow[]
+  /** The IDs of the networks that the service uses. */
+  readonly Networks: readonly string[]
+  readonly Secrets: readonly string[]
+  readonly Configs: readonly string[]
+  readonly Volumes: readonly string[]
+}
+
+export type Rollout = {
+  readonly State: string
+  readonly Message: string
+  readonly Started: number
+  /** 0 until the rollout is complete. */
+  readonly Completed: number
+  /** The number of running tasks that have the current spec. */
+  readonly UpToDate: number
+}
+
+export type PortRow = {
+  readonly Published: number
+  readonly Target: number
+  readonly Protocol: string
+  readonly Mode: string
+}
+
+/** Fields that would be empty are left out, because there can be thousands of tasks. */
+export type TaskRow = {
+  readonly Service: string
+  readonly Node: string
+  readonly Slot: number
+  readonly State: string
+  readonly Since: number
+  /** The desired state, if it is not `running`. */
+  readonly Desired?: string
+  readonly Err?: string
+  readonly Health?: string
+  /** Set if the task does not have the current spec of its service. */
+  readonly IsOld?: true
+  /** Only the tasks of the service in the parameter `history` have this field. */
+  readonly Details?: TaskDetails
+}
+
+/** A time is 0 until the task gets there. */
+export type TaskDetails = {
+  readonly Image: string
+  readonly Created: number
+  /** When the container was started. The task may still have to become healthy. */
+  readonly Started: number
+  readonly Running: number
+  readonly Ended: number
+  /** The ID of the task that must end before this one starts. */
+  readonly Replaces: string
+}
+
+export type NetworkRow = {
+  readonly Name: string
+  readonly Labels: Labels
+  readonly Created: number
+  readonly Driver: string
+  readonly Subnets: readonly string[]
+  /** Such as `ingress` and `encrypted`. */
+  readonly Traits: readonly string[]
+  readonly Err: string
+}
+
+/** The newest version of a secret or config, without its data. */
+export type FileRow = {
+  readonly Name: string
+  readonly Labels: Labels
+  readonly Updated: number
+  readonly Version: number
+}

@@ -1,0 +1,35 @@
+/**
+ * Decides whether the page may talk to the manager. A hidden tab closes its streams, because a
+ * browser opens only six connections to a server, and all tabs share them.
+ */
+import { computed, effect, signal } from '@preact/signals'
+import { isSignedOut } from './api.js'
+
+const isVisible = signal(!document.hidden)
+
+document.addEventListener('visibilitychange', () => {
+  isVisible.value = !document.hidden
+})
+
+export const isActive = computed(() => isVisible.value && !isSignedOut.value)
+
+/**
+ * Runs `work` now and then at an interval, while the page is active.
+ * @param {number} intervalMs
+ * @param {() => Promise<void>} work
+ */
+export function poll(intervalMs, work) {
+  let isBusy = false
+  const run = async () => {
+    if (isBusy) return
+    isBusy = true
+    await work()
+    isBusy = false
+  }
+  effect(() => {
+    if (!isActive.value) return undefined
+    const timer = setInterval(run, intervalMs)
+    queueMicrotask(run)
+    return () => clearInterval(timer)
+  })
+}

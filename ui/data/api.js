@@ -1,0 +1,100 @@
+/** Sends requests to the manager's API with the credentials of the session. */
+import { signal } from '@preact/signals'
+import { authorization } from '../session.js'
+
+/** @typedef {{ body?: unknown, signal?: AbortSignal, node?: string }} Options */
+
+const RETRY_MS_MIN = 500
+const RETRY_MS_MAX = 10_000
+
+export const isSignedOut = signal(false)
+
+export class ApiError extends Error {
+  /** @param {string} message @param {number} status */
+  constructor(message, status) {
+    super(message)
+    this.status = status
+  }
+}
+
+/**
+ * Sends a request such as `GET /services`, and throws the server's message if it is refused. With
+ * `node`, the manager forwards the request to that node.
+ * @param {string} request
+ * @param {Options} [options]
+ */
+export async function send(request, { body, signal, node } = {}) {
+  const [method = '', path = ''] = request.split(' ')
+  const response = await fetch(path, {
+    method,
+    headers: {
+      ...authorization(),
+      ...(body !== undefined && { 'Content-Type': 'application/json' }),
+      ...(node !== undefined && { 'Tsswarm-Node': node }),
+    },
+    body: body === undefined ? null : JSON.stringify(body),
+    signal: signal ?? null,
+    cache: 'no-store',
+  })
+  if (response.ok) return response
+  if (response.status === 401) isSignedOut.value = true
+  const refusal = await response.json().catch(() => undefined)
+  throw new ApiError(refusal?.message ?? `status ${response.status}`, response.status)
+}
+
+/**
+ * Sends a request and returns the JSON of the reply.
+ * @template T
+ * @param {string} request
+ * @param {Options} [options]
+ * @returns {Promise<T>}
+ */
+export async function ask(request, options) {
+  return (await send(request, options)).json()
+}
+
+/** @param {Response} response */
+export async function* readChunks(response) {
+  const reader = response.body?.getReader()
+  for (let read = await reader?.read(); read && !read.done; read = await reader?.read())
+    yield read.value
+}
+
+/**
+ * Reads a reply with one JSON value per line. Yields the values that arrived together.
+ * @template T
+ * @param {Response} response
+ * @returns {AsyncGenerator<T[]>}
+ */
+export async function* readJsonLines(response) {
+  const decoder = new TextDecoder()
+  let rest = ''
+  for await (const chunk of readChunks(response)) {
+    const lines = decoder.decode(chunk, { stream: true }).split('\n')
+    lines[0] = rest + lines[0]
+    rest = lines.pop() ?? ''
+    if (lines.length > 0) yield lines.map((line) => JSON.parse(line))
+  }
+}
+
+/**
+ * Runs `follow` again whenever it ends, with growing pauses, until `signal` is aborted.
+ * @param {AbortSignal} signal
+ * @param {() => Promise<void>} follow
+ * @param {(reason: string) => void} onEnd
+ */
+export async function keepFollowing(signal, follow, onEnd) {
+  for (let pauseMs = RETRY_MS_MIN; !signal.aborted; pauseMs = Math.min(2 * pauseMs, RETRY_MS_MAX)) {
+    const startMs = performance.now()
+    const reason = await follow().then(() => 'the stream has ended', messageOf)
+    if (signal.aborted) return
+    onEnd(reason)
+    if (performance.now() - startMs > RETRY_MS_MAX) pauseMs = RETRY_MS_MIN
+    await new Promise((resolve) => setTimeout(resolve, pauseMs))
+  }
+}
+
+/** @param {unknown} error */
+export function messageOf(error) {
+  return error instanceof Error ? error.message : String(error)
+}

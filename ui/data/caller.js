@@ -1,0 +1,39 @@
+/** Knows what the user may do, so that screens hide other actions. The server checks them anyway. */
+import { signal } from '@preact/signals'
+import { STACK_LABEL } from '../model/cluster-state.js'
+import { poll } from './activity.js'
+import { ask } from './api.js'
+
+/**
+ * @typedef {object} Caller
+ * @property {string} Name
+ * @property {string} Role
+ * @property {Record<string, string[]>} Allowed verbs by kind of object
+ * @property {string[]} Stacks
+ * @property {Record<string, string>} Labels
+ */
+
+export const caller = signal(/** @type {Caller | undefined} */ (undefined))
+
+export function followCaller() {
+  poll(10_000, async () => {
+    // After an error, the last answer stays valid. The page reports a lost connection elsewhere.
+    caller.value = await ask('GET /tsswarm/v1/whoami').catch(() => caller.peek())
+  })
+}
+
+/**
+ * Returns whether the user has a permission such as `service:update`, for an object with these
+ * labels if they are given.
+ * @param {string} permission
+ * @param {Readonly<Record<string, string>>} [labels]
+ */
+export function may(permission, labels) {
+  const [kind = '', verb = ''] = permission.split(':')
+  if (!caller.value?.Allowed[kind]?.includes(verb)) return false
+  if (labels === undefined) return true
+  const { Stacks, Labels } = caller.value
+  const wanted = Object.entries(Labels)
+  if (Stacks.length + wanted.length === 0 || Stacks.includes(labels[STACK_LABEL] ?? '')) return true
+  return wanted.length > 0 && wanted.every(([key, value]) => labels[key] === value)
+}

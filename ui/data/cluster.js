@@ -1,0 +1,86 @@
+/** Keeps the state of the cluster up to date, from the stream `GET /tsswarm/v1/overview`. */
+import { batch, computed, effect, signal } from '@preact/signals'
+import { applyLine } from '../model/cluster-state.js'
+import { listProblems } from '../model/problems.js'
+import { route } from '../router.js'
+import { isActive } from './activity.js'
+import { keepFollowing, readJsonLines, send } from './api.js'
+import { findings } from './doctor.js'
+
+/** @import { OverviewLine } from '../../proto/overview.ts' */
+/** @import { ClusterState } from '../model/cluster-state.js' */
+
+/** The manager sends a line every 5 s, so a longer silence means that the connection is dead. */
+const SILENCE_MS = 15_000
+
+export const cluster = signal(/** @type {ClusterState | undefined} */ (undefined))
+/** Set while there is no connection. `sinceMs` is the time of the last known state. */
+export const outage = signal(
+  /** @type {{ sinceMs: number, reason: string } | undefined} */ (undefined),
+)
+/** The time by the manager's clock, which may differ from that of the browser. */
+export const nowMs = signal(Date.now())
+export const problems = computed(() =>
+  cluster.value ? listProblems(cluster.value, findings.value) : [],
+)
+
+let offsetMs = 0
+let lastLineMs = Date.now()
+let lastService = ''
+
+/** The service whose ended tasks are needed. It stays set, to avoid needless reconnects. */
+const history = computed(() => {
+  const [section, name] = route.value.parts
+  if (name !== undefined && (section === 'services' || section === 'jobs')) lastService = name
+  return lastService
+})
+
+export function followCluster() {
+  setInterval(() => {
+    nowMs.value = Date.now() + offsetMs
+  }, 1_000)
+  effect(() => {
+    if (!isActive.value) return undefined
+    const stop = new AbortController()
+    const service = history.value
+    void keepFollowing(
+      stop.signal,
+      () => follow(service, stop.signal),
+      (reason) => {
+        outage.value = { sinceMs: lastLineMs, reason }
+      },
+    )
+    return () => stop.abort()
+  })
+}
+
+/** @param {string} history @param {AbortSignal} stop */
+async function follow(history, stop) {
+  const silence = new AbortController()
+  const watch = () => setTimeout(() => silence.abort(new Error('no answer')), SILENCE_MS)
+  let timer = watch()
+  try {
+    const query = new URLSearchParams({ follow: '1', history })
+    const signal = AbortSignal.any([stop, silence.signal])
+    /** @type {AsyncGenerator<OverviewLine[]>} */
+    const stream = readJsonLines(await send(`GET /tsswarm/v1/overview?${query}`, { signal }))
+    for await (const lines of stream) {
+      clearTimeout(timer)
+      timer = watch()
+      batch(() => {
+        for (const line of lines) receive(line, history)
+      })
+    }
+  } finally {
+    clearTimeout(timer)
+  }
+}
+
+/** @param {OverviewLine} line @param {string} history */
+function receive(line, history) {
+  lastLineMs = line.Time
+  offsetMs = line.Time - Date.now()
+  nowMs.value = line.Time
+  outage.value = undefined
+  cluster.value = applyLine(cluster.peek(), line, history)
+}

@@ -1,0 +1,69 @@
+/** Follows the logs of a service or a task, and keeps their newest lines. */
+import { useEffect, useRef, useState } from 'preact/hooks'
+import { LINES_MAX, mergeLines, newLogParser } from '../model/log-lines.js'
+import { isActive } from './activity.js'
+import { keepFollowing, readChunks, send } from './api.js'
+
+/** @import { Line, LogLine } from '../model/log-lines.js' */
+
+/** New lines are shown in groups, so that a talkative service does not block the page. */
+const SHOW_MS = 150
+const FORMAT = 'stdout=1&stderr=1&timestamps=1&details=1'
+
+/** @param {string} task @param {number} count @param {AbortSignal} signal */
+export async function readLastLines(task, count, signal) {
+  const response = await send(`GET /tasks/${task}/logs?${FORMAT}&tail=${count}`, { signal })
+  return mergeLines([], newParser(response)(new Uint8Array(await response.arrayBuffer())))
+}
+
+/** @param {Response} response */
+function newParser(response) {
+  return newLogParser(!response.headers.get('content-type')?.includes('raw-stream'))
+}
+
+/**
+ * @param {string} path such as `/services/ID`
+ * @param {number} tail how many old lines of each task are read
+ */
+export function useLogs(path, tail) {
+  const [lines, setLines] = useState(/** @type {Line[]} */ ([]))
+  const [error, setError] = useState('')
+  /** The time of each task's newest line. A new connection continues there. */
+  const newest = useRef(/** @type {Map<string, string>} */ (new Map()))
+  useEffect(() => {
+    if (!isActive.value) return undefined
+    const stop = new AbortController()
+    /** @type {LogLine[]} */
+    let arrived = []
+    const show = () => {
+      if (arrived.length === 0) return
+      const added = arrived
+      arrived = []
+      setLines((old) => mergeLines(old, added))
+    }
+    const follow = async () => {
+      const known = new Map(newest.current)
+      const query = `${FORMAT}&follow=1&tail=${tail}`
+      const response = await send(`GET ${path}/logs?${query}`, { signal: stop.signal })
+      setError('')
+      const parse = newParser(response)
+      for await (const chunk of readChunks(response)) {
+        const fresh = parse(chunk).filter(
+          ({ task, time }) => !time || time > (known.get(task) ?? ''),
+        )
+        for (const { task, time } of fresh) newest.current.set(task, time)
+        arrived = [...arrived, ...fresh].slice(-LINES_MAX)
+      }
+      // The log of a task that has ended is complete.
+      if (path.startsWith('/tasks/')) stop.abort()
+    }
+    void keepFollowing(stop.signal, follow, setError)
+    const timer = setInterval(show, SHOW_MS)
+    return () => {
+      stop.abort()
+      clearInterval(timer)
+      show()
+    }
+  }, [isActive.value])
+  return { lines, error }
+}

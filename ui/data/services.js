@@ -1,0 +1,61 @@
+/** Reads and changes the specs of services, which have Docker's JSON format. */
+import { ApiError, ask } from './api.js'
+
+/**
+ * The parts of a spec that the dashboard edits. All other fields are sent back as they were read.
+ * @typedef {object} Spec
+ * @property {object} Mode
+ * @property {{ ForceUpdate?: number, Placement?: object, ContainerSpec: { Image: string, Env?: string[] } }} TaskTemplate
+ *
+ * @typedef {{ ID: string, Version: { Index: number }, Spec: Spec, PreviousSpec?: Spec }} Stored
+ */
+
+/** @param {string} id @param {string} [query] @returns {Promise<Stored>} */
+export function readService(id, query = '') {
+  return ask(`GET /services/${id}${query}`)
+}
+
+/**
+ * Saves a new spec, or rolls the service back if there is none. Returns the server's warnings.
+ * @param {Stored} stored @param {Spec | undefined} spec
+ */
+export async function writeService({ ID, Version, Spec }, spec) {
+  const query = `version=${Version.Index}${spec ? '' : '&rollback=previous'}`
+  /** @type {{ Warnings: string[] | null }} */
+  const { Warnings } = await ask(`POST /services/${ID}/update?${query}`, { body: spec ?? Spec })
+  return Warnings ?? []
+}
+
+/**
+ * Adds the current digest to the image of a spec, as `tsswarm service update` does, so that all
+ * nodes run the same image. If the registry does not answer, the tag is used.
+ * @param {Spec} spec
+ * @returns {Promise<{ spec: Spec, warning?: string }>}
+ */
+export async function pinImage(spec) {
+  const { ContainerSpec, Placement } = spec.TaskTemplate
+  const { Image } = ContainerSpec
+  if (Image.includes('@')) return { spec }
+  try {
+    /** @type {{ Descriptor: { digest: string }, Platforms: { architecture: string, os: string }[] }} */
+    const found = await ask(
+      `GET /distribution/${Image.split('/').map(encodeURIComponent).join('/')}/json`,
+    )
+    const tagged = /:[^/]+$/.test(Image) ? Image : `${Image}:latest`
+    const Platforms = found.Platforms.filter(({ os }) => os !== 'unknown').map(
+      // Nodes report `armv7l` where images say `arm`. An empty architecture matches every node.
+      ({ architecture, os }) => ({ Architecture: architecture.replace(/^arm$/, ''), OS: os }),
+    )
+    const TaskTemplate = {
+      ...spec.TaskTemplate,
+      ContainerSpec: { ...ContainerSpec, Image: `${tagged}@${found.Descriptor.digest}` },
+      Placement: { ...Placement, Platforms },
+    }
+    return { spec: { ...spec, TaskTemplate } }
+  } catch (error) {
+    if (!(error instanceof ApiError)) throw error
+    // The image was loaded by hand, the nodes need no images, or the update is refused anyway.
+    if ([400, 409, 501].includes(error.status)) return { spec }
+    return { spec, warning: `${Image} is not pinned to a digest: ${error.message}` }
+  }
+}

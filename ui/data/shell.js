@@ -1,0 +1,99 @@
+/** Runs a command in a container and connects it to a terminal in the page, which xterm.js draws. */
+import { FitAddon } from '@xterm/addon-fit'
+import { Terminal } from '@xterm/xterm'
+import { openExecSocket } from '../session.js'
+import { ask, messageOf, send } from './api.js'
+
+/**
+ * @typedef {object} ShellOptions
+ * @property {string} task
+ * @property {string[]} command
+ * @property {boolean} hasScreenReader
+ * @property {() => void} onLeave called when the user wants the keyboard back
+ * @property {(message: string) => void} onEnd
+ */
+
+/**
+ * Opens a terminal in the element. Returns a function that ends the command and removes the terminal.
+ * @param {HTMLElement} element
+ * @param {ShellOptions} options
+ */
+export function openShell(element, options) {
+  const style = getComputedStyle(element)
+  const terminal = new Terminal({
+    documentOverride: newStylingDocument(),
+    screenReaderMode: options.hasScreenReader,
+    fontFamily: style.fontFamily,
+    fontSize: 13,
+    theme: { background: style.backgroundColor, foreground: style.color },
+  })
+  const fit = new FitAddon()
+  terminal.loadAddon(fit)
+  terminal.open(element)
+  fit.fit()
+  terminal.focus()
+  terminal.attachCustomKeyEventHandler((event) => {
+    const isLeaving = event.key === 'Escape' && event.shiftKey
+    if (isLeaving) options.onLeave()
+    return !isLeaving
+  })
+  const observer = new ResizeObserver(() => fit.fit())
+  observer.observe(element)
+  const stop = new AbortController()
+  connect(terminal, options, stop.signal)
+    .catch(messageOf)
+    .then((message) => stop.signal.aborted || options.onEnd(message))
+  return () => {
+    stop.abort()
+    observer.disconnect()
+    terminal.dispose()
+  }
+}
+
+/**
+ * Runs the command until it ends, and returns a message about its end.
+ * @param {Terminal} terminal @param {ShellOptions} options @param {AbortSignal} signal
+ */
+async function connect(terminal, { task, command }, signal) {
+  const body = {
+    ...{ AttachStdin: true, AttachStdout: true, AttachStderr: true, Tty: true },
+    ...{ Cmd: command, Env: ['TERM=xterm-256color'], ConsoleSize: [terminal.rows, terminal.cols] },
+  }
+  /** @type {{ Id: string }} */
+  const { Id } = await ask(`POST /containers/${task}/exec`, { body, signal })
+  const socket = openExecSocket(Id)
+  signal.addEventListener('abort', () => socket.close())
+  socket.addEventListener('message', ({ data }) => terminal.write(new Uint8Array(data)))
+  /** @param {Uint8Array<ArrayBuffer>} bytes */
+  const write = (bytes) => socket.readyState === WebSocket.OPEN && socket.send(bytes)
+  terminal.onData((text) => write(new TextEncoder().encode(text)))
+  terminal.onBinary((text) => write(Uint8Array.from(text, (byte) => byte.charCodeAt(0))))
+  // A resize fails if the command has not started or has ended, and then it does not matter.
+  terminal.onResize(({ rows, cols }) =>
+    send(`POST /exec/${Id}/resize?h=${rows}&w=${cols}`).catch(() => undefined),
+  )
+  await new Promise((resolve) => socket.addEventListener('close', resolve))
+  /** @type {{ Running: boolean, ExitCode: number | null }} */
+  const { Running, ExitCode } = await ask(`GET /exec/${Id}/json`, { signal })
+  return Running || ExitCode === null
+    ? 'The connection was closed.'
+    : `The command ended with exit code ${ExitCode}.`
+}
+
+/**
+ * Returns the document, except that its new elements get the page's nonce. xterm.js creates style
+ * elements, which the Content-Security-Policy permits only with this nonce.
+ */
+function newStylingDocument() {
+  const nonce = document.querySelector('script')?.nonce
+  /** @param {string} name */
+  const createElement = (name) =>
+    Object.assign(document.createElement(name), name === 'style' ? { nonce } : {})
+  return new Proxy(document, {
+    get: (target, name) => {
+      if (name === 'createElement') return createElement
+      const member = Reflect.get(target, name)
+      return typeof member === 'function' ? member.bind(target) : member
+    },
+  })
+}

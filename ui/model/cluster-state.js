@@ -1,0 +1,101 @@
+/** Builds the state of the cluster from the lines of the overview stream. */
+
+/** @import * as Rows from '../../proto/overview.ts' */
+/**
+ * @typedef {Rows.NodeRow & { ID: string }} Node
+ * @typedef {Rows.ServiceRow & { ID: string }} Service
+ * @typedef {Rows.TaskRow & { ID: string }} Task
+ * @typedef {Rows.NetworkRow & { ID: string }} Network
+ * @typedef {Rows.FileRow & { ID: string }} File
+ *
+ * @typedef {object} ClusterState
+ * @property {string} manager the ID of the node that serves this page
+ * @property {string} history the name of the service whose ended tasks are included
+ * @property {ReadonlyMap<string, Node>} nodes
+ * @property {ReadonlyMap<string, Service>} services
+ * @property {ReadonlyMap<string, Task>} tasks
+ * @property {ReadonlyMap<string, Network>} networks
+ * @property {ReadonlyMap<string, File>} secrets
+ * @property {ReadonlyMap<string, File>} configs
+ */
+
+export const STACK_LABEL = 'com.docker.stack.namespace'
+
+export const compareText = new Intl.Collator('en', { numeric: true }).compare
+
+/**
+ * Returns the state after the line. If the line changes nothing, the result is the same object.
+ * @param {ClusterState | undefined} state
+ * @param {Rows.OverviewLine} line
+ * @param {string} history
+ * @returns {ClusterState}
+ */
+export function applyLine(state, line, history) {
+  const before = line.IsComplete ? undefined : state
+  const after = {
+    manager: line.Manager,
+    history,
+    nodes: applyRows(before?.nodes, line.Nodes),
+    services: applyRows(before?.services, line.Services),
+    tasks: applyRows(before?.tasks, line.Tasks),
+    networks: applyRows(before?.networks, line.Networks),
+    secrets: applyRows(before?.secrets, line.Secrets),
+    configs: applyRows(before?.configs, line.Configs),
+  }
+  const old = Object.values(before ?? {})
+  return before && Object.values(after).every((part, at) => part === old[at]) ? before : after
+}
+
+/**
+ * @template {object} T
+ * @param {ReadonlyMap<string, T & { ID: string }> | undefined} rows
+ * @param {Rows.RowChanges<T>} changes
+ * @returns {ReadonlyMap<string, T & { ID: string }>}
+ */
+function applyRows(rows, changes) {
+  const entries = Object.entries(changes)
+  if (rows && entries.length === 0) return rows
+  const changed = new Map(rows)
+  for (const [ID, row] of entries) {
+    if (row === null) changed.delete(ID)
+    else changed.set(ID, { ...row, ID })
+  }
+  return changed
+}
+
+/**
+ * @template {{ Name: string }} T
+ * @param {ReadonlyMap<string, T>} rows
+ */
+export function sortByName(rows) {
+  return [...rows.values()].sort((a, b) => compareText(a.Name, b.Name))
+}
+
+/** @param {Service} service */
+export function isJob({ Mode }) {
+  return Mode.endsWith('job')
+}
+
+/** @param {Service} service */
+export function pathOf(service) {
+  return [isJob(service) ? 'jobs' : 'services', service.Name]
+}
+
+/** @param {{ Labels: Readonly<Record<string, string>> }} object */
+export function stackOf({ Labels }) {
+  return Labels[STACK_LABEL] ?? ''
+}
+
+/** @param {ClusterState} state @param {string} id */
+export function nameOfNode({ nodes }, id) {
+  return nodes.get(id)?.Name ?? id.slice(0, 12)
+}
+
+/**
+ * Returns a name such as `web.2`. A task of a global service is named after its node.
+ * @param {ClusterState} state
+ * @param {Task} task
+ */
+export function nameOfTask(state, { Service, Slot, Node }) {
+  return `${state.services.get(Service)?.Name ?? ''}.${Slot || nameOfNode(state, Node)}`
+}

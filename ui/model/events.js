@@ -1,0 +1,53 @@
+/** Describes an event of the swarm in words. */
+
+/** @import { Tone } from './status.js' */
+/**
+ * @typedef {object} SwarmEvent
+ * @property {string} EventID
+ * @property {string} Type
+ * @property {string} Action
+ * @property {number} timeNano
+ * @property {{ ID: string, Attributes: Record<string, string> }} Actor
+ */
+
+/** @type {Record<string, Tone>} */
+const TONES = {
+  ...{
+    failed: 'failed',
+    rejected: 'failed',
+    orphaned: 'failed',
+    down: 'failed',
+    unhealthy: 'failed',
+  },
+  ...{
+    running: 'running',
+    ready: 'running',
+    healthy: 'running',
+    completed: 'running',
+    create: 'running',
+  },
+  ...{ paused: 'waiting', rollback_paused: 'waiting', pending: 'waiting', disconnected: 'waiting' },
+  ...{ remove: 'stopped', shutdown: 'stopped', complete: 'stopped' },
+}
+
+/** @type {Record<string, string>} */
+const NAMES = { desiredstate: 'desired state', updatestate: 'rollout' }
+
+/**
+ * Returns undefined for the small steps of tasks, which would hide the other events.
+ * @param {SwarmEvent} event
+ * @returns {{ tone: Tone, word: string, details: string } | undefined}
+ */
+export function describeEvent({ Type, Action, Actor: { Attributes: facts } }) {
+  const state = facts['state.new'] ?? facts['updatestate.new'] ?? facts['health.new']
+  if (Type === 'task' && Action !== 'create' && state === undefined) return undefined
+  const word = state ?? Action
+  const changes = Object.entries(facts).flatMap(([key, value]) => {
+    if (!key.endsWith('.new')) return []
+    const name = key.slice(0, -'.new'.length)
+    const old = facts[`${name}.old`]
+    return `${NAMES[name] ?? name}: ${old === undefined ? '' : `${old} → `}${value}`
+  })
+  const details = [facts['error'], facts['message'], ...changes].filter(Boolean).join(', ')
+  return { tone: TONES[word] ?? 'starting', word: word.replace('_', ' '), details }
+}

@@ -1,0 +1,55 @@
+/** Formats numbers, times and commands for people. */
+
+/** Control characters except newline and tab, and characters that change the writing direction. */
+const CONTROLS = /[^\P{Cc}\n\t]|[\u202a-\u202e\u2066-\u2069]/gu
+const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB']
+
+/** @param {string} text */
+export function escapeControls(text) {
+  return text.replace(
+    CONTROLS,
+    (found) => `\\u${found.charCodeAt(0).toString(16).padStart(4, '0')}`,
+  )
+}
+
+/** @param {number} bytes */
+export function formatBytes(bytes) {
+  const power = Math.min(Math.floor(Math.log2(Math.max(bytes, 1)) / 10), BYTE_UNITS.length - 1)
+  const amount = bytes / 1024 ** power
+  return `${Number(amount.toFixed(amount < 100 ? 1 : 0))} ${BYTE_UNITS[power]}`
+}
+
+/** @param {number} cores */
+export function formatCores(cores) {
+  return String(Number(cores.toFixed(cores < 0.1 ? 3 : 2)))
+}
+
+/** @param {number} ms */
+export function formatDuration(ms) {
+  const seconds = Math.floor(Math.max(0, ms) / 1_000)
+  if (seconds < 120) return `${seconds} s`
+  if (seconds < 7_200) return `${Math.floor(seconds / 60)} min`
+  if (seconds < 172_800) return `${Math.floor(seconds / 3_600)} hours`
+  return `${Math.floor(seconds / 86_400)} days`
+}
+
+/** @param {number} count @param {string} noun */
+export function plural(count, noun) {
+  return `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`
+}
+
+/** Removes the digest from the name of an image. @param {string} image */
+export function shortImage(image) {
+  return image.split('@')[0] ?? image
+}
+
+/**
+ * Returns a `tsswarm` command in which a shell takes each word literally.
+ * @param {readonly string[]} words
+ */
+export function formatCommand(words) {
+  const quoted = words.map((word) =>
+    /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`,
+  )
+  return escapeControls(['tsswarm', ...quoted].join(' '))
+}

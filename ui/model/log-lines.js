@@ -1,0 +1,89 @@
+/**
+ * Splits the log stream of a service into lines. The stream has Docker's format, with timestamps and
+ * details. It consists of frames, or of plain text if the service has a terminal.
+ */
+import { splitStyles } from './ansi.js'
+
+/**
+ * @typedef {object} LogLine
+ * @property {string} time with nine decimal places, so times can be compared as text
+ * @property {string} task the ID of the task; empty for a message of the manager
+ * @property {string} text
+ * @property {boolean} isError whether the task wrote the line to its standard error
+ *
+ * @typedef {LogLine & { number: number, plain: string }} Line `plain` has no colour codes
+ */
+
+export const LINES_MAX = 10_000
+const HEADER_BYTES = 8
+const STDERR = 2
+const NEWLINE = 10
+const PREFIX = /^(\d{4}-\S+Z) (\S*) /
+const TASK = /com\.docker\.swarm\.task\.id=(\w+)/
+/** Longer lines are cut, because they would make the page slow. */
+const LENGTH_MAX = 16_384
+
+/**
+ * Returns a function that takes the next bytes of the stream and returns the completed lines.
+ * @param {boolean} isFramed
+ */
+export function newLogParser(isFramed) {
+  const decoder = new TextDecoder()
+  let rest = new Uint8Array()
+  /** @param {Uint8Array} chunk */
+  return (chunk) => {
+    const bytes = new Uint8Array(rest.length + chunk.length)
+    bytes.set(rest)
+    bytes.set(chunk, rest.length)
+    const view = new DataView(bytes.buffer)
+    /** @type {LogLine[]} */
+    const lines = []
+    let at = 0
+    while (at + (isFramed ? HEADER_BYTES : 1) <= bytes.length) {
+      const from = isFramed ? at + HEADER_BYTES : at
+      const end = isFramed ? from + view.getUint32(at + 4) : bytes.indexOf(NEWLINE, at) + 1
+      if (end === 0 || end > bytes.length) break
+      lines.push(
+        parseLine(decoder.decode(bytes.subarray(from, end)), isFramed && bytes[at] === STDERR),
+      )
+      at = end
+    }
+    // A task with a terminal may never write a newline.
+    const isEndless = !isFramed && bytes.length - at > LENGTH_MAX
+    if (isEndless) lines.push(parseLine(decoder.decode(bytes.subarray(at)), false))
+    rest = bytes.slice(isEndless ? bytes.length : at)
+    return lines
+  }
+}
+
+/** @param {string} raw @param {boolean} isError @returns {LogLine} */
+function parseLine(raw, isError) {
+  const [prefix = '', time = '', details = ''] = PREFIX.exec(raw) ?? []
+  const text = raw.slice(prefix.length).replace(/\r?\n$/, '')
+  const cut = text.length > LENGTH_MAX ? `${text.slice(0, LENGTH_MAX)}…` : text
+  return { time, task: TASK.exec(details)?.[1] ?? '', text: cut, isError }
+}
+
+/**
+ * Adds lines in the order of their times, because the lines of a slow node arrive late. The lines
+ * are numbered without gaps. Those before the first added line stay the same objects.
+ * @param {readonly Line[]} lines
+ * @param {readonly LogLine[]} added
+ * @returns {Line[]}
+ */
+export function mergeLines(lines, added) {
+  let last = lines.at(-1)?.time ?? ''
+  const fresh = added.map((line) => {
+    // A line without a time stays behind the one before it.
+    last = line.time || last
+    const parts = splitStyles(line.text).map(({ text }) => text)
+    return { ...line, time: last, plain: parts.join('') }
+  })
+  const earliest = fresh.reduce((min, { time }) => (time < min ? time : min), last)
+  const kept = lines.slice(0, lines.findLastIndex(({ time }) => time <= earliest) + 1)
+  const firstNumber = (lines[0]?.number ?? 0) + kept.length
+  const moved = [...lines.slice(kept.length), ...fresh]
+    .sort((a, b) => Number(a.time > b.time) - Number(a.time < b.time))
+    .map((line, at) => ({ ...line, number: firstNumber + at }))
+  return [...kept, ...moved].slice(-LINES_MAX)
+}

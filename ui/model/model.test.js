@@ -1,0 +1,224 @@
+/** Tests the pure functions of the dashboard. `test/e2e/dashboard.test.ts` tests its screens. */
+import { describe, expect, test } from 'vitest'
+import { splitStyles } from './ansi.js'
+import { applyLine } from './cluster-state.js'
+import { describeEvent } from './events.js'
+import { escapeControls, formatBytes, formatCommand } from './format.js'
+import { LINES_MAX, mergeLines, newLogParser } from './log-lines.js'
+import { listProblems } from './problems.js'
+import { search } from './search.js'
+import { editEnv, formatSetting } from './settings.js'
+import { statusOfService } from './status.js'
+import { listSegments, listSlots } from './timeline.js'
+
+/** @import { NodeRow, OverviewLine, ServiceRow, TaskDetails } from '../../proto/overview.ts' */
+/** @import { Task } from './cluster-state.js' */
+
+/** @type {OverviewLine} */
+const LINE = {
+  ...{ IsComplete: false, Time: 0, Manager: 'n1', Nodes: {}, Services: {}, Tasks: {} },
+  ...{ Networks: {}, Secrets: {}, Configs: {} },
+}
+/** @type {NodeRow} */
+const NODE = {
+  ...{ Name: 'h1', Role: 'manager', Availability: 'active', State: 'ready', Raft: 'leader' },
+  ...{ Updated: 0, Message: '', Address: '', Version: '', Platform: '', Runtime: '' },
+  ...{ Cpus: 1, Memory: 1, Labels: {}, IsDiskFull: false, Warnings: [] },
+}
+/** @type {ServiceRow} */
+const SERVICE = {
+  ...{ Name: 'web', Labels: {}, Image: '', Mode: 'replicated', Updated: 0, PreviousImage: '' },
+  ...{ Running: 2, Desired: 2, Completed: 0, Active: 2, Err: undefined, Rollout: undefined },
+  ...{ Ports: [], Networks: [], Secrets: [], Configs: [], Volumes: [] },
+}
+const Err = { Text: 'exit 3', Since: 5 }
+const ROLLOUT = { State: 'updating', Message: '', Started: 1, Completed: 0, UpToDate: 0 }
+
+/** @param {Partial<OverviewLine>} rows */
+function stateWith(rows) {
+  return applyLine(undefined, { ...LINE, ...rows }, '')
+}
+
+describe('the state of the cluster', () => {
+  const state = stateWith({ Nodes: { n1: NODE, n2: NODE } })
+
+  test('stays the same object after a heartbeat', () => {
+    expect(applyLine(state, LINE, '')).toBe(state)
+  })
+
+  test('loses removed rows, and all rows that a complete line lacks', () => {
+    expect([...applyLine(state, { ...LINE, Nodes: { n1: null } }, '').nodes.keys()]).toEqual(['n2'])
+    expect(applyLine(state, { ...LINE, IsComplete: true }, '').nodes.size).toBe(0)
+  })
+})
+
+describe('problems', () => {
+  /** @type {[Partial<ServiceRow>, string, string[]][]} */
+  const cases = [
+    [{ Err }, 'running', []],
+    [{ Running: 0, Desired: 0 }, 'stopped', []],
+    [{ Running: 0 }, 'starting', []],
+    [{ Running: 1, Err }, 'degraded', ['web: 1 of 2 running']],
+    [{ Running: 0, Active: 0 }, 'down', ['web: 0 of 2 running']],
+    [{ Running: 1, Err, Rollout: ROLLOUT }, 'updating', []],
+    [{ Running: 0, Err, Rollout: ROLLOUT }, 'updating', ['web: 0 of 2 running']],
+    [{ Rollout: { ...ROLLOUT, State: 'paused' } }, 'update paused', ['web: update paused']],
+    [{ Mode: 'replicated job', Running: 0, Completed: 2, Err }, 'completed', []],
+    [{ Mode: 'replicated job', Running: 0, Active: 0, Err }, 'failed', ['web: 0 of 2 completed']],
+  ]
+  test.each(cases)('a service with %j is %s', (part, word, titles) => {
+    const service = { ...SERVICE, ...part, ID: 's' }
+
+    expect(statusOfService(service).word).toBe(word)
+    expect(
+      listProblems(stateWith({ Services: { s: service } }), []).map(({ title }) => title),
+    ).toEqual(titles)
+  })
+
+  test('of nodes come before warnings, and equal warnings are one problem', () => {
+    const warned = { ...NODE, Raft: /** @type {const} */ ('reachable'), Warnings: ['old kernel'] }
+    const Nodes = {
+      n1: warned,
+      n2: { ...warned, Name: 'h2' },
+      n3: { ...warned, Name: 'h3', State: 'down' },
+    }
+    const finding = { Node: 'n2', Check: 'clock', Result: 'problem', Message: 'late', Advice: '' }
+    const findings = [finding, { ...finding, Message: 'old kernel' }, { ...finding, Result: 'ok' }]
+
+    expect(listProblems(stateWith({ Nodes }), findings).map(({ title }) => title)).toEqual([
+      'The cluster has no leader',
+      'Node h3 is down',
+      'h2: late',
+      'Warning on h1 and 1 other node',
+    ])
+  })
+})
+
+describe('log lines', () => {
+  const prefix = '2026-01-01T00:00:00.000000001Z a=b,com.docker.swarm.task.id=t1 '
+  /** @type {(time: string, text?: string) => import('./log-lines.js').LogLine} */
+  const line = (time, text = time) => ({ time, text, task: '', isError: false })
+
+  test.each([true, false])('are the same wherever the stream is cut (frames: %s)', (isFramed) => {
+    const bytes = ['größe\n', 'two\r\n'].flatMap((text) => {
+      const data = [...new TextEncoder().encode(prefix + text)]
+      return isFramed ? [2, 0, 0, 0, 0, 0, 0, data.length, ...data] : data
+    })
+    for (let cut = 0; cut < bytes.length; cut++) {
+      const parse = newLogParser(isFramed)
+      const lines = [bytes.slice(0, cut), bytes.slice(cut)].flatMap((part) =>
+        parse(new Uint8Array(part)),
+      )
+
+      expect(lines).toMatchObject([
+        { text: 'größe', task: 't1', isError: isFramed },
+        { text: 'two' },
+      ])
+    }
+  })
+
+  test('are sorted by time, even if they arrive late', () => {
+    const old = mergeLines([], [line('1'), line('4')])
+    const merged = mergeLines(old, [line('5'), line('2'), line('', 'note')])
+
+    expect(merged.map(({ number, plain }) => `${number} ${plain}`)).toEqual([
+      '0 1',
+      '1 2',
+      '2 note',
+      '3 4',
+      '4 5',
+    ])
+    expect(merged[0]).toBe(old[0])
+  })
+
+  test('are limited to the newest ones', () => {
+    const merged = mergeLines(mergeLines([], Array(LINES_MAX).fill(line('1'))), [line('2')])
+
+    expect([merged.length, merged[0]?.number, merged.at(-1)?.plain]).toEqual([LINES_MAX, 1, '2'])
+  })
+
+  test('lose only their colour codes', () => {
+    expect(splitStyles('a\u001b[1;31mb\u001b[38;2;31;32;33mc\u001b[m\u001b[2J')).toEqual([
+      { text: 'a', colour: undefined, isBold: false },
+      { text: 'b', colour: 1, isBold: true },
+      { text: 'c', colour: undefined, isBold: true },
+      { text: '\u001b[2J', colour: undefined, isBold: false },
+    ])
+  })
+})
+
+describe('the timeline of a rollout', () => {
+  /** @type {(ID: string, details: Partial<TaskDetails>, part?: Partial<Task>) => Task} */
+  const task = (ID, details, part) => ({
+    ...{ ID, Service: 's', Node: 'n', Slot: 1, State: 'running', Since: 0, ...part },
+    Details: { Image: '', Replaces: '', Created: 0, Started: 0, Running: 0, Ended: 0, ...details },
+  })
+
+  test('pairs the old and the new task of each slot', () => {
+    const tasks = [
+      task('ancient', { Ended: 5 }, { IsOld: true, State: 'shutdown', Slot: 2 }),
+      task('old', { Created: 1 }, { IsOld: true }),
+      task('retry', { Created: 13 }),
+      task('crashed', { Created: 11, Ended: 12 }, { State: 'failed' }),
+    ]
+
+    expect(listSlots(tasks, 10)).toMatchObject([
+      { key: '1', old: { ID: 'old' }, next: { ID: 'retry' } },
+    ])
+  })
+
+  test('has the phases that a task has reached, within the rollout', () => {
+    expect(
+      listSegments(task('t', { Created: 5, Started: 12, Running: 15, Ended: 30 }), 10, 20),
+    ).toEqual([
+      { phase: 'preparing', fromMs: 10, toMs: 12 },
+      { phase: 'health', fromMs: 12, toMs: 15 },
+      { phase: 'running', fromMs: 15, toMs: 20 },
+    ])
+    expect(listSegments(task('t', { Created: 11 }), 10, 20)).toEqual([
+      { phase: 'preparing', fromMs: 11, toMs: 20 },
+    ])
+  })
+})
+
+test('search() finds names and IDs, the exact name first', () => {
+  const Services = {
+    abcdef: { ...SERVICE, Name: 'my-web' },
+    s2: { ...SERVICE, Name: 'web2' },
+    s3: SERVICE,
+  }
+  const state = stateWith({ Services, Nodes: { n1: NODE } })
+
+  expect(search(state, 'WEB').map(({ Name }) => Name)).toEqual(['web', 'web2', 'my-web'])
+  expect(search(state, 'abcd')).toMatchObject([{ path: ['services', 'my-web'] }])
+})
+
+test('describeEvent() shows what has changed, and leaves out small steps of tasks', () => {
+  /** @param {Record<string, string>} Attributes */
+  const describe = (Attributes) =>
+    describeEvent({
+      EventID: '',
+      Type: 'task',
+      Action: 'update',
+      timeNano: 0,
+      Actor: { ID: '', Attributes },
+    })
+
+  expect(describe({ 'state.old': 'running', 'state.new': 'failed', error: 'exit 3' })).toEqual({
+    ...{ tone: 'failed', word: 'failed', details: 'exit 3, state: running → failed' },
+  })
+  expect(describe({ 'desiredstate.new': 'shutdown' })).toBeUndefined()
+})
+
+test('texts are formatted for people and for shells', () => {
+  expect(escapeControls('a\u001b\u202e\r\n\tb')).toBe('a\\u001b\\u202e\\u000d\n\tb')
+  expect(formatCommand(['rm', "it's $(x)", ''])).toBe(`tsswarm rm 'it'\\''s $(x)' ''`)
+  expect([0, 1_536, 2 ** 37].map(formatBytes)).toEqual(['0 B', '1.5 KiB', '128 GiB'])
+  expect(formatSetting('X', [{ Delay: 5e9, File: { Mode: 0o444 } }])).toBe(
+    'Delay=5 s File.Mode=0444',
+  )
+})
+
+test('editEnv() replaces, adds and removes variables', () => {
+  expect(editEnv(['A=1', 'B=2', 'C'], ['A=x=y', 'D=4'], ['B'])).toEqual(['A=x=y', 'C', 'D=4'])
+})

@@ -1,0 +1,123 @@
+/** Lists what is wrong in the cluster, for the top of the first screen. */
+import { nameOfNode, pathOf, sortByName } from './cluster-state.js'
+import { plural } from './format.js'
+import { countOfService, statusOfService } from './status.js'
+
+/** @import { ClusterState, Node, Service } from './cluster-state.js' */
+/**
+ * @typedef {{ Node: string, Check: string, Result: string, Message: string, Advice: string }} Finding
+ *
+ * @typedef {object} Problem
+ * @property {'failed' | 'waiting'} tone
+ * @property {string} title
+ * @property {string} detail the cause, or what the user can do
+ * @property {string[]} path the screen that tells more
+ * @property {number} [sinceMs]
+ */
+
+/**
+ * Returns the problems, the serious ones first.
+ * @param {ClusterState} state
+ * @param {readonly Finding[]} findings
+ */
+export function listProblems(state, findings) {
+  const nodes = sortByName(state.nodes)
+  const all = [
+    ...judgeLeader(nodes),
+    ...nodes.flatMap(judgeNode),
+    ...sortByName(state.services).flatMap(judgeService),
+    ...judgeNetworks(state),
+    ...judgeWarnings(nodes),
+    ...findings.flatMap((finding) => judgeFinding(state, finding)),
+  ]
+  return all.sort((a, b) => Number(b.tone === 'failed') - Number(a.tone === 'failed'))
+}
+
+/** @param {Node[]} nodes @returns {Problem[]} */
+function judgeLeader(nodes) {
+  if (nodes.length === 0 || nodes.some(({ Raft }) => Raft === 'leader')) return []
+  const detail = 'Containers keep running, but nothing can change until most managers are online.'
+  return [{ tone: 'failed', title: 'The cluster has no leader', detail, path: ['nodes'] }]
+}
+
+/** @param {Node} node @returns {Problem[]} */
+function judgeNode({ ID, Name, State, Raft, Message, Updated, IsDiskFull }) {
+  const path = ['nodes', ID]
+  if (State === 'down')
+    return [
+      { tone: 'failed', title: `Node ${Name} is down`, detail: Message, path, sinceMs: Updated },
+    ]
+  /** @type {Problem[]} */
+  const found = []
+  if (Raft === 'unreachable') {
+    const detail = 'Check its daemon and the network between the managers.'
+    found.push({ tone: 'failed', title: `Manager ${Name} is unreachable`, detail, path })
+  }
+  if (IsDiskFull) {
+    const detail = 'No task can start there until you free some space.'
+    found.push({ tone: 'failed', title: `The disk of ${Name} is full`, detail, path })
+  }
+  return found
+}
+
+/** Nodes often have the same warning, which is then one problem. @param {Node[]} nodes */
+function judgeWarnings(nodes) {
+  const warnings = nodes
+    .filter(({ State }) => State !== 'down')
+    .flatMap((node) => node.Warnings.map((text) => ({ node, text })))
+  return [...Map.groupBy(warnings, ({ text }) => text)].map(
+    /** @returns {Problem} */
+    ([detail, [first, ...others]]) => ({
+      tone: 'waiting',
+      title: `Warning on ${first?.node.Name}${others.length > 0 ? ` and ${plural(others.length, 'other node')}` : ''}`,
+      detail,
+      path: ['nodes', first?.node.ID ?? ''],
+    }),
+  )
+}
+
+/** @param {Service} service @returns {Problem[]} */
+function judgeService(service) {
+  const { Name, Rollout, Err, Running, Desired, Updated } = service
+  const { tone, word } = statusOfService(service)
+  const path = pathOf(service)
+  if (Rollout?.State.endsWith('paused')) {
+    const detail = [Rollout.Message, Err?.Text].filter(Boolean).join(': ')
+    const tone = Running === 0 ? 'failed' : 'waiting'
+    return [{ tone, title: `${Name}: ${word}`, detail, path, sinceMs: Updated }]
+  }
+  // A rollout is no problem, unless it has left the service without any task.
+  const isStuck = Rollout?.Completed === 0 && Running === 0 && Desired > 0 && Err !== undefined
+  if (tone !== 'failed' && tone !== 'waiting' && !isStuck) return []
+  return [
+    {
+      tone: tone === 'waiting' ? tone : 'failed',
+      title: `${Name}: ${countOfService(service)}`,
+      detail: Err?.Text ?? 'Its tasks have ended, and its restart policy starts no new ones.',
+      path,
+      sinceMs: Err?.Since ?? Updated,
+    },
+  ]
+}
+
+/** @param {ClusterState} state @returns {Problem[]} */
+function judgeNetworks({ networks }) {
+  return sortByName(networks)
+    .filter(({ Err }) => Err !== '')
+    .map(({ Name, Err }) => ({
+      ...{ tone: 'failed', title: `Network ${Name} has no addresses` },
+      ...{ detail: Err, path: ['resources', 'networks'] },
+    }))
+}
+
+/** @param {ClusterState} state @param {Finding} finding @returns {Problem[]} */
+function judgeFinding(state, { Node, Check, Result, Message, Advice }) {
+  // The live state already shows services, nodes that are down, and the warnings of nodes.
+  const node = state.nodes.get(Node)
+  if (Check === 'services' || node?.State === 'down') return []
+  if (node?.Warnings.some((warning) => Message.includes(warning))) return []
+  if (Result !== 'problem' && Result !== 'warning') return []
+  const title = `${nameOfNode(state, Node)}: ${Message}`
+  const tone = Result === 'problem' ? 'failed' : 'waiting'
+  return [{ tone, title, detail: Advice, path: ['nodes', Node] }]
+}

@@ -1,0 +1,115 @@
+/** The first screen: what is wrong, a few totals, and which node runs what (`node-map.js`). */
+import { useState } from 'preact/hooks'
+import { may } from '../data/caller.js'
+import { problems } from '../data/cluster.js'
+import { doctor, runDoctor } from '../data/doctor.js'
+import { usage } from '../data/usage.js'
+import { html } from '../html.js'
+import { isJob, nameOfNode } from '../model/cluster-state.js'
+import { formatBytes, plural } from '../model/format.js'
+import { isPresent, statusOfNode, statusOfService, statusOfTask } from '../model/status.js'
+import { href } from '../router.js'
+import { Ago, ErrorBox, Heading } from '../widgets/basics.js'
+import { Icon } from '../widgets/icon.js'
+import { TaskBar } from '../widgets/task-bar.js'
+import { NodeMap } from './node-map.js'
+
+/** @import { ClusterState } from '../model/cluster-state.js' */
+/** @import { Tone } from '../model/status.js' */
+
+const PROBLEMS_SHOWN = 5
+
+/** @param {{ state: ClusterState }} props */
+export function ClusterScreen({ state }) {
+  return html`
+    <${Heading} title="Cluster" summary=${`Live from manager ${nameOfNode(state, state.manager)}`}>
+      <${DoctorButton} />
+    <//>
+    <${ErrorBox} error=${doctor.value.error} />
+    <${Problems} />
+    <${Totals} state=${state} />
+    <${NodeMap} state=${state} />`
+}
+
+export function DoctorButton() {
+  const { isRunning } = doctor.value
+  if (!may('node:read')) return undefined
+  return html`<button title="tsswarm doctor" aria-disabled=${isRunning} onClick=${isRunning ? undefined : runDoctor}>
+    ${isRunning ? 'Doctor is checking…' : 'Run doctor'}
+  </button>`
+}
+
+function Problems() {
+  const [isOpen, setOpen] = useState(false)
+  const all = problems.value
+  if (all.length === 0)
+    return html`<p class="card calm running" role="status">
+      <span class="mark"><${Icon} name="running" /></span>
+      No problems.${doctor.value.hasRun && ' All checks of the doctor have passed.'}
+    </p>`
+  return html`
+    <section class="card problems" aria-label="Problems">
+      <ul>
+        ${(isOpen ? all : all.slice(0, PROBLEMS_SHOWN)).map(
+          ({ tone, title, detail, path, sinceMs }) => html`
+            <li class=${tone}>
+              <span class="mark"><${Icon} name=${tone} /></span>
+              <div class="problem-text"><a href=${href(...path)}>${title}</a><p>${detail}</p></div>
+              ${sinceMs !== undefined && html`<${Ago} ms=${sinceMs} />`}
+            </li>`,
+        )}
+      </ul>
+      ${
+        all.length > PROBLEMS_SHOWN &&
+        html`<button class="more" onClick=${() => setOpen(!isOpen)}>
+          ${isOpen ? 'Show fewer' : `Show all ${all.length} problems`}
+        </button>`
+      }
+    </section>`
+}
+
+/** @param {{ state: ClusterState }} props */
+function Totals({ state }) {
+  const nodes = [...state.nodes.values()]
+  const services = [...state.services.values()].filter((service) => !isJob(service))
+  const tasks = [...state.tasks.values()].filter(isPresent)
+  const ready = nodes.filter(({ State }) => State === 'ready')
+  const used = ready.flatMap(({ ID }) => usage.value.Nodes[ID] ?? [])
+  /** @type {(numbers: number[]) => number} */
+  const sum = (numbers) => numbers.reduce((a, b) => a + b, 0)
+  /** @param {number} cores */
+  const formatCapacity = (cores) => plural(cores, 'core')
+  const taskTones = tasks.map((task) => statusOfTask(task, state.nodes.get(task.Node)).tone)
+  return html`
+    <div class="totals">
+      <${Count} label="Nodes ready" count=${ready.length} tones=${nodes.map((node) => statusOfNode(node).tone)} />
+      <${Count} label="Services up" count=${services.filter(({ Running, Desired }) => Running >= Desired).length}
+        tones=${services.map((service) => statusOfService(service).tone)} />
+      <${Count} label="Tasks running" count=${taskTones.filter((tone) => tone === 'running').length} tones=${taskTones} />
+      <${Load} label="CPU" format=${formatCapacity} total=${sum(ready.map(({ Cpus }) => Cpus))}
+        used=${used.length > 0 ? sum(used.map(({ Cpu }) => Cpu)) : undefined} />
+      <${Load} label="Memory" format=${formatBytes} total=${sum(ready.map(({ Memory }) => Memory))}
+        used=${used.length > 0 ? sum(used.map(({ Memory }) => Memory)) : undefined} />
+    </div>`
+}
+
+/** @param {{ label: string, count: number, tones: Tone[] }} props */
+function Count({ label, count, tones }) {
+  return html`
+    <div class="card">
+      <span class="muted">${label}</span>
+      <p><strong>${count.toLocaleString('en')}</strong> of ${tones.length.toLocaleString('en')}</p>
+      <${TaskBar} tones=${tones} />
+    </div>`
+}
+
+/** @param {{ label: string, used: number | undefined, total: number, format: (amount: number) => string }} props */
+function Load({ label, used, total, format }) {
+  const percent = (100 * (used ?? 0)) / (total || 1)
+  return html`
+    <div class="card">
+      <span class="muted">${label}</span>
+      <p><strong>${used === undefined ? '–' : `${Math.round(percent)}%`}</strong> of ${format(total)}</p>
+      <span class="bar"><i style=${{ width: `${percent}%` }} /></span>
+    </div>`
+}

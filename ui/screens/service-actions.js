@@ -1,0 +1,180 @@
+/** The buttons that change a service. Each dialog shows the plan of its change before it runs. */
+import { useState } from 'preact/hooks'
+import { ask, send } from '../data/api.js'
+import { may } from '../data/caller.js'
+import { pinImage, readService, writeService } from '../data/services.js'
+import { html } from '../html.js'
+import { isJob, pathOf } from '../model/cluster-state.js'
+import { plural, shortImage } from '../model/format.js'
+import { editEnv } from '../model/settings.js'
+import { href } from '../router.js'
+import { ErrorBox, Loading } from '../widgets/basics.js'
+import { ActionDialog, DialogButton } from '../widgets/dialog.js'
+import { Field } from '../widgets/fields.js'
+import { useLoaded } from '../widgets/loading.js'
+import { notify } from '../widgets/notices.js'
+import { Plan } from '../widgets/plan.js'
+
+/** @import { Spec, Stored } from '../data/services.js' */
+/** @import { Service } from '../model/cluster-state.js' */
+/** @import { Change } from '../widgets/plan.js' */
+/** @typedef {{ service: Service, onClose: () => void }} DialogProps */
+
+/** The plan is requested when the user has stopped typing for this time. */
+const TYPING_MS = 250
+
+/** @param {{ service: Service }} props */
+export function ServiceActions({ service }) {
+  const { Labels, Mode, PreviousImage, Rollout } = service
+  /** @type {(label: string, dialog: unknown, look?: string) => unknown} */
+  const button = (label, dialog, look) =>
+    html`<${DialogButton} key=${label} ...${{ label, dialog, look, service }} />`
+  const isUnfinished = Rollout?.Completed === 0
+  const isPaused = Rollout?.State.endsWith('paused')
+  return [
+    may('service:update', Labels) && [
+      isUnfinished && button(isPaused ? 'Resume rollout' : 'Pause rollout', PauseDialog),
+      PreviousImage !== '' && !isJob(service) && button('Roll back', RollbackDialog),
+      Mode === 'replicated' && button('Scale', ScaleDialog),
+      button(isJob(service) ? 'Run again' : 'Restart', RestartDialog),
+      button('Update', UpdateDialog, 'primary'),
+    ],
+    may('service:delete', Labels) && button('Remove', RemoveDialog, 'risky'),
+  ]
+}
+
+/**
+ * A dialog that replaces the spec. It reads the service once, so the server notices if another user
+ * changes the same setting in the meantime.
+ * @param {object} props
+ * @param {Service} props.service
+ * @param {string} props.verb
+ * @param {string[]} props.words
+ * @param {(stored: Stored) => Spec | undefined} props.edit returns undefined for a rollback
+ * @param {() => void} props.onClose
+ * @param {unknown} props.children
+ */
+function SpecDialog({ service, verb, words, edit, onClose, children }) {
+  const [reading] = useState(() => readService(service.ID))
+  const plan = useLoaded(
+    async (signal) => {
+      const stored = await reading
+      await new Promise((resolve) => setTimeout(resolve, TYPING_MS))
+      const body = { ID: service.ID, Spec: edit(stored) ?? stored.PreviousSpec }
+      /** @type {{ Changes: Change[] }} */
+      const { Changes } = await ask('POST /tsswarm/v1/services/plan', { body, signal })
+      return Changes
+    },
+    [JSON.stringify(words)],
+  )
+  const run = async () => {
+    const stored = await reading
+    const edited = edit(stored)
+    const imageOf = (/** @type {Spec} */ spec) => spec.TaskTemplate.ContainerSpec.Image
+    const pinned =
+      edited && imageOf(edited) !== imageOf(stored.Spec) ? await pinImage(edited) : undefined
+    // The version of a service also grows with the progress of its rollout. A rollback is not
+    // merged with other changes, so it needs the newest version.
+    const base = edited ? stored : await readUnchanged(stored)
+    const warnings = await writeService(base, pinned?.spec ?? edited)
+    for (const warning of [pinned?.warning, ...warnings]) if (warning) notify('waiting', warning)
+  }
+  return html`
+    <${ActionDialog} title=${`${verb} ${service.Name}`} ...${{ verb, words, run, onClose }}>
+      ${children}
+      <div class="preview">
+        ${plan.value ? html`<${Plan} changes=${plan.value} />` : plan.error ? html`<${ErrorBox} error=${plan.error} />` : html`<${Loading} />`}
+      </div>
+    <//>`
+}
+
+/** Reads the service again, and fails if its spec has changed. @param {Stored} stored */
+async function readUnchanged(stored) {
+  const present = await readService(stored.ID)
+  if (JSON.stringify(present.Spec) === JSON.stringify(stored.Spec)) return present
+  throw new Error(
+    'The service has changed in the meantime. Open this dialog again to see the new plan.',
+  )
+}
+
+/** @param {DialogProps} props */
+function ScaleDialog(props) {
+  const [replicas, setReplicas] = useState(String(props.service.Desired))
+  /** @param {Stored} stored */
+  const edit = ({ Spec }) => ({ ...Spec, Mode: { Replicated: { Replicas: Number(replicas) } } })
+  return html`
+    <${SpecDialog} ...${props} verb="Scale" edit=${edit} words=${['service', 'scale', `${props.service.Name}=${replicas}`]}>
+      <${Field} label="Replicas" type="number" min="0" required value=${replicas} onValue=${setReplicas} />
+    <//>`
+}
+
+/** @param {DialogProps} props */
+function UpdateDialog(props) {
+  const present = shortImage(props.service.Image)
+  const [image, setImage] = useState(present)
+  const [addedText, setAdded] = useState('')
+  const [removedText, setRemoved] = useState('')
+  const added = addedText.split('\n').filter((line) => line.trim() !== '')
+  const removed = removedText.split(/[\s,]+/).filter(Boolean)
+  // If nothing else changes, the image is looked up again, so that a moved tag is deployed.
+  const hasImage = image.trim() !== present || added.length + removed.length === 0
+  /** @param {Stored} stored */
+  const edit = ({ Spec }) => {
+    const { ContainerSpec: old } = Spec.TaskTemplate
+    const Env = editEnv(old.Env ?? [], added, removed)
+    const ContainerSpec = { ...old, Image: hasImage ? image.trim() : old.Image, Env }
+    return { ...Spec, TaskTemplate: { ...Spec.TaskTemplate, ContainerSpec } }
+  }
+  const words = [
+    ...['service', 'update', ...(hasImage ? ['--image', image.trim()] : [])],
+    ...added.flatMap((entry) => ['--env-add', entry]),
+    ...removed.flatMap((name) => ['--env-rm', name]),
+    props.service.Name,
+  ]
+  return html`
+    <${SpecDialog} ...${props} verb="Update" edit=${edit} words=${words}>
+      <${Field} label="Image" required value=${image} onValue=${setImage} />
+      <${Field} label="Set variables" hint="one NAME=value per line" rows=${2} value=${addedText} onValue=${setAdded} />
+      <${Field} label="Remove variables" hint="their names" value=${removedText} onValue=${setRemoved} />
+    <//>`
+}
+
+/** @param {DialogProps} props */
+function RestartDialog(props) {
+  /** @param {Stored} stored */
+  const edit = ({ Spec }) => {
+    const ForceUpdate = (Spec.TaskTemplate.ForceUpdate ?? 0) + 1
+    return { ...Spec, TaskTemplate: { ...Spec.TaskTemplate, ForceUpdate } }
+  }
+  const verb = isJob(props.service) ? 'Run' : 'Restart'
+  return html`<${SpecDialog} ...${props} verb=${verb} edit=${edit} words=${['service', 'update', '--force', props.service.Name]} />`
+}
+
+/** @param {DialogProps} props */
+function RollbackDialog(props) {
+  return html`<${SpecDialog} ...${props} verb="Roll back" edit=${() => undefined} words=${['service', 'rollback', props.service.Name]} />`
+}
+
+/** @param {DialogProps} props */
+function PauseDialog({ service: { ID, Name, Rollout }, onClose }) {
+  const isPaused = Rollout?.State.endsWith('paused')
+  const [verb, action] = isPaused ? ['Resume', 'resume'] : ['Pause', 'pause']
+  const run = () => send(`POST /tsswarm/v1/services/${ID}/${action}`)
+  return html`
+    <${ActionDialog} title=${`${verb} the rollout of ${Name}`} words=${['service', action, Name]} ...${{ verb, run, onClose }}>
+      <p>${isPaused ? 'The remaining old tasks will be replaced.' : 'No further task will be replaced until you resume, roll back or update the service.'}</p>
+    <//>`
+}
+
+/** @param {DialogProps} props */
+function RemoveDialog({ service, onClose }) {
+  const run = async () => {
+    await send(`DELETE /services/${service.ID}`)
+    notify('running', `Removed ${service.Name}.`)
+    location.hash = href(...pathOf(service).slice(0, 1))
+  }
+  return html`
+    <${ActionDialog} title=${`Remove ${service.Name}`} verb="Remove" isDestructive words=${['service', 'rm', service.Name]} ...${{ run, onClose }}>
+      <p>This stops ${plural(service.Running, 'running task')} and deletes the logs. It cannot be undone.</p>
+    <//>`
+}

@@ -1,0 +1,94 @@
+/** The screen of one service or job, with tabs for its tasks, logs, terminal and settings. */
+import { may } from '../data/caller.js'
+import { html } from '../html.js'
+import { isJob, pathOf, stackOf } from '../model/cluster-state.js'
+import { shortImage } from '../model/format.js'
+import { countOfService, isPresent, statusOfService } from '../model/status.js'
+import { href, readQuery } from '../router.js'
+import { Ago, Empty, Heading, Loading } from '../widgets/basics.js'
+import { Facts, labelTags, portLinks, Section, Tabs } from '../widgets/details.js'
+import { QueryCheckbox } from '../widgets/fields.js'
+import { LoadCharts } from '../widgets/load-charts.js'
+import { lazy } from '../widgets/loading.js'
+import { RecentErrors } from './recent-errors.js'
+import { Rollout } from './rollout.js'
+import { ServiceActions } from './service-actions.js'
+import { TaskTable } from './task-table.js'
+
+/** @import { ClusterState, Service, Task } from '../model/cluster-state.js' */
+/** @typedef {{ state: ClusterState, service: Service, tasks: Task[] }} TabProps */
+
+const TABS = new Map([
+  ['logs', lazy(async () => (await import('./logs.js')).LogsTab)],
+  ['terminal', lazy(async () => (await import('./terminal.js')).TerminalTab)],
+  ['settings', lazy(async () => (await import('./service-settings.js')).SettingsTab)],
+])
+
+/** @param {{ state: ClusterState, name: string, tab: string }} props */
+export function ServiceScreen({ state, name, tab }) {
+  const service = [...state.services.values()].find(({ Name }) => Name === name)
+  if (service === undefined)
+    return html`<${Empty} title=${`There is no service ${name}`}>It was removed, or you may not see it.<//>`
+  const tasks = [...state.tasks.values()].filter((task) => task.Service === service.ID)
+  const [section = ''] = pathOf(service)
+  const stack = stackOf(service)
+  const above = html`<a href=${href(section)}>${isJob(service) ? 'Jobs' : 'Services'}</a>${stack && html` · stack <a href=${href('stacks', stack)}>${stack}</a>`}`
+  const tabs = [
+    ['', 'Overview'],
+    may('service:logs', service.Labels) && ['logs', 'Logs'],
+    may('container:exec', service.Labels) && ['terminal', 'Terminal'],
+    ['settings', 'Settings'],
+  ]
+  return html`
+    <${Heading} title=${name} above=${above} status=${statusOfService(service)}
+      summary=${html`${countOfService(service)}, updated <${Ago} ms=${service.Updated} />`}>
+      <${ServiceActions} service=${service} />
+    <//>
+    <${Tabs} path=${pathOf(service)} current=${tab} tabs=${tabs} />
+    ${
+      state.history === name
+        ? html`<${TABS.get(tab) ?? Overview} key=${service.ID} ...${{ state, service, tasks }} />`
+        : html`<${Loading} />`
+    }`
+}
+
+/** @param {TabProps} props */
+function Overview({ state, service, tasks }) {
+  const isOver = isJob(service) || !tasks.some(isPresent)
+  const hasHistory = isOver || readQuery('ended') !== ''
+  const { tone } = statusOfService(service)
+  const isAiling = (tone === 'failed' || tone === 'waiting') && service.Err
+  return html`
+    ${isAiling && html`<p class="box ${tone}"><strong>${tone === 'failed' ? 'Why it is not running:' : 'Last error:'}</strong> ${service.Err?.Text}</p>`}
+    <${Facts} facts=${listFacts(state, service)} />
+    <${Rollout} ...${{ state, service, tasks }} />
+    <${RecentErrors} ...${{ state, service, tasks }} />
+    <${Section} title="Tasks" tools=${!isOver && html`<${QueryCheckbox} name="ended" label="Show ended tasks" />`}>
+      <${TaskTable} state=${state} tasks=${hasHistory ? tasks : tasks.filter(isPresent)} on="service" />
+    <//>
+    <${LoadCharts} kind="service" id=${service.ID} />`
+}
+
+/** @param {ClusterState} state @param {Service} service */
+function listFacts(state, service) {
+  /** @type {(kind: string, names: readonly string[]) => unknown} */
+  const links = (kind, names) =>
+    names.map(
+      (name) =>
+        html`<a class="tag" href=${`${href('resources', kind)}?find=${encodeURIComponent(name)}`}>${name}</a>`,
+    )
+  const networks = service.Networks.map((id) => state.networks.get(id)?.Name ?? id)
+  const labels = Object.entries(service.Labels).filter(
+    ([key]) => !key.startsWith('com.docker.stack.'),
+  )
+  return [
+    ['Image', html`<code title=${service.Image}>${shortImage(service.Image)}</code>`],
+    ['Mode', service.Mode],
+    ['Ports', portLinks(state, service)],
+    ['Networks', links('networks', networks)],
+    ['Secrets', links('secrets', service.Secrets)],
+    ['Configs', links('configs', service.Configs)],
+    ['Volumes', links('volumes', service.Volumes)],
+    ['Labels', labelTags(Object.fromEntries(labels))],
+  ]
+}

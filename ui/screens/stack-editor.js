@@ -1,0 +1,100 @@
+/** Edits the Compose file of a stack. Only a file whose plan the user has seen can be deployed. */
+import { useRef, useState } from 'preact/hooks'
+import { ask, messageOf } from '../data/api.js'
+import { html } from '../html.js'
+import { href } from '../router.js'
+import { Command, ErrorBox } from '../widgets/basics.js'
+import { Checkbox } from '../widgets/fields.js'
+import { notify } from '../widgets/notices.js'
+import { Plan } from '../widgets/plan.js'
+
+/** @import { Change } from '../widgets/plan.js' */
+/** @typedef {{ Revision: number, Changes: Change[], ChangedSince?: string[], Notices: string[] }} Reply */
+/** @typedef {{ input?: string, plan?: Reply, error?: string, busy?: string }} Progress */
+
+/** @param {{ name: string, file: string, revision: number, isEditable: boolean, children: unknown }} props */
+export function StackEditor({ name, file, revision, isEditable, children }) {
+  const [text, setText] = useState(file)
+  const [isPruning, setPruning] = useState(false)
+  const [progress, setProgress] = useState(/** @type {Progress} */ ({}))
+  const body = { File: text, Expect: revision, Prune: isPruning }
+  const input = JSON.stringify([name, body])
+  const plan = progress.input === input ? progress.plan : undefined
+  /** @param {'plan' | 'deploy'} step */
+  const run = async (step) => {
+    if (progress.busy) return
+    setProgress({ ...progress, busy: step })
+    try {
+      /** @type {Reply} */
+      const reply = await ask(`POST /tsswarm/v1/stacks/${encodeURIComponent(name)}/file/${step}`, {
+        body,
+      })
+      setProgress({ input, plan: reply })
+      if (step === 'plan') return
+      notify('running', `Deployed revision ${reply.Revision} of ${name}.`)
+      location.hash = href('stacks', name)
+    } catch (error) {
+      setProgress({ error: messageOf(error) })
+    }
+  }
+  /** @param {Event} event */
+  const submit = (event) => {
+    event.preventDefault()
+    void run('plan')
+  }
+  const errorLine = Number(/^compose\.yaml:(\d+)/.exec(progress.error ?? '')?.[1])
+  const words = [
+    'stack',
+    'deploy',
+    '-c',
+    'compose.yaml',
+    ...(isPruning ? ['--prune'] : []),
+    name || 'NAME',
+  ]
+  return html`
+    <form class=${isEditable ? 'halves' : ''} onSubmit=${submit}>
+      <div class="section">
+        ${children}
+        <${CodeArea} onValue=${setText} ...${{ text, errorLine, isEditable }} />
+      </div>
+      ${
+        isEditable &&
+        html`
+          <div class="card padded section">
+            <h2>Plan</h2>
+            <${Checkbox} label="Remove services that are no longer in the file" isOn=${isPruning} onValue=${setPruning} />
+            <${ErrorBox} error=${progress.error} />
+            ${plan ? html`<${PlanReply} ...${plan} />` : html`<p class="muted">See what your file would change before you deploy it.</p>`}
+            <div class="row">
+              <button class=${plan ? '' : 'primary'}>${progress.busy === 'plan' ? 'Planning…' : 'Show plan'}</button>
+              ${plan && html`<button type="button" class="primary" onClick=${() => run('deploy')}>${progress.busy === 'deploy' ? 'Deploying…' : 'Deploy'}</button>`}
+            </div>
+            <${Command} words=${words} />
+          </div>`
+      }
+    </form>`
+}
+
+/** @param {Reply} reply */
+function PlanReply({ Changes, ChangedSince = [], Notices }) {
+  return html`
+    ${ChangedSince.length > 0 && html`<p class="box waiting">Changed since the last deployment: ${ChangedSince.join(', ')}</p>`}
+    ${Notices.map((notice) => html`<p class="box waiting">${notice}</p>`)}
+    <${Plan} changes=${Changes} />`
+}
+
+/** @param {{ text: string, errorLine: number, isEditable: boolean, onValue: (text: string) => void }} props */
+function CodeArea({ text, errorLine, isEditable, onValue }) {
+  const numbers = useRef(/** @type {HTMLElement | null} */ (null))
+  /** @param {{ currentTarget: HTMLTextAreaElement }} event */
+  const onScroll = ({ currentTarget }) => numbers.current?.scrollTo(0, currentTarget.scrollTop)
+  /** @param {{ currentTarget: HTMLTextAreaElement }} event */
+  const onInput = ({ currentTarget }) => onValue(currentTarget.value)
+  return html`
+    <div class="card editor">
+      <div class="line-numbers" ref=${numbers} aria-hidden="true">
+        ${text.split('\n').map((_, at) => html`<div class=${at + 1 === errorLine ? 'failed' : undefined}>${at + 1}</div>`)}
+      </div>
+      <textarea aria-label="Compose file" wrap="off" spellcheck=${false} autocapitalize="off" readonly=${!isEditable} value=${text} ...${{ onInput, onScroll }} />
+    </div>`
+}

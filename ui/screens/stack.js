@@ -1,0 +1,66 @@
+/** The screen of one stack: its services, and its Compose file. */
+import { ask, send } from '../data/api.js'
+import { may } from '../data/caller.js'
+import { html } from '../html.js'
+import { STACK_LABEL } from '../model/cluster-state.js'
+import { plural } from '../model/format.js'
+import { listStacks } from '../model/stacks.js'
+import { href } from '../router.js'
+import { Ago, Empty, ErrorBox, Heading, Loading } from '../widgets/basics.js'
+import { Tabs } from '../widgets/details.js'
+import { ActionDialog, DialogButton } from '../widgets/dialog.js'
+import { useLoaded } from '../widgets/loading.js'
+import { notify } from '../widgets/notices.js'
+import { serviceTable } from './services.js'
+import { StackEditor } from './stack-editor.js'
+
+/** @import { ClusterState } from '../model/cluster-state.js' */
+
+/** @param {{ state: ClusterState, name: string, tab: string }} props */
+export function StackScreen({ state, name, tab }) {
+  const stack = listStacks(state).find(({ ID }) => ID === name)
+  if (stack === undefined)
+    return html`<${Empty} title=${`There is no stack ${name}`}>It was removed, or you may not see it.<//>`
+  const { services, status, running, desired, updatedMs } = stack
+  const labels = services[0]?.Labels ?? { [STACK_LABEL]: name }
+  const summary = html`${plural(services.length, 'service')}, ${running} of ${desired} tasks running, updated <${Ago} ms=${updatedMs} />`
+  return html`
+    <${Heading} title=${name} above=${html`<a href="#/stacks">Stacks</a>`} ...${{ status, summary }}>
+      ${may('stack:delete', labels) && html`<${DialogButton} label="Remove" look="risky" dialog=${RemoveDialog} stack=${name} count=${services.length} />`}
+    <//>
+    <${Tabs} path=${['stacks', name]} current=${tab} tabs=${[['', 'Services'], ['file', 'File']]} />
+    ${tab === 'file' ? html`<${FileTab} name=${name} isEditable=${may('stack:update', labels)} />` : serviceTable(state, services)}`
+}
+
+/** @param {{ name: string, isEditable: boolean }} props */
+function FileTab({ name, isEditable }) {
+  const { value, error } = useLoaded(
+    /** @returns {Promise<{ File: string, Revision: number, Notices: string[] }>} */
+    (signal) => ask(`GET /tsswarm/v1/stacks/${encodeURIComponent(name)}/file`, { signal }),
+    [name],
+  )
+  if (value === undefined)
+    return error ? html`<${ErrorBox} error=${error} />` : html`<${Loading} />`
+  return html`
+    <${StackEditor} file=${value.File} revision=${value.Revision} ...${{ name, isEditable }}>
+      ${value.Notices.map((notice) => html`<p class="box waiting">${notice}</p>`)}
+    <//>`
+}
+
+/** @param {{ stack: string, count: number, onClose: () => void }} props */
+function RemoveDialog({ stack, count, onClose }) {
+  const run = async () => {
+    const screen = location.hash
+    // The stack leaves the screen before its networks are removed, so the dialog may be gone.
+    await send(`DELETE /tsswarm/v1/stacks/${encodeURIComponent(stack)}`).catch((error) => {
+      notify('failed', `Cannot remove ${stack}: ${error.message}`)
+      throw error
+    })
+    notify('running', `Removed ${stack}.`)
+    if (location.hash === screen) location.hash = href('stacks')
+  }
+  return html`
+    <${ActionDialog} title=${`Remove ${stack}`} verb="Remove" isDestructive words=${['stack', 'rm', stack]} ...${{ run, onClose }}>
+      <p>This removes ${plural(count, 'service')}, and the networks, secrets and configs of the stack. Volumes stay.</p>
+    <//>`
+}

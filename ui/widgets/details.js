@@ -1,0 +1,73 @@
+/** Components for the screens of single objects: tabs, facts, labels and links. */
+import { html } from '../html.js'
+import { nameOfNode, pathOf } from '../model/cluster-state.js'
+import { href } from '../router.js'
+
+/** @import { ComponentChildren } from 'preact' */
+/** @import { ClusterState, Service } from '../model/cluster-state.js' */
+
+/**
+ * Each tab is the last part of a path and its text.
+ * @param {{ path: string[], current: string, tabs: (readonly [string, string] | false)[] }} props
+ */
+export function Tabs({ path, current, tabs }) {
+  return html`
+    <nav class="tabs" aria-label="Tabs">
+      ${tabs.map((tab) => tab && html`<a href=${href(...path, tab[0])} aria-current=${tab[0] === current ? 'page' : undefined}>${tab[1]}</a>`)}
+    </nav>`
+}
+
+/** @param {{ title: string, tools?: ComponentChildren, children: ComponentChildren }} props */
+export function Section({ title, tools, children }) {
+  return html`
+    <section class="section" aria-label=${title}>
+      <div class="toolbar"><h2>${title}</h2>${tools && html`<span class="row end">${tools}</span>`}</div>
+      ${children}
+    </section>`
+}
+
+/** Shows names with values, and leaves out empty values. @param {{ facts: [string, unknown][] }} props */
+export function Facts({ facts }) {
+  const known = facts.filter(([, value]) => (Array.isArray(value) ? value.length > 0 : value))
+  return html`<dl class="card facts">${known.map(([name, value]) => html`<div><dt>${name}</dt><dd>${value}</dd></div>`)}</dl>`
+}
+
+/** @param {Readonly<Record<string, string>>} labels */
+export function labelTags(labels) {
+  return Object.entries(labels).map(
+    ([key, value]) => html`<code class="tag">${value === '' ? key : `${key}=${value}`}</code>`,
+  )
+}
+
+/** @param {Service} service */
+export function serviceLink(service) {
+  return html`<a href=${href(...pathOf(service))}>${service.Name}</a>`
+}
+
+/** @param {ClusterState} state @param {string} id */
+export function nodeLink(state, id) {
+  const name = nameOfNode(state, id)
+  return state.nodes.has(id) ? html`<a href=${href('nodes', id)}>${name}</a>` : name
+}
+
+/**
+ * Shows the published ports. A TCP port is a link to a node on which it is open.
+ * @param {ClusterState} state
+ * @param {Service} service
+ */
+export function portLinks(state, { ID, Ports }) {
+  return Ports.map(({ Published, Target, Protocol, Mode }) => {
+    const nodeId =
+      Mode === 'host'
+        ? [...state.tasks.values()].find((task) => task.Service === ID && task.State === 'running')
+            ?.Node
+        : state.manager
+    const address = state.nodes.get(nodeId ?? '')?.Address
+    const text = `${Published || '*'} → ${Target}${Protocol === 'tcp' ? '' : `/${Protocol}`}`
+    if (Protocol !== 'tcp' || Published === 0 || !address)
+      return html`<code class="tag">${text}</code>`
+    const host = address.includes(':') ? `[${address}]` : address
+    const url = `${Target === 443 ? 'https' : 'http'}://${host}:${Published}/`
+    return html`<a class="tag number" href=${url} target="_blank" rel="noreferrer">${text}</a>`
+  })
+}

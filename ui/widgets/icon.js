@@ -1,0 +1,28 @@
+/** Line icons on a grid of 24 by 24 units. They always stand next to a text or a label. */
+import { html } from '../html.js'
+
+/** @type {Record<string, string>} */
+const PATHS = {
+  cluster: 'M4 4h6v16H4zM14 4h6v6h-6zM14 14h6v6h-6z',
+  services: 'M12 3l8 4.5v9L12 21l-8-4.5v-9zM4 7.5l8 4.5 8-4.5M12 12v9',
+  stacks: 'M12 4l9 4-9 4-9-4zM3 12l9 4 9-4M3 16l9 4 9-4',
+  jobs: 'M4 6l2 2 3-4M4 16l2 2 3-4M13 7h7M13 17h7',
+  nodes: 'M4 4h16v6H4zM4 14h16v6H4zM8 7h.01M8 17h.01',
+  resources: 'M4 6c0-4 16-4 16 0s-16 4-16 0v12c0 4 16 4 16 0V6M4 12c0 4 16 4 16 0',
+  events: 'M3 12h4l3-8 4 16 3-8h4',
+  search: 'M4 11a7 7 0 1 0 14 0 7 7 0 1 0-14 0M16 16l5 5',
+  theme: 'M20 14A8 8 0 1 1 10 4a7 7 0 0 0 10 10z',
+  leave: 'M10 4H5v16h5M10 12h10M16 8l4 4-4 4',
+  copy: 'M9 9h11v11H9zM5 15H4V4h11v1',
+  close: 'M6 6l12 12M18 6L6 18',
+  running: 'M5 13l5 5 9-11',
+  starting: 'M12 19V5M6 11l6-6 6 6',
+  waiting: 'M9 6v12M15 6v12',
+  failed: 'M12 5v9M12 19h.01',
+  stopped: 'M6 12h12',
+}
+
+/** @param {{ name: string }} props */
+export function Icon({ name }) {
+  return html`<svg class="icon" viewBox="0 0 24 24" aria-hidden="true"><path d=${PATHS[name]} /></svg>`
+}

@@ -1,0 +1,40 @@
+/** Loads data and code for components. */
+import { useEffect, useState } from 'preact/hooks'
+import { messageOf } from '../data/api.js'
+import { html } from '../html.js'
+import { ErrorBox } from './basics.js'
+
+/**
+ * Calls `load` whenever one of the inputs changes. The last value stays until the next one arrives.
+ * @template T
+ * @param {(signal: AbortSignal) => Promise<T>} load
+ * @param {readonly unknown[]} inputs
+ */
+export function useLoaded(load, inputs) {
+  const [result, setResult] = useState(/** @type {{ value?: T, error: string }} */ ({ error: '' }))
+  useEffect(() => {
+    const stop = new AbortController()
+    load(stop.signal).then(
+      (value) => stop.signal.aborted || setResult({ value, error: '' }),
+      (error) => stop.signal.aborted || setResult({ error: messageOf(error) }),
+    )
+    return () => stop.abort()
+  }, [...inputs])
+  return result
+}
+
+/**
+ * Returns a component whose code is loaded when it is first shown.
+ * @param {() => Promise<unknown>} load
+ */
+export function lazy(load) {
+  /** @type {unknown} */
+  let component
+  /** @param {object} props */
+  return function Lazy(props) {
+    const { error } = useLoaded(async () => {
+      component = await load()
+    }, [])
+    return component ? html`<${component} ...${props} />` : html`<${ErrorBox} error=${error} />`
+  }
+}

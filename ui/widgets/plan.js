@@ -1,0 +1,59 @@
+/** Shows what a deployment or the update of a service would change. */
+import { html } from '../html.js'
+import { plural } from '../model/format.js'
+import { formatSetting } from '../model/settings.js'
+import { Badge } from './basics.js'
+
+/**
+ * @typedef {object} Change
+ * @property {string} Kind
+ * @property {string} Name
+ * @property {'none' | 'create' | 'update' | 'remove'} Action
+ * @property {{ Path: string, Before?: unknown, After?: unknown }[]} [Fields]
+ * @property {number} [Restarts]
+ * @property {{ Node: string, Tasks: number }[]} [Placement]
+ * @property {{ Reason: string, Tasks: number }[]} [Waiting]
+ */
+
+const TONES = { create: 'running', update: 'starting', remove: 'failed', none: 'stopped' }
+const NODES_SHOWN = 12
+
+/** @param {{ changes: readonly Change[] }} props */
+export function Plan({ changes }) {
+  const real = changes.filter(({ Action }) => Action !== 'none')
+  return html`
+    <ul class="plan" aria-label="Plan">
+      ${real.map((change) => html`<${PlannedChange} ...${change} />`)}
+      ${real.length === 0 && html`<li class="muted">Nothing would change.</li>`}
+    </ul>`
+}
+
+/** @param {Change} change */
+function PlannedChange({
+  Kind,
+  Name,
+  Action,
+  Fields = [],
+  Restarts = 0,
+  Placement = [],
+  Waiting = [],
+}) {
+  const places = Placement.slice(0, NODES_SHOWN).map(({ Node, Tasks }) => `${Tasks} on ${Node}`)
+  if (Placement.length > NODES_SHOWN)
+    places.push(`more on ${plural(Placement.length - NODES_SHOWN, 'other node')}`)
+  return html`
+    <li>
+      <div class="row"><${Badge} tone=${TONES[Action]} word=${Action} /><span>${Kind} <strong>${Name}</strong></span></div>
+      ${Fields.map(
+        ({ Path, Before, After }) => html`
+          <p class="difference">
+            <code class="muted">${Path.replace(/^TaskTemplate\.(?:ContainerSpec\.)?/, '')}</code>
+            ${Before !== undefined && html`<del class="failed">− ${formatSetting(Path, Before)}</del>`}
+            ${After !== undefined && html`<ins class="running">+ ${formatSetting(Path, After)}</ins>`}
+          </p>`,
+      )}
+      ${Restarts > 0 && html`<p>${plural(Restarts, 'task')} would ${Action === 'remove' ? 'stop' : 'restart'}.</p>`}
+      ${places.length > 0 && html`<p>Tasks would start: ${places.join(', ')}.</p>`}
+      ${Waiting.map(({ Reason, Tasks }) => html`<p class="box waiting">${plural(Tasks, 'task')} would wait: ${Reason}</p>`)}
+    </li>`
+}
