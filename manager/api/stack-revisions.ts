@@ -17,6 +17,7 @@ import {
   listStackServices,
   withoutCredentials,
 } from '../model/stacks.ts'
+import { isWaiting } from '../model/start-order.ts'
 import type { Draft } from '../store/draft.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
@@ -61,13 +62,15 @@ export function addRevision(draft: Draft, name: string, random: Random): void {
 /**
  * Returns the services of a revision for a rollback. Existing services keep their present registry
  * credentials, because these may have been renewed. Removed services get those of the revision.
- * Removed jobs are left out, because they would run again when they are created.
+ * Removed jobs are left out, because they would run again when they are created. A changed job that
+ * still waits for other services is left out too, because the rollback would start it.
  */
 export function listFormerSpecs(view: View, { services }: Stack): readonly ServiceSpec[] {
   return services.flatMap((spec) => {
     const [known] = view.services.by('name', nameKey(spec.annotations?.name ?? ''))
-    if (known !== undefined) return [withoutCredentials(spec)]
-    return isJob({ spec }) ? [] : [spec]
+    if (known === undefined) return isJob({ spec }) ? [] : [spec]
+    const isCancelled = isJob(known) && isWaiting(known) && !isSameSpec(known.spec, spec)
+    return isCancelled ? [] : [withoutCredentials(spec)]
   })
 }
 

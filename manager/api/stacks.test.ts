@@ -171,6 +171,22 @@ describe('handleStackDeploy()', () => {
     expect(find(store, 'web').waitsFor).toEqual([])
   })
 
+  test('a rollback removes a changed job that still waits, so that it never starts', () => {
+    const store = storeWith()
+    const versionOf = (image: string): readonly ServiceSpec[] => [
+      withTask(specOf('db', []), { container: { image } }),
+      {
+        ...withTask(specOf('migrate', []), { container: { image } }),
+        ...{ mode: JOB, dependencies: [on('db', { condition: 'healthy' })] },
+      },
+    ]
+    deploy(store, versionOf('v1'))
+    deploy(store, versionOf('v2'))
+    apply(store, handleStackRollback(store.view(), ROLLBACK, CONTEXT))
+
+    expect([...store.view().services.list()]).toEqual([find(store, 'db')])
+  })
+
   test('a rollback stores the present state, and does not create removed jobs again', () => {
     const store = storeWith()
     const [web, migrate] = [specOf('web', []), { ...specOf('migrate', []), mode: JOB }]
