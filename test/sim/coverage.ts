@@ -29,6 +29,7 @@ export const LANDMARKS = [
   'secrets and configs replaced',
   'events continued elsewhere',
   'tasks shared a network',
+  'stacks deployed',
 ] as const
 
 /**

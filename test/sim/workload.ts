@@ -45,6 +45,7 @@ import {
   withLabel,
   ZONES,
 } from './workload/specs.ts'
+import { listSingleServices, StackWorkload } from './workload/stacks.ts'
 import type { World } from './world.ts'
 
 /**
@@ -74,6 +75,7 @@ export class Workload {
   #placeRandom: SeededRandom
   #networkRandom: SeededRandom
   #client: Client
+  #stacks: StackWorkload
   #isOver = false
   /** Nodes whose availability is being set to active again at the end of the run. */
   #activating = new Set<string>()
@@ -113,6 +115,7 @@ export class Workload {
     this.#placeRandom = this.#random.split('places')
     this.#networkRandom = world.random.split('networks')
     this.#client = new Client(world)
+    this.#stacks = new StackWorkload(world)
   }
 
   get counts(): Client['counts'] {
@@ -123,6 +126,7 @@ export class Workload {
    * Sends another request. Sometimes it sends two requests at the same time to different managers.
    */
   next(): void {
+    this.#stacks.next()
     const seen = this.#world.anyManager()
     const view = seen?.manager?.view()
     if (seen === undefined || view === undefined) return
@@ -139,6 +143,7 @@ export class Workload {
    */
   settle(): void {
     this.#isOver = true
+    this.#stacks.settle()
     for (const { id } of this.#world.checkers.reference.view().nodes.list())
       if (this.#isAway(id)) this.#activate(id)
     for (const node of [...this.#world.nodes.values()]) this.#reinstall(node)
@@ -190,7 +195,7 @@ export class Workload {
    */
   #createService({ at, view }: Turn): void {
     const isFree = (name: string): boolean => [...view.services.by('name', name)].length === 0
-    if (view.services.size >= SERVICES_MAX) {
+    if (listSingleServices(view).length >= SERVICES_MAX) {
       this.#list(at)
       return
     }
@@ -216,7 +221,7 @@ export class Workload {
    * hardest case.
    */
   #updateService(turn: Turn, edit: Edit, isMeant: (spec: ServiceSpec) => boolean = any): void {
-    const services = [...turn.view.services.list()].filter(({ spec }) => spec && isMeant(spec))
+    const services = listSingleServices(turn.view).filter(({ spec }) => spec && isMeant(spec))
     const updating = services.filter(isUpdating)
     const service = this.#pick(
       updating.length > 0 && this.#random.integer(2) === 0 ? updating : services,
@@ -273,7 +278,7 @@ export class Workload {
   /** Requests a rollback of a service, even if the service is being updated. */
   #rollBackService({ at, view }: Turn): void {
     const service = this.#pick(
-      [...view.services.list()].filter(({ previousSpec }) => previousSpec !== undefined),
+      listSingleServices(view).filter(({ previousSpec }) => previousSpec !== undefined),
     )
     if (service === undefined) {
       this.#list(at)
@@ -293,7 +298,7 @@ export class Workload {
   }
 
   #removeService({ at, view }: Turn): void {
-    const service = this.#pick(view.services.list())
+    const service = this.#pick(listSingleServices(view))
     if (service === undefined) {
       this.#list(at)
       return

@@ -12,6 +12,7 @@ import { NeighbourChecker } from './neighbours.ts'
 import { AddressChecker } from './networks.ts'
 import { PlaceChecker } from './places.ts'
 import { SlotChecker } from './slots.ts'
+import { StackChecker } from './stacks.ts'
 import type { StepChecker } from './step.ts'
 import { UpdateChecker } from './updates.ts'
 
@@ -29,5 +30,6 @@ export function newRules(): readonly StepChecker[] {
     new UpdateChecker(),
     new ReplacedChecker(),
     new AddressChecker(),
+    new StackChecker(),
   ]
 }

@@ -9,6 +9,7 @@ import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import { creationOf } from '../checkers/history.ts'
 import { Client, type Creation, newCreation, type Write } from '../workload/client.ts'
 import { labelOf, withLabel } from '../workload/specs.ts'
+import { listSingleServices } from '../workload/stacks.ts'
 import type { World } from '../world.ts'
 import type { Fault, FaultContext } from './fault.ts'
 import { crash } from './process.ts'
@@ -179,7 +180,7 @@ function beginUpdate(context: FaultContext): Service | undefined {
 }
 
 function pickService({ world, random }: FaultContext): Service | undefined {
-  const services = [...world.checkers.reference.view().services.list()].filter(
+  const services = listSingleServices(world.checkers.reference.view()).filter(
     ({ spec }) => spec?.mode?.kind === 'replicated' && spec.mode.replicated.replicas > 0,
   )
   return services[random.integer(Math.max(1, services.length))]

@@ -14,6 +14,7 @@ import { networkMutants } from './networks.ts'
 import { orchestrationMutants } from './orchestration.ts'
 import { placementMutants } from './placement.ts'
 import { raftMutants } from './raft.ts'
+import { stackMutants } from './stacks.ts'
 import { updateMutants } from './updates.ts'
 
 export const allMutants: readonly Mutant[] = [
@@ -29,6 +30,7 @@ export const allMutants: readonly Mutant[] = [
   ...identityMutants,
   ...eventMutants,
   ...networkMutants,
+  ...stackMutants,
 ]
 
 /**

@@ -1,0 +1,102 @@
+/**
+ * Checks the deployments of the stack in `workload/stacks.ts` (docs/stacks.md).
+ * - Y1: a deployment changes all services and stores its revision in one step.
+ * - Y2: a migration starts only after the database of its deployment was healthy.
+ * - Y3: the web service starts with a new image only after the migration with this image.
+ * - Y4: a migration that has completed never starts again.
+ *
+ * Y2 to Y4 do not apply to the images of a rollback, because services do not wait for each other
+ * then. `rest.ts` checks that a deployment ends.
+ */
+import type { View } from '../../../manager/store/view.ts'
+import type { Stack, Task } from '../../../proto/gen/objects.ts'
+import { DEPLOYMENT_LABEL, findPart, imageOf, STACK } from '../workload/stacks.ts'
+import type { Step, StepChecker } from './step.ts'
+import { stateOf } from './task-facts.ts'
+
+export class StackChecker implements StepChecker {
+  /** The images with which the database was healthy. */
+  readonly #healthy = new Set<string>()
+  /** The images of migrations whose database was healthy. */
+  readonly #prepared = new Set<string>()
+  /** The images whose migration has completed. */
+  readonly #migrated = new Set<string>()
+  /** The images to which a rollback has returned. */
+  readonly #restored = new Set<string>()
+  /** The deployments that were stored as a revision. A rollback stores one of them again. */
+  readonly #deployments = new Set<string>();
+
+  *check({ before, after, tasks, changed }: Step): Iterable<string> {
+    if (findPart(after, 'db') === undefined) return
+    for (const { table, id } of changed)
+      if (table === 'stacks') this.#noteRevision(after.stacks.get(id))
+    yield* checkWhole(after)
+    const started = tasks
+      .flatMap(({ before: was, after: task }) =>
+        task?.desiredState === 'running' && was?.desiredState !== 'running' ? [task] : [],
+      )
+      .filter((task) => !this.#restored.has(imageOfTask(task)))
+    for (const task of started)
+      if (partOf(task) === 'migrate' && this.#migrated.has(imageOfTask(task)))
+        yield `Y4: task ${task.id} repeats the migration ${imageOfTask(task)}`
+    for (const { after: task } of tasks) if (task !== undefined) this.#noteTask(task)
+    for (const view of [before, after])
+      if (this.#healthy.has(imageOf(findPart(view, 'db'))))
+        this.#prepared.add(imageOf(findPart(view, 'migrate')))
+    for (const task of started) yield* this.#checkStart(task)
+  }
+
+  /** The surviving manager may have log entries that this checker has not seen, or lack some. */
+  restored(view: View): void {
+    this.#migrated.clear()
+    for (const task of view.tasks.list()) this.#noteTask(task)
+    for (const stack of view.stacks.list()) {
+      this.#noteRevision(stack)
+      for (const spec of stack.services) this.#restored.add(imageOf({ spec }))
+    }
+  }
+
+  #noteRevision(stack: Stack | undefined): void {
+    const { services = [] } = stack ?? {}
+    const [deployment] = services.flatMap(
+      ({ annotations }) => annotations?.labels.get(DEPLOYMENT_LABEL) ?? [],
+    )
+    if (deployment === undefined) return
+    if (this.#deployments.has(deployment))
+      for (const spec of services) this.#restored.add(imageOf({ spec }))
+    this.#deployments.add(deployment)
+  }
+
+  #noteTask(task: Task): void {
+    const part = partOf(task)
+    if (part === 'db' && task.runningClusterMs > 0) this.#healthy.add(imageOfTask(task))
+    if (part === 'migrate' && stateOf(task) === 'complete') this.#migrated.add(imageOfTask(task))
+  }
+
+  *#checkStart(task: Task): Iterable<string> {
+    const image = imageOfTask(task)
+    if (partOf(task) === 'migrate' && !this.#prepared.has(image))
+      yield `Y2: task ${task.id} starts the migration ${image} before its database was healthy`
+    if (partOf(task) === 'web' && !this.#migrated.has(image))
+      yield `Y3: task ${task.id} starts ${image} before its migration has completed`
+  }
+}
+
+function* checkWhole(view: View): Iterable<string> {
+  const [newest] = [...view.stacks.by('name', STACK)].sort((a, b) => b.revision - a.revision)
+  const stored = (newest?.services ?? []).map((spec) => imageOf({ spec }))
+  const present = (['db', 'migrate', 'web'] as const).flatMap(
+    (part) => imageOf(findPart(view, part)) || [],
+  )
+  if (String(stored) !== String(present))
+    yield `Y1: stack ${STACK} has the images ${present}, but its revision has ${stored}`
+}
+
+function partOf({ serviceAnnotations }: Task): string {
+  const name = serviceAnnotations?.name ?? ''
+  return name.startsWith(`${STACK}_`) ? name.slice(STACK.length + 1) : ''
+}
+
+function imageOfTask({ spec }: Task): string {
+  return spec?.container?.image ?? ''
+}

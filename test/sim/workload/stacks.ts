@@ -1,0 +1,167 @@
+/**
+ * Deploys and rolls back a stack in the simulator. The stack has a database, a migration that waits
+ * for the database, and a web service that waits for the migration. The other simulated clients
+ * leave these services alone. `checkers/stacks.ts` checks the order in which the tasks start.
+ */
+import { SwarmError } from '../../../lib/errors.ts'
+import type { SeededRandom } from '../../../lib/random.ts'
+import { localCaller } from '../../../manager/manager.ts'
+import { findStackName, listRevisions, STACK_LABEL } from '../../../manager/model/stacks.ts'
+import type { View } from '../../../manager/store/view.ts'
+import { emptyStackDeploy, type WriteRequest } from '../../../proto/gen/control.ts'
+import type { Service } from '../../../proto/gen/objects.ts'
+import {
+  emptyContainerSpec,
+  emptyHealthcheck,
+  emptyRestartPolicy,
+  emptyServiceDependency,
+  emptyServiceSpec,
+  emptyTaskSpec,
+  emptyUpdateConfig,
+  type ServiceDependency,
+  type ServiceSpec,
+  type TaskSpec,
+} from '../../../proto/gen/specs.ts'
+import { hasEnded, isWanted, stateOf } from '../checkers/task-facts.ts'
+import type { World } from '../world.ts'
+
+export const STACK = 'shop'
+/** The database has a label with this key. Its value is different in each deployment. */
+export const DEPLOYMENT_LABEL = 'deployment'
+
+/** One in this many seeds has a stack. */
+const STACK_OF = 3
+/** One in this many requests of the other clients is accompanied by a request about the stack. */
+const REQUEST_OF = 15
+
+export type Part = 'db' | 'migrate' | 'web'
+
+/** `app` is the image of both the migration and the web service. */
+export type Release = { readonly number: number; readonly db: string; readonly app: string }
+
+export class StackWorkload {
+  readonly #world: World
+  readonly #random: SeededRandom
+  readonly #isUsed: boolean
+  #deployments = 0
+
+  constructor(world: World) {
+    this.#world = world
+    this.#random = world.random.split('stacks')
+    this.#isUsed = this.#random.integer(STACK_OF) === 0
+  }
+
+  /** Sometimes deploys new images, or returns to the previous revision. */
+  next(): void {
+    if (!this.#isUsed || this.#random.integer(REQUEST_OF) > 0) return
+    const choice = this.#random.integer(8)
+    if (choice > 0) this.#deploy({ isDbNew: choice < 4, isAppNew: choice > 1 })
+    else {
+      const stackRollback = { name: STACK, revision: 0, expectedRevision: undefined }
+      this.#send('roll back', { kind: 'stackRollback', stackRollback })
+    }
+  }
+
+  /**
+   * Deploys new images if the last deployment has failed in a way that users can see. In all other
+   * cases the cluster must finish the deployment by itself.
+   */
+  settle(): void {
+    if (hasFailed(this.#world.checkers.reference.view()))
+      this.#deploy({ isDbNew: true, isAppNew: true })
+  }
+
+  #deploy({ isDbNew, isAppNew }: { readonly isDbNew: boolean; readonly isAppNew: boolean }): void {
+    const view = this.#world.checkers.reference.view()
+    const number = ++this.#deployments
+    const choose = (part: Part, isNew: boolean): string =>
+      (isNew ? '' : imageOf(findPart(view, part))) || `${part}:${number}`
+    const release = { number, db: choose('db', isDbNew), app: choose('web', isAppNew) }
+    // A request that arrives late would otherwise bring back an old image.
+    const expectedRevision = listRevisions(view, STACK)[0]?.revision ?? 0
+    this.#send(
+      `deploy ${release.db} and ${release.app} in`,
+      newDeployment(release, expectedRevision),
+    )
+  }
+
+  #send(what: string, body: WriteRequest['body']): void {
+    const managers = this.#world.listManagers()
+    const at = managers[this.#random.integer(Math.max(1, managers.length))]
+    if (at === undefined) return
+    this.#world.trace(`client asks ${at.id} to ${what} stack ${STACK}`)
+    at.write({ caller: localCaller, body }, false, (outcome) => {
+      if (!(outcome instanceof SwarmError)) this.#world.reached('stacks deployed')
+      else if (outcome.code === 'invalid-argument')
+        this.#world.violation(`Y1: ${at.id} refuses a valid stack: ${outcome.message}`)
+    })
+  }
+}
+
+/** Returns the request that deploys the stack with these images. */
+export function newDeployment(
+  { number, db, app }: Release,
+  expectedRevision?: number,
+): WriteRequest['body'] {
+  const healthcheck = { ...emptyHealthcheck, test: ['CMD', 'check'], intervalMs: 500, retries: 2 }
+  const services: readonly ServiceSpec[] = [
+    {
+      ...newSpec('db', { container: { ...emptyContainerSpec, image: db, healthcheck } }, number),
+      mode: { kind: 'replicated', replicated: { replicas: 1 } },
+    },
+    {
+      ...newSpec('migrate', {
+        container: { ...emptyContainerSpec, image: app },
+        restart: { ...emptyRestartPolicy, condition: 'none' },
+      }),
+      mode: { kind: 'replicatedJob', replicatedJob: { maxConcurrent: 1, totalCompletions: 1 } },
+      dependencies: [after('db', 'healthy')],
+    },
+    {
+      ...newSpec('web', { container: { ...emptyContainerSpec, image: app } }),
+      mode: { kind: 'replicated', replicated: { replicas: 2 } },
+      update: { ...emptyUpdateConfig, parallelism: 2, monitorMs: 500 },
+      dependencies: [after('migrate', 'completed'), { ...after('db', 'started'), restart: true }],
+    },
+  ]
+  const stackDeploy = { ...emptyStackDeploy, name: STACK, services, expectedRevision }
+  return { kind: 'stackDeploy', stackDeploy }
+}
+
+function newSpec(part: Part, task: Partial<TaskSpec>, deployment?: number): ServiceSpec {
+  const labels = new Map([[STACK_LABEL, STACK]])
+  if (deployment !== undefined) labels.set(DEPLOYMENT_LABEL, String(deployment))
+  const annotations = { name: `${STACK}_${part}`, labels }
+  return { ...emptyServiceSpec, annotations, task: { ...emptyTaskSpec, ...task } }
+}
+
+function after(part: Part, condition: ServiceDependency['condition']): ServiceDependency {
+  return { ...emptyServiceDependency, service: `${STACK}_${part}`, condition }
+}
+
+export function findPart(view: View, part: Part): Service | undefined {
+  return [...view.services.by('name', `${STACK}_${part}`)][0]
+}
+
+export function imageOf(service: Pick<Service, 'spec'> | undefined): string {
+  return service?.spec?.task?.container?.image ?? ''
+}
+
+/** Returns the services that do not belong to the stack. */
+export function listSingleServices(view: View): readonly Service[] {
+  return [...view.services.list()].filter((service) => findStackName(service) === undefined)
+}
+
+/** Whether the update of the database is paused, or the migration has ended without success. */
+function hasFailed(view: View): boolean {
+  if (findPart(view, 'db')?.updateStatus?.state === 'paused') return true
+  const job = findPart(view, 'migrate')
+  if (job === undefined) return false
+  const tasks = [...view.tasks.by('service', job.id)].filter(
+    ({ jobIteration }) => jobIteration === job.jobStatus?.iteration,
+  )
+  return (
+    tasks.length > 0 &&
+    tasks.every((task) => stateOf(task) !== 'complete' && (hasEnded(task) || !isWanted(task)))
+  )
+}
