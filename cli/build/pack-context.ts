@@ -1,38 +1,67 @@
 /**
- * Packs the folder with the files for a `tsswarm build` into a tar archive. Files that `.dockerignore`
+ * Packs the folder with the files for a build into a tar archive. Files that `.dockerignore`
  * excludes are left out, except the Dockerfile, which the daemon always needs.
  */
+import type { Hash } from 'node:crypto'
 import { createReadStream, existsSync } from 'node:fs'
 import { lstat, readdir, readlink } from 'node:fs/promises'
-import { join } from 'node:path'
+import { join, relative } from 'node:path'
 import { type IgnoreRules, parseIgnoreRules } from '../../lib/dockerfile/ignore.ts'
 import { type TarWriter, writeTar } from '../../lib/tar.ts'
 import { readText } from '../text/read-text.ts'
 
 export type ExtraFile = { readonly name: string; readonly text: string }
 
-/**
- * `dockerfile` is the path of the Dockerfile in the folder. `extra` is an additional file, which the
- * daemon can read, but does not copy into an image.
- */
-export function packContext(
+export type ContextFiles = {
+  /** The path of the Dockerfile in the archive. */
+  readonly dockerfile: string
+  /** An additional file, which the daemon can read, but does not copy into an image. */
+  readonly extra?: ExtraFile
+}
+
+/** Decides under which name a Dockerfile is sent. It is given by its path or by its text. */
+export function locateDockerfile(
   folder: string,
-  { dockerfile, extra }: { readonly dockerfile: string; readonly extra?: ExtraFile },
-): AsyncGenerator<Uint8Array> {
+  source: { readonly path: string } | { readonly text: string },
+): ContextFiles {
+  if ('path' in source && !relative(folder, source.path).startsWith('../'))
+    return { dockerfile: relative(folder, source.path) }
+  // A Dockerfile outside of the folder is sent under a name that no other file has. The name is the
+  // same for each build, because the build cache compares it.
+  let name = '.dockerfile.outside'
+  while (existsSync(join(folder, name))) name += '.1'
+  const text = 'text' in source ? source.text : readText(source.path, source.path)
+  return { dockerfile: name, extra: { name, text } }
+}
+
+/** Returns the archive as a stream. */
+export function packContext(folder: string, files: ContextFiles): AsyncGenerator<Uint8Array> {
+  return writeTar((writer) => addFiles(writer, folder, files))
+}
+
+/** Adds the files of the archive to a hash, without the times of their last change. */
+export function hashContext(hash: Hash, folder: string, files: ContextFiles): Promise<void> {
+  const add: TarWriter['add'] = async ({ modifiedMs: _modifiedMs, ...entry }, data = []) => {
+    hash.update(JSON.stringify(entry))
+    for await (const piece of data) hash.update(piece)
+  }
+  return addFiles({ add }, folder, files)
+}
+
+async function addFiles(
+  writer: TarWriter,
+  folder: string,
+  { dockerfile, extra }: ContextFiles,
+): Promise<void> {
   const path = join(folder, '.dockerignore')
   const ignored = existsSync(path) ? readText(path, path) : undefined
   const needed = [dockerfile, '.dockerignore']
   const place = { folder, rules: parseIgnoreRules(ignored ?? ''), needed }
-  return writeTar(async (writer) => {
-    if (extra === undefined) {
-      await packFolder(writer, { ...place, omitted: '' }, '')
-      return
-    }
-    const lines = [ignored ?? '.dockerignore', extra.name, '']
-    await addText(writer, { name: '.dockerignore', text: lines.join('\n') })
-    await packFolder(writer, { ...place, omitted: '.dockerignore' }, '')
-    await addText(writer, extra)
-  })
+  if (extra === undefined) return packFolder(writer, { ...place, omitted: '' }, '')
+  const lines = [ignored ?? '.dockerignore', extra.name, '']
+  await addText(writer, { name: '.dockerignore', text: lines.join('\n') })
+  await packFolder(writer, { ...place, omitted: '.dockerignore' }, '')
+  await addText(writer, extra)
 }
 
 async function addText(writer: TarWriter, { name, text }: ExtraFile): Promise<void> {

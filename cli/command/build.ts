@@ -3,15 +3,11 @@
  * `tsswarm --node NAME` another node of the swarm builds it.
  */
 import { existsSync, statSync } from 'node:fs'
-import { join, relative } from 'node:path'
+import { join } from 'node:path'
 import { findBytes } from '../../lib/amount.ts'
-import { SwarmError } from '../../lib/errors.ts'
-import { objectAt, parseJson, textAt } from '../../lib/json.ts'
-import { packContext } from '../build/pack-context.ts'
+import { locateDockerfile, packContext } from '../build/pack-context.ts'
+import { formatBuildLine, requestBuild } from '../build/request-build.ts'
 import type { CommandSpec, Flags, World } from '../command.ts'
-import { readDockerConfig } from '../docker-config.ts'
-import { findRegistryAuth } from '../service/registry-auth.ts'
-import { readText } from '../text/read-text.ts'
 import { usageError } from '../usage-error.ts'
 
 const BUILDKIT = 'it needs BuildKit, which is not a part of tsswarm'
@@ -51,19 +47,9 @@ export const buildCommand: CommandSpec = {
     for (const name of flags.list('tag')) query.append('t', name)
     for (const host of flags.list('add-host')) query.append('extrahosts', host)
     if (/^https?:\/\//.test(path)) query.set('remote', path)
-    const headers = {
-      'Content-Type': 'application/x-tar',
-      'X-Registry-Config': newRegistryConfig(world),
-    }
-    const call = { method: 'POST', headers } as const
-    let rest = ''
-    // A chunk can end in the middle of a character.
-    const decoder = new TextDecoder()
-    for await (const chunk of client.uploadForStream(`/build?${query}`, call, body)) {
-      const lines = `${rest}${decoder.decode(chunk, { stream: true })}`.split('\n')
-      rest = lines.pop() ?? ''
-      for (const line of lines) await show(world, line, flags.has('json'))
-    }
+    for await (const line of requestBuild({ world, client }, query, body))
+      if (flags.has('json')) world.print(JSON.stringify(line))
+      else await world.writeBytes('stdout', Buffer.from(formatBuildLine(line)))
   },
 }
 
@@ -80,18 +66,10 @@ function openContext(
   }
   if (!existsSync(path) || !statSync(path).isDirectory())
     throw usageError(`${path} is not a folder: name the folder with the files for the build`)
-  const inside = file === undefined ? 'Dockerfile' : relative(path, file)
-  if (!inside.startsWith('../')) {
-    if (!existsSync(file ?? `${path}/Dockerfile`))
-      throw usageError(`${file ?? inside} does not exist`)
-    return { body: packContext(path, { dockerfile: inside }), dockerfile: inside }
-  }
-  // A Dockerfile outside of the folder is sent under a name that no other file has. The name is the
-  // same for each build, because the build cache compares it.
-  let name = '.dockerfile.outside'
-  while (existsSync(join(path, name))) name += '.1'
-  const extra = { name, text: readText(file ?? '', file ?? '') }
-  return { body: packContext(path, { dockerfile: name, extra }), dockerfile: name }
+  const dockerfile = file ?? join(path, 'Dockerfile')
+  if (!existsSync(dockerfile)) throw usageError(`${file ?? 'Dockerfile'} does not exist`)
+  const files = locateDockerfile(path, { path: dockerfile })
+  return { body: packContext(path, files), dockerfile: files.dockerfile }
 }
 
 async function* none(): AsyncGenerator<Uint8Array> {
@@ -123,42 +101,4 @@ function readOptions(flags: Flags, { env }: World): Readonly<Record<string, stri
     ...{ pull: flags.has('pull') ? '1' : '', q: flags.has('quiet') ? '1' : '' },
   }
   return Object.fromEntries(Object.entries(all).filter(([, value]) => value !== ''))
-}
-
-/** Returns the stored credentials of all registries, because the daemon may need any of them. */
-function newRegistryConfig({ env }: World): string {
-  const servers = Object.keys(objectAt(readDockerConfig(env), 'auths'))
-  const known = servers.flatMap((server) => {
-    const isHub = server.includes('index.docker.io')
-    const registry = server.replace(/^https?:\/\//, '').replace(/\/.*$/, '')
-    const auth = findRegistryAuth(isHub ? 'image' : `${registry}/image`, env)
-    const value = parseJson(Buffer.from(auth, 'base64url').toString())
-    return value === undefined ? [] : [[server, value] as const]
-  })
-  return Buffer.from(JSON.stringify(Object.fromEntries(known))).toString('base64')
-}
-
-async function show(world: World, text: string, isJson: boolean): Promise<void> {
-  const line = parseJson(text)
-  if (line === undefined) return
-  const error = textAt(line, 'error')
-  if (error !== '') throw new SwarmError('unknown', error)
-  if (isJson) world.print(JSON.stringify(line))
-  else if (textAt(line, 'stream') !== '')
-    await world.writeBytes('stdout', Buffer.from(withoutControls(textAt(line, 'stream'))))
-  else if (textAt(line, 'status') !== '' && textAt(line, 'progressDetail', 'total') === '')
-    world.print(
-      [textAt(line, 'id'), textAt(line, 'status')].filter((part) => part !== '').join(': '),
-    )
-}
-
-/**
- * Removes control sequences from the build's output, because they could change the terminal.
- * Colours are kept.
- */
-function withoutControls(text: string): string {
-  const [first = '', ...parts] = text.split('\u001B')
-  return [first, ...parts.map((part) => (/^\[[\d;]*m/.test(part) ? `\u001B${part}` : part))].join(
-    '',
-  )
 }

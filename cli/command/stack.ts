@@ -21,6 +21,8 @@ const WAIT_FLAGS: readonly FlagSpec[] = [
 ]
 
 const DEPLOY_FLAGS: readonly FlagSpec[] = [
+  { flags: '--rebuild', help: 'Build images even if their files have not changed' },
+  { flags: '--no-build', help: 'Build nothing, and use the images that exist' },
   { flags: '--prune', help: 'Remove services of the stack that the files no longer have' },
   {
     flags: '--expect <REVISION>',

@@ -16,7 +16,7 @@ type Given = Pick<Invocation, 'flags' | 'world' | 'client'>
  */
 export async function deployAtomically(
   given: Given,
-  { stack, body }: { readonly stack: string; readonly body: Json },
+  { stack, send }: { readonly stack: string; readonly send: () => Promise<Json> },
 ): Promise<void> {
   const { flags, world, client } = given
   if (flags.has('detach'))
@@ -25,7 +25,7 @@ export async function deployAtomically(
   let reply: Json
   try {
     await changeStack(given, async () => {
-      reply = await client.post(path, { body })
+      reply = await send()
       return reply
     })
   } catch (error) {

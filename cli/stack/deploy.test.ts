@@ -99,7 +99,7 @@ describe('stack', () => {
     const { code, err } = await deploy()
 
     expect([code, swarm.backend.store.view().index]).toEqual([1, index])
-    expect(err).toContain('service shop_db: invalid reference format')
+    expect(err).toContain('compose.yaml:6: services.db: invalid reference format')
   })
 
   test('an invalid timeout is refused before anything changes', async () => {

@@ -1,17 +1,31 @@
 /**
  * `tsswarm stack deploy`: converts the Compose project to networks, secrets, configs and services,
- * pins images to their digests, and sends everything in one request. Then it waits until all
+ * builds its images, pins them to their digests, and sends everything in one request. Then it waits until all
  * services run as desired.
  */
 import { SwarmError } from '../../lib/errors.ts'
-import { at, compact, type Json, type JsonObject, listAt, setAt, textAt } from '../../lib/json.ts'
+import {
+  at,
+  compact,
+  type Json,
+  type JsonObject,
+  listAt,
+  objectAt,
+  parseJson,
+  setAt,
+  textAt,
+} from '../../lib/json.ts'
+import { locateError } from '../../lib/stack/locate-error.ts'
+import { fullNameOf, listBuilds } from '../../lib/stack/map-build.ts'
 import { mapProject, type StackObjects } from '../../lib/stack/map-project.ts'
-import { formatNotes, type Notes } from '../../lib/stack/mapping.ts'
-import type { Client } from '../client.ts'
+import { BUILD_LABEL, formatNotes, type Notes } from '../../lib/stack/mapping.ts'
+import type { Client, Query } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { pinImage } from '../service/image-digest.ts'
 import { findRegistryAuth } from '../service/registry-auth.ts'
 import { parseChoice, parseCount } from '../text/units.ts'
+import { usageError } from '../usage-error.ts'
+import { type BuiltImages, buildImages, PLANNED_DIGEST } from './build-images.ts'
 import { changeStack } from './change-stack.ts'
 import { readProject } from './project-flags.ts'
 
@@ -34,13 +48,19 @@ export async function deployStack(
   const { project, read } = await readProject(given, args[0], args[0] !== undefined)
   const stack = args[0] ?? project.name
   const notes: Notes = new Map()
-  const objects = mapProject({ project, stack, notes, read })
+  const context = { project, stack, notes, read }
+  const objects = mapProject(context)
+  if (flags.has('rebuild') && flags.has('no-build'))
+    throw usageError('--rebuild and --no-build exclude each other')
+  const builds = flags.has('no-build') ? [] : listBuilds(context)
+  const ExpectedRevision = expectedRevision(flags.text('expect'))
   for (const text of formatNotes(notes)) world.warn(`note: ${text}`)
+  const built = await buildImages(given, builds, { stack, isPlan })
   const body = compact({
     ...objects,
-    Services: await pinServices(objects, given),
+    Services: await pinServices(objects, built.pins, given),
     Prune: flags.has('prune') || undefined,
-    ExpectedRevision: expectedRevision(flags.text('expect')),
+    ExpectedRevision,
   })
   const size = JSON.stringify(body).length
   if (size > BODY_BYTES_MAX)
@@ -49,13 +69,33 @@ export async function deployStack(
       `the stack has ${size} bytes with its secrets and configs, and the limit is ${BODY_BYTES_MAX}: create large configs with "tsswarm config create", and mark them as external`,
     )
   const path = `/tsswarm/v1/stacks/${encodeURIComponent(stack)}`
+  const send = (query: Query = {}): Promise<Json> =>
+    client.post(path, { body, query }).catch((error: unknown) => {
+      throw locateError(error, { project, stack, services: objects.Services })
+    })
   if (!isPlan && flags.has('atomic')) {
     const { deployAtomically } = await import('./deploy-atomically.ts')
-    return deployAtomically(given, { stack, body })
+    return deployAtomically(given, { stack, send })
   }
-  if (!isPlan) return changeStack(given, () => client.post(path, { body }))
+  if (!isPlan) return changeStack(given, send)
   const { printPlan } = await import('./print-plan.ts')
-  printPlan(given, await client.post(path, { body, query: { plan: '1' } }))
+  printPlan(given, withBuilds(await send({ plan: '1' }), built))
+}
+
+/** Adds the images that a deployment would build to a plan. Their digests are not known yet. */
+function withBuilds(plan: Json, { changed }: BuiltImages): Json {
+  const changes = listAt(plan, 'Changes').map((change) => {
+    if (at(change, 'Fields') === undefined) return change
+    const fields = listAt(change, 'Fields').filter(
+      (field) => textAt(field, 'Path') !== `Labels.${BUILD_LABEL}`,
+    )
+    const text = JSON.stringify(fields).replaceAll(`@${PLANNED_DIGEST}`, ' (new build)')
+    return setAt(change, ['Fields'], parseJson(text))
+  })
+  const builds = changed.map(({ image, folder, pushed }) => ({
+    ...{ Image: image, Context: folder, Push: pushed },
+  }))
+  return { ...objectAt(plan), Changes: changes, Builds: builds }
 }
 
 function expectedRevision(text: string | undefined): number | undefined {
@@ -65,6 +105,7 @@ function expectedRevision(text: string | undefined): number | undefined {
 /** Adds the digests of the images to the services' specs. Each image is looked up only once. */
 async function pinServices(
   { Services }: StackObjects,
+  built: BuiltImages['pins'],
   { flags, world, client }: Given,
 ): Promise<readonly Json[]> {
   const choice = parseChoice(flags.text('resolve-image') ?? 'always', 'resolve-image', [
@@ -87,7 +128,8 @@ async function pinServices(
       const image = textAt(spec, ...IMAGE)
       const auth = flags.has('with-registry-auth') ? findRegistryAuth(image, world.env) : ''
       const isKept = choice === 'never' || deployed.get(textAt(spec, 'Name')) === image
-      const pinned = isKept ? undefined : await pin(image, auth)
+      const own = built.size === 0 ? undefined : built.get(fullNameOf(image))
+      const pinned = own ?? (isKept ? undefined : await pin(image, auth))
       return compact({
         Spec: pinned === undefined ? spec : withPin(spec, pinned),
         RegistryAuth: auth === '' ? undefined : auth,
@@ -97,11 +139,12 @@ async function pinServices(
 }
 
 /**
- * Returns the spec with the image's digest and platforms. If the Compose file names a platform, it
+ * Returns the spec with the image's digest, platforms and label. If the Compose file names a platform, it
  * is kept.
  */
 function withPin(spec: Json, pinned: Json): Json {
-  const withImage = setAt(spec, IMAGE, at(pinned, ...IMAGE))
+  const labels = { ...objectAt(spec, 'Labels'), ...objectAt(pinned, 'Labels') }
+  const withImage = setAt({ ...objectAt(spec), Labels: labels }, IMAGE, at(pinned, ...IMAGE))
   const platforms = at(spec, ...PLATFORMS) ?? at(pinned, ...PLATFORMS)
   return platforms === undefined ? withImage : setAt(withImage, PLATFORMS, platforms)
 }

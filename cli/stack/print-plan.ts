@@ -20,10 +20,17 @@ export function printPlan(
       world.print(
         `! since revision ${numberAt(plan, 'Revision')}, ${others.join(', ')} changed in another way than by tsswarm stack`,
       )
+    for (const build of listAt(plan, 'Builds')) world.print(describeBuild(build))
     if (changes.length === 0) world.print(`${kind} ${textAt(plan, 'Name')}: no changes`)
     for (const line of changes.flatMap(describeChange)) world.print(line)
   }
   if (changes.length > 0) throw exitWith(CHANGES_EXIT_CODE)
+}
+
+function describeBuild(build: Json): string {
+  const pushed = textsAt(build, 'Push')
+  const push = pushed.length === 0 ? '' : `, pushes ${pushed.join(', ')}`
+  return `+ image ${textAt(build, 'Image')} (builds ${textAt(build, 'Context')}${push})`
 }
 
 function describeChange(change: Json): readonly string[] {

@@ -10,6 +10,7 @@ import { messageOf, type World } from '../command.ts'
 import { newWatch, type Watch } from '../service/progress.ts'
 import { newDisplay, watchService } from '../service/wait.ts'
 import { listAwaitedNames } from '../service/waits.ts'
+import { readLastLines } from './last-lines.ts'
 
 type Options = {
   readonly isQuiet: boolean
@@ -44,6 +45,7 @@ export async function waitForStack(
   }
   const watch = async (change: Json): Promise<void> => {
     const name = textAt(change, 'Name')
+    let isBlocked = false
     const wait = {
       ...{ id: textAt(change, 'ID'), ref: name, signal: ended.signal },
       first: firstWatch(change),
@@ -51,6 +53,7 @@ export async function waitForStack(
       isOver: (service: Json) => isRollback && at(service, 'JobStatus') !== undefined,
       findObstacle: (service: Json) => {
         const other = listAwaitedNames(service).find((each) => failed.has(each))
+        isBlocked = other !== undefined
         return other && `service ${name} was not started, because it waits for ${other}`
       },
     }
@@ -58,7 +61,8 @@ export async function waitForStack(
       if ((await watchService(world, client, wait)).hasConverged) show(name, 'converged')
       else if (ended.signal.reason === 'timeout') failures.push(`${name} did not converge in time`)
     } catch (error) {
-      failures.push(messageOf(error))
+      const written = isBlocked ? [] : await readLastLines(client, wait.id)
+      failures.push(messageOf(error), ...written.map((line) => `  ${name} | ${line}`))
       failed.add(name)
       show(name, 'failed')
     }

@@ -48,6 +48,8 @@ function toMount(volume: Json, path: readonly string[], context: ServiceContext)
   const target = textAt(volume, 'target')
   if (!target.startsWith('/'))
     throw refuse(context, path, `the target "${target}" must be an absolute path`)
+  if (at(volume, 'consistency') !== undefined)
+    note(context, 'volumes.consistency', 'has no effect on Linux')
   const isReadOnly = at(volume, 'read_only') === true ? true : undefined
   const mount = { Type: type, Target: target, ReadOnly: isReadOnly }
   if (type === 'bind')

@@ -7,6 +7,7 @@ import { findNode, findText } from '../compose/node.ts'
 import { VALUE_KEY } from '../compose/resolve-environment.ts'
 import { SwarmError } from '../errors.ts'
 import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } from '../json.ts'
+import { imageOf } from './map-build.ts'
 import { listAwaited } from './map-deploy.ts'
 import { mapWithHooks } from './map-hooks.ts'
 import { note, STACK_LABEL, type StackContext, unlessEmpty } from './mapping.ts'
@@ -38,9 +39,10 @@ export function mapProject(context: StackContext): StackObjects {
     Networks: own('networks').map(([key, network]) => mapNetwork(key, network, context)),
     Secrets: own('secrets').map(([key, secret]) => mapFile('secrets', key, secret, context)),
     Configs: own('configs').map(([key, config]) => mapFile('configs', key, config, context)),
-    Services: Object.entries(objectAt(project.model, 'services')).flatMap(([name, service]) =>
-      mapWithHooks({ ...context, name, service, awaited }),
-    ),
+    Services: Object.entries(objectAt(project.model, 'services')).flatMap(([name, service]) => {
+      const complete = { ...objectAt(service), image: imageOf(context.stack, name, service) }
+      return mapWithHooks({ ...context, name, service: complete, awaited })
+    }),
   }
 }
 

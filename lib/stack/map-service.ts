@@ -96,7 +96,8 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   annotations: notSupported('annotations', 'containers have labels: use labels'),
   attach: hasNoMeaning('attach', 'is for docker compose up: see tsswarm service logs'),
   blkio_config: notSupported('blkio_config', NO_CGROUP),
-  build: mapBuild,
+  // `map-build.ts` reads this key, because it does not change the service's spec.
+  build: nothing,
   cap_add: mapCapabilities,
   cap_drop: mapCapabilities,
   cgroup: onlyDefault('cgroup', ['private'], 'each container has its own cgroup namespace'),
@@ -249,21 +250,6 @@ export function mapService(context: ServiceContext): Json {
 
 function nanoseconds(value: Json): number | undefined {
   return value === undefined ? undefined : findNanoseconds(String(value))
-}
-
-/**
- * Refuses `build` without `image`, because a deployment builds no images. If the service also names
- * an image, that image is pulled.
- */
-function mapBuild(_value: Json, context: ServiceContext): readonly Setting[] {
-  if (textAt(context.service, 'image') === '')
-    throw refuse(
-      context,
-      ['build'],
-      'images are not built yet: build and push it, and name it in image',
-    )
-  note(context, 'build', 'has no effect: the image is pulled')
-  return []
 }
 
 function mapCapabilities(_value: Json, { service }: ServiceContext): readonly Setting[] {
@@ -442,9 +428,9 @@ function mapPlatform(value: Json, context: ServiceContext): readonly Setting[] {
 }
 
 function mapPullPolicy(value: Json, context: ServiceContext): readonly Setting[] {
-  if (value === 'build')
-    throw refuse(context, ['pull_policy'], 'images are not built yet: build and push it')
-  if (value !== 'missing' && value !== 'always')
+  if (value === 'build' && at(context.service, 'build') === undefined)
+    throw refuse(context, ['pull_policy'], 'the service has no build section')
+  if (value !== 'missing' && value !== 'always' && value !== 'build')
     note(context, 'pull_policy', 'has no effect: nodes pull an image that they do not have')
   return []
 }

@@ -5,6 +5,7 @@
 import { Budget } from '../compose/budget.ts'
 import { loadText } from '../compose/project.ts'
 import type { JsonObject } from '../json.ts'
+import { locateError } from './locate-error.ts'
 import { mapProject } from './map-project.ts'
 import { formatNotes, type Notes } from './mapping.ts'
 
@@ -12,6 +13,8 @@ export type MappedText = {
   /** The networks, secrets, configs and services, in the format of a deployment in the API. */
   readonly objects: JsonObject
   readonly notices: readonly string[]
+  /** Adds the line of a service to an error of the manager about this service. */
+  readonly locate: (error: unknown) => unknown
 }
 
 /** Throws an error with the line if the text is invalid, or if it needs other files. */
@@ -22,5 +25,6 @@ export function mapText(stack: string, text: string, budget: Budget = new Budget
   return {
     objects: { ...others, Services: Services.map((Spec) => ({ Spec })) },
     notices: [...project.notices, ...formatNotes(notes)],
+    locate: (error) => locateError(error, { project, stack, services: Services }),
   }
 }

@@ -41,6 +41,9 @@ export type Rule = (value: Json, context: ServiceContext) => readonly Setting[]
 /** Docker's label with the stack's name. All objects of a stack have it. */
 export const STACK_LABEL = 'com.docker.stack.namespace'
 
+/** The label of a service whose image a deployment has built (`cli/stack/build-images.ts`). */
+export const BUILD_LABEL = 'tsswarm.build'
+
 /** Returns an error that contains the file and line of a key of the service. */
 export function refuse(
   { project, name }: ServiceContext,

@@ -25,7 +25,13 @@ import {
 } from '../../proto/gen/specs.ts'
 import { keepEquivalent } from '../model/equivalent-specs.ts'
 import { listVersions } from '../model/references.ts'
-import { endRevisions, findStackName, isSameSpec, listStackServices } from '../model/stacks.ts'
+import {
+  endRevisions,
+  findStackName,
+  isSameSpec,
+  listStackServices,
+  withoutBuild,
+} from '../model/stacks.ts'
 import { formerOf, startOf } from '../model/start-order.ts'
 import { rollBack } from '../model/update-status.ts'
 import { type Change, type Put, requireVersion } from '../store/change.ts'
@@ -133,8 +139,9 @@ export function changeSpec(
   const isOfStack = findStackName(service) !== undefined
   const spec = isOfStack ? keepEquivalent(before, complete) : complete
   if (isEqual(spec, before) && isSettled(service, keepsJob)) return []
-  // Renewed registry credentials are stored, but they are no reason to run a job again.
-  const isSameJob = keepsJob && isSameSpec(spec, before)
+  // Renewed registry credentials are stored, but they are no reason to run a job again. The same
+  // applies to a build that has resulted in the same image.
+  const isSameJob = keepsJob && isSameSpec(withoutBuild(spec), withoutBuild(before))
   const jobStatus = isSameJob
     ? service.jobStatus
     : nextJobStatus(asked, service.jobStatus, context.wallMs)

@@ -4,6 +4,7 @@
  * `tsswarm stack deploy` is stored as a revision of the stack.
  */
 import { isEqual } from '../../lib/equal.ts'
+import { BUILD_LABEL } from '../../lib/stack/mapping.ts'
 import type { Service, Stack } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import type { Change } from '../store/change.ts'
@@ -100,4 +101,12 @@ export function withoutCredentials(spec: ServiceSpec): ServiceSpec {
   const { task } = spec
   if (task?.container === undefined) return spec
   return { ...spec, task: { ...task, container: { ...task.container, registryAuth: '' } } }
+}
+
+/** Returns the spec without the label that says from which files its image was built. */
+export function withoutBuild(spec: ServiceSpec): ServiceSpec {
+  const { annotations } = spec
+  if (annotations === undefined) return spec
+  const labels = new Map([...annotations.labels].filter(([key]) => key !== BUILD_LABEL))
+  return { ...spec, annotations: { ...annotations, labels } }
 }

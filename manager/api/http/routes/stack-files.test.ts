@@ -75,6 +75,8 @@ const bomb = ['a', 'b', 'c', 'd', 'e']
 
 test.each([
   [`${WEB}    port: 80`, 'compose.yaml:4: services.web: unknown key "port"'],
+  [`${WEB}    deploy: { endpoint_mode: x }`, ':2: services.web: EndpointSpec.Mode'],
+  [`${WEB}    deploy: { placement: { constraints: [x] } }`, 'compose.yaml:2: services.web: '],
   [`${WEB}    env_file: { path: a, required: false }`, ':4: services.web.env_file: this text'],
   [`${WEB}    label_file: /etc/hostname`, ':4: services.web.label_file: this text'],
   [`${WEB}    build: .`, ':4: services.web.build: this text'],

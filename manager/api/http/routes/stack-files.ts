@@ -10,7 +10,6 @@ import { type Json, listAt } from '../../../../lib/json.ts'
 import type { StackDeploy } from '../../../../proto/gen/control.ts'
 import type { ServiceSpec } from '../../../../proto/gen/specs.ts'
 import { listRevisions, listStackServices } from '../../../model/stacks.ts'
-import type { View } from '../../../store/view.ts'
 import { type Answer, type Api, type Ask, json, type Route, readView } from '../route.ts'
 import type { JsonObject } from '../shape/objects.ts'
 import { fieldsOf, flag, integer, maybe, object, type Shape, text } from '../shape/shape.ts'
@@ -114,44 +113,59 @@ async function showFile(api: Api, ask: Ask): Promise<Answer> {
   const { exportProject, listOmissions } = await import('../../../../lib/stack/export-project.ts')
   const view = await readView(api, ask)
   const file = exportProject(name, toJson(describeStack(view, name)))
-  const notices = await readFile(name, { file, expect: undefined, prune: false })
-    .then(({ request }) => toJson(describeDeployment(api, view, request)))
-    .then((plan) => listOmissions(listAt(plan, 'Changes')))
-    .catch((error: unknown) => {
-      if (!(error instanceof SwarmError)) throw error
-      return [`the file cannot be deployed as it is: ${error.message}`]
-    })
+  const notices = await withFile(name, { file, expect: undefined, prune: false }, async (request) =>
+    listOmissions(listAt(toJson(describeDeployment(api, view, request)), 'Changes')),
+  ).catch((error: unknown) => {
+    if (!(error instanceof SwarmError)) throw error
+    return [`the file cannot be deployed as it is: ${error.message}`]
+  })
   const revision = listRevisions(view, name)[0]?.revision ?? 0
   return json({ File: file, Revision: revision, Notices: notices })
 }
 
-async function planFile(api: Api, ask: Ask): Promise<Answer> {
-  const { request, notices } = await readRequest(api, ask)
-  const view = await api.backend.read('linearizable')
-  return json({ ...describeDeployment(api, view, request), Notices: notices })
+function planFile(api: Api, ask: Ask): Promise<Answer> {
+  return answerEdit(api, ask, async (request) =>
+    describeDeployment(api, await api.backend.read('linearizable'), request),
+  )
 }
 
-async function deployFile(api: Api, ask: Ask): Promise<Answer> {
-  const { request, notices } = await readRequest(api, ask)
-  return json({ ...(await applyDeployment(api, request)), Notices: notices })
+function deployFile(api: Api, ask: Ask): Promise<Answer> {
+  return answerEdit(api, ask, (request) => applyDeployment(api, request))
 }
 
-type Prepared = { readonly request: StackDeploy; readonly notices: readonly string[] }
-
-async function readRequest(api: Api, ask: Ask): Promise<Prepared> {
-  const prepared = await readFile(ask.params['name'] ?? '', edit.read(ask.body ?? {}, ''))
-  return pinNewImages(api, await api.backend.read('linearizable'), prepared)
+async function answerEdit(
+  api: Api,
+  ask: Ask,
+  act: (request: StackDeploy) => Promise<JsonObject>,
+): Promise<Answer> {
+  return withFile(
+    ask.params['name'] ?? '',
+    edit.read(ask.body ?? {}, ''),
+    async (given, notices) => {
+      const { request, warnings } = await pinNewImages(api, given)
+      return json({ ...(await act(request)), Notices: [...notices, ...warnings] })
+    },
+  )
 }
 
-async function readFile(name: string, { file, expect, prune }: Edit): Promise<Prepared> {
+/** Converts the file to a deployment for `use`. Errors about a service get its line in the file. */
+async function withFile<T>(
+  name: string,
+  { file, expect, prune }: Edit,
+  use: (request: StackDeploy, notices: readonly string[]) => Promise<T>,
+): Promise<T> {
   if (Buffer.byteLength(file) > FILE_BYTES_MAX)
     throw new SwarmError(
       'invalid-argument',
       `the file is larger than ${FILE_BYTES_MAX / 1024} KiB: deploy it with "tsswarm stack deploy"`,
     )
   const { mapText } = await import('../../../../lib/stack/map-text.ts')
-  const { objects, notices } = mapText(name, file, new Budget(BUDGET_CHARACTERS))
-  return { request: { ...readDeployment(name, objects), prune, expectedRevision: expect }, notices }
+  const { objects, notices, locate } = mapText(name, file, new Budget(BUDGET_CHARACTERS))
+  try {
+    return await use({ ...readDeployment(name, objects), prune, expectedRevision: expect }, notices)
+  } catch (error) {
+    throw locate(error)
+  }
 }
 
 /**
@@ -160,9 +174,9 @@ async function readFile(name: string, { file, expect, prune }: Edit): Promise<Pr
  */
 async function pinNewImages(
   api: Api,
-  view: View,
-  { request, notices }: Prepared,
-): Promise<Prepared> {
+  request: StackDeploy,
+): Promise<{ readonly request: StackDeploy; readonly warnings: ReadonlySet<string> }> {
+  const view = await api.backend.read('linearizable')
   const imageOf = (spec: ServiceSpec | undefined): string =>
     `${spec?.annotations?.name} ${spec?.annotations?.labels.get('com.docker.stack.image')}`
   const deployed = new Set(listStackServices(view, request.name).map(({ spec }) => imageOf(spec)))
@@ -173,7 +187,7 @@ async function pinNewImages(
   )
   return {
     request: { ...request, services: pinned.map(({ spec }) => spec) },
-    notices: [...new Set([...notices, ...pinned.flatMap(({ warnings }) => warnings)])],
+    warnings: new Set(pinned.flatMap(({ warnings }) => warnings)),
   }
 }
 

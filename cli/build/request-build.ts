@@ -1,0 +1,63 @@
+/** Sends a build to the daemon with the user's stored credentials, and reads its output. */
+import { SwarmError } from '../../lib/errors.ts'
+import { type Json, objectAt, parseJson, textAt } from '../../lib/json.ts'
+import type { Invocation, World } from '../command.ts'
+import { readDockerConfig } from '../docker-config.ts'
+import { findRegistryAuth } from '../service/registry-auth.ts'
+import { escapeLine } from '../text/control-characters.ts'
+
+/** Returns the lines of the build's output as JSON. Throws if the build fails. */
+export async function* requestBuild(
+  { world, client }: Pick<Invocation, 'world' | 'client'>,
+  query: URLSearchParams,
+  body: AsyncIterable<Uint8Array | string>,
+): AsyncGenerator<Json> {
+  const headers = {
+    'Content-Type': 'application/x-tar',
+    'X-Registry-Config': newRegistryConfig(world),
+  }
+  const call = { method: 'POST', headers } as const
+  let rest = ''
+  // A chunk can end in the middle of a character.
+  const decoder = new TextDecoder()
+  for await (const chunk of client.uploadForStream(`/build?${query}`, call, body)) {
+    const texts = `${rest}${decoder.decode(chunk, { stream: true })}`.split('\n')
+    rest = texts.pop() ?? ''
+    for (const line of texts.map((text) => parseJson(text))) {
+      if (textAt(line, 'error') !== '') throw new SwarmError('unknown', textAt(line, 'error'))
+      if (line !== undefined) yield line
+    }
+  }
+}
+
+/** Returns the text for the terminal. It is empty for the byte counts of single layers. */
+export function formatBuildLine(line: Json): string {
+  if (textAt(line, 'stream') !== '') return withoutControls(textAt(line, 'stream'))
+  if (textAt(line, 'status') === '' || textAt(line, 'progressDetail', 'total') !== '') return ''
+  const parts = [textAt(line, 'id'), textAt(line, 'status')].filter((part) => part !== '')
+  return `${escapeLine(parts.join(': '))}\n`
+}
+
+/** Returns the stored credentials of all registries, because the daemon may need any of them. */
+function newRegistryConfig({ env }: World): string {
+  const servers = Object.keys(objectAt(readDockerConfig(env), 'auths'))
+  const known = servers.flatMap((server) => {
+    const isHub = server.includes('index.docker.io')
+    const registry = server.replace(/^https?:\/\//, '').replace(/\/.*$/, '')
+    const auth = findRegistryAuth(isHub ? 'image' : `${registry}/image`, env)
+    const value = parseJson(Buffer.from(auth, 'base64url').toString())
+    return value === undefined ? [] : [[server, value] as const]
+  })
+  return Buffer.from(JSON.stringify(Object.fromEntries(known))).toString('base64')
+}
+
+/**
+ * Removes control sequences from the build's output, because they could change the terminal.
+ * Colours are kept.
+ */
+function withoutControls(text: string): string {
+  const [first = '', ...parts] = text.split('\u001B')
+  return [first, ...parts.map((part) => (/^\[[\d;]*m/.test(part) ? `\u001B${part}` : part))].join(
+    '',
+  )
+}

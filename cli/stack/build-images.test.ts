@@ -1,0 +1,123 @@
+/** Tests when `stack deploy` builds images, and what it sends to the node's builder. */
+import { mkdirSync, mkdtempSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { buffer } from 'node:stream/consumers'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { SwarmError } from '../../lib/errors.ts'
+import type { BuildRequest } from '../../manager/api/local-builds.ts'
+import { type CliResult, CliSwarm } from '../../test/cli-world.ts'
+
+const FILE = `services:
+  web:
+    build: { context: app, args: { A: "1" }, target: last, extra_hosts: ["db=10.0.0.1"] }
+    pre_start: [{ command: migrate }]
+  worker: { image: "shop-web:latest" }
+`
+
+let folder = ''
+let swarm: CliSwarm
+let requests: BuildRequest[] = []
+/** The byte of which the digest of the next built image consists. If it is empty, the build fails. */
+let result = ''
+
+beforeEach(async () => {
+  folder = mkdtempSync(join(tmpdir(), 'stack-build-'))
+  mkdirSync(join(folder, 'app'))
+  write({ 'compose.yaml': FILE, 'app/Dockerfile': 'FROM x', 'app/.dockerignore': '*.log' })
+  swarm = await CliSwarm.start()
+  requests = []
+  result = '01'
+  swarm.backend.build = async (request, report) => {
+    requests.push(request)
+    const { context } = request
+    // The reply must not end before the client has sent the whole archive.
+    if (context !== undefined && !(context instanceof URL)) await buffer(context)
+    await report({ kind: 'text', text: 'compiling\n' })
+    if (result === '') throw new SwarmError('unknown', 'syntax error')
+    const digest = `sha256:${result.repeat(32)}`
+    const found = { mediaType: '', digest, sizeBytes: 1, platforms: [] }
+    swarm.backend.images.registry.set('shop-web', found)
+    return digest
+  }
+})
+
+afterEach(async () => {
+  await swarm.close()
+  rmSync(folder, { recursive: true })
+})
+
+function write(files: Readonly<Record<string, string>>): void {
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text)
+}
+
+function deploy(...more: readonly string[]): Promise<CliResult> {
+  const file = join(folder, 'compose.yaml')
+  return swarm.run('stack', 'deploy', '--detach', '--file', file, ...more, 'shop')
+}
+
+function listImages(): readonly string[] {
+  const services = [...swarm.backend.store.view().services.list()]
+  return services.map(({ spec }) => spec?.task?.container?.image ?? '')
+}
+
+test('all users of an image get its digest, and only changed files cause another build', async () => {
+  expect(await deploy()).toMatchObject({ code: 0, out: expect.stringContaining('compiling') })
+  expect(requests).toMatchObject([
+    {
+      ...{ names: ['docker.io/library/shop-web:latest'], args: new Map([['A', '1']]) },
+      ...{ target: 'last', hostConfig: { ExtraHosts: ['db:10.0.0.1'] } },
+    },
+  ])
+  expect(listImages()).toEqual(Array(3).fill(`shop-web:latest@sha256:${'01'.repeat(32)}`))
+
+  write({ 'app/debug.log': 'ignored' })
+  utimesSync(join(folder, 'app/Dockerfile'), 1, 1)
+  expect((await deploy()).out).toBe('stack shop: nothing has changed, revision 1\n')
+
+  write({ 'app/main.c': 'new' })
+  const plan = await deploy('--plan')
+  expect([plan.code, requests.length]).toEqual([2, 1])
+  expect(plan.out).toContain(`+ image shop-web (builds ${join(folder, 'app')})\n`)
+  expect(plan.out).toContain('-> "shop-web:latest (new build)"')
+
+  result = '02'
+  await deploy()
+  expect(listImages()).toEqual(Array(3).fill(`shop-web:latest@sha256:${'02'.repeat(32)}`))
+  await deploy('--rebuild')
+  write({ 'app/main.c': 'newer' })
+  await deploy('--no-build')
+  expect(requests).toHaveLength(3)
+})
+
+test('a build that results in the same image restarts no task and repeats no job', async () => {
+  await deploy()
+  const listTasks = (): readonly string[] =>
+    [...swarm.backend.store.view().tasks.list()].map(({ id }) => id)
+  const before = listTasks()
+  write({ 'app/notes.txt': 'not copied into the image' })
+  await deploy()
+
+  expect([requests.length, listTasks()]).toEqual([2, before])
+})
+
+test('a failed build shows its output even in quiet mode, and changes nothing', async () => {
+  result = ''
+  const { code, err } = await deploy('--quiet')
+
+  expect([code, listImages()]).toEqual([1, []])
+  expect(err).toMatch(/^compiling\n.*compose\.yaml:3: .*could not be built: syntax error\n$/)
+})
+
+test.each([
+  ['context: none', ':4: services.web.build.context: there is no folder'],
+  ['context: https://example.com/a.git', ':4: services.web.build.context: only a folder'],
+  ['dockerfile: none', ':4: services.web.build.dockerfile: there is no file'],
+  ['ssh: [default]', ':4: services.web.build.ssh: a deployment cannot build with it'],
+  ['platforms: [linux/amd64, linux/arm64]', ':4: services.web.build.platforms: a node builds'],
+  ['context: app\n  b: { image: shop-web, build: . }', ':3: services.web.build: service b builds'],
+])('%s is refused with its line', async (key, message) => {
+  write({ 'compose.yaml': `services:\n  web:\n    build:\n      ${key}\n` })
+
+  expect(await deploy()).toMatchObject({ code: 1, err: expect.stringContaining(message) })
+})

@@ -1,0 +1,167 @@
+/**
+ * Builds the images of a stack on the connected node. Other nodes get an image from this node, or
+ * from a registry if its name begins with one. Each service has a label with the fingerprint of the
+ * files and settings from which its image was built. If the fingerprint is unchanged, the image is
+ * not built again, so a new checkout or another manager restarts nothing.
+ */
+import { createHash } from 'node:crypto'
+import { statSync } from 'node:fs'
+import { resolve } from 'node:path'
+import { SwarmError } from '../../lib/errors.ts'
+import { formatFamiliar, parseReference } from '../../lib/image-reference.ts'
+import { at, type Json, listAt, parseJson, setAt, textAt } from '../../lib/json.ts'
+import { fullNameOf, type ServiceBuild } from '../../lib/stack/map-build.ts'
+import { BUILD_LABEL } from '../../lib/stack/mapping.ts'
+import {
+  type ContextFiles,
+  hashContext,
+  locateDockerfile,
+  packContext,
+} from '../build/pack-context.ts'
+import { formatBuildLine, requestBuild } from '../build/request-build.ts'
+import { type Invocation, messageOf } from '../command.ts'
+import { transfer } from '../image/transfer.ts'
+import { pinImage } from '../service/image-digest.ts'
+
+type Given = Pick<Invocation, 'flags' | 'world' | 'client'>
+
+const IMAGE = ['TaskTemplate', 'ContainerSpec', 'Image']
+const PLATFORMS = ['TaskTemplate', 'Placement', 'Platforms']
+
+/** A plan builds nothing. It gives this digest to images that a deployment would build. */
+export const PLANNED_DIGEST: string = `sha256:${'0'.repeat(64)}`
+
+export type BuiltImages = {
+  /**
+   * Maps the full name of each image to the parts of a service's spec that describe it: the image
+   * with its digest, its platforms, and the label with its fingerprint.
+   */
+  readonly pins: ReadonlyMap<string, Json>
+  /** The builds that were run, or that a plan would run. */
+  readonly changed: readonly ServiceBuild[]
+}
+
+/** Builds the images whose files or settings have changed. With `isPlan`, it only finds them. */
+export async function buildImages(
+  given: Given,
+  builds: readonly ServiceBuild[],
+  { stack, isPlan }: { readonly stack: string; readonly isPlan: boolean },
+): Promise<BuiltImages> {
+  const sources = builds.map((build) => ({ build, files: locateFiles(build) }))
+  const deployed = builds.length === 0 ? [] : await listDeployed(given, stack)
+  const pins = new Map<string, Json>()
+  const changed: ServiceBuild[] = []
+  for (const { build, files } of sources) {
+    const hash = createHash('sha256').update(JSON.stringify([build.query, files.dockerfile]))
+    await hashContext(hash, build.folder, files)
+    const fingerprint = hash.digest('hex').slice(0, 32)
+    const known = deployed.find((spec) => readLabel(spec).fingerprint === fingerprint)
+    const isKept = known !== undefined && !build.isAlways && !given.flags.has('rebuild')
+    if (!isKept) changed.push(build)
+    const pin = isKept
+      ? newPin(readLabel(known).image, at(known, ...PLATFORMS))
+      : isPlan
+        ? planImage(build, deployed)
+        : await buildImage(given, build, files)
+    const label = `${fingerprint} ${textAt(pin, ...IMAGE)}`
+    pins.set(fullNameOf(build.image), setAt(pin, ['Labels', BUILD_LABEL], label))
+  }
+  return { pins, changed }
+}
+
+function locateFiles({ folder, dockerfile, inline, refuse }: ServiceBuild): ContextFiles {
+  if (statSync(folder, { throwIfNoEntry: false })?.isDirectory() !== true)
+    throw refuse('context', `there is no folder ${folder}`)
+  if (inline !== undefined) return locateDockerfile(folder, { text: inline })
+  const path = resolve(folder, dockerfile)
+  if (statSync(path, { throwIfNoEntry: false })?.isFile() !== true)
+    throw refuse('dockerfile', `there is no file ${path}`)
+  return locateDockerfile(folder, { path })
+}
+
+async function listDeployed({ client }: Given, stack: string): Promise<readonly Json[]> {
+  try {
+    const objects = await client.get(`/tsswarm/v1/stacks/${encodeURIComponent(stack)}`)
+    return listAt(objects, 'Services').map((service) => at(service, 'Spec'))
+  } catch (error) {
+    if (error instanceof SwarmError && error.code === 'not-found') return []
+    throw error
+  }
+}
+
+/** The label also contains the image, because `service update` may have set another one since. */
+function readLabel(spec: Json): { readonly fingerprint: string; readonly image: string } {
+  const [fingerprint = '', image = ''] = textAt(spec, 'Labels', BUILD_LABEL).split(' ')
+  return { fingerprint, image }
+}
+
+function newPin(image: string, platforms: Json): Json {
+  const pin = setAt({}, IMAGE, image)
+  return platforms === undefined ? pin : setAt(pin, PLATFORMS, platforms)
+}
+
+function withDigest(image: string, digest: string): string {
+  return `${formatFamiliar(parseReference(image))}@${digest}`
+}
+
+/** A plan assumes that the new image has the same platform as the image that it replaces. */
+function planImage({ image }: ServiceBuild, deployed: readonly Json[]): Json {
+  const former = deployed.find((spec) => readLabel(spec).image.startsWith(withDigest(image, '')))
+  return newPin(withDigest(image, PLANNED_DIGEST), at(former, ...PLATFORMS))
+}
+
+async function buildImage(given: Given, build: ServiceBuild, files: ContextFiles): Promise<Json> {
+  const { flags, world } = given
+  const isQuiet = flags.has('quiet') || flags.has('json')
+  const query = new URLSearchParams({ dockerfile: files.dockerfile, forcerm: '1' })
+  for (const [name, value] of build.query) query.append(name, value)
+  if (!isQuiet) world.print(`image ${build.image}: building`)
+  // In quiet mode, the daemon sends the output only if the build fails.
+  if (isQuiet) query.set('q', '1')
+  const held: string[] = []
+  try {
+    for await (const line of requestBuild(given, query, packContext(build.folder, files)))
+      if (isQuiet) held.push(formatBuildLine(line))
+      else await world.writeBytes('stdout', Buffer.from(formatBuildLine(line)))
+  } catch (error) {
+    await world.writeBytes('stderr', Buffer.from(held.join('')))
+    throw build.refuse('', `image ${build.image} could not be built: ${messageOf(error)}`)
+  }
+  const digests = new Map<string, string>()
+  for (const name of build.pushed) {
+    if (!isQuiet) world.print(`image ${name}: pushing`)
+    digests.set(name, await push(given, name))
+  }
+  return pinBuilt(given, build, digests.get(build.image))
+}
+
+/** Pushes an image, and returns its digest in the registry. */
+async function push({ world, client }: Given, name: string): Promise<string> {
+  const { registry, repository, tag } = parseReference(name)
+  let digest = ''
+  const print = (line: string): void => {
+    digest = textAt(parseJson(line), 'aux', 'Digest') || digest
+  }
+  const path = `/images/${encodeURI(`${registry}/${repository}`)}/push`
+  await transfer({ client, env: world.env, print, isJson: true }, path, { query: { tag }, name })
+  return digest
+}
+
+/** Without a digest, a new image would have the same name as the old one and restart no task. */
+async function pinBuilt(
+  given: Given,
+  { image, refuse }: ServiceBuild,
+  pushedDigest: string | undefined,
+): Promise<Json> {
+  if (pushedDigest !== undefined) {
+    const found = await given.client.get(`/images/${encodeURI(image)}/json`)
+    const platform = { Architecture: textAt(found, 'Architecture'), OS: textAt(found, 'Os') }
+    return newPin(withDigest(image, pushedDigest), [platform])
+  }
+  const pin = await pinImage(given, newPin(image, undefined), {})
+  if (textAt(pin, ...IMAGE).includes('@')) return pin
+  throw refuse(
+    '',
+    `other nodes cannot get image ${image}: turn on the setting image-exchange, or begin the name in image with a registry`,
+  )
+}

@@ -1,0 +1,35 @@
+/** Reads the end of the log of a service's failed task, to explain a failed deployment. */
+import { SwarmError } from '../../lib/errors.ts'
+import { flagAt, listAt, textAt } from '../../lib/json.ts'
+import { type Client, encodeFilters } from '../client.ts'
+import { readFrames, readLines } from '../frames.ts'
+import { escapeLine } from '../text/control-characters.ts'
+
+const LINES_MAX = 10
+const LINE_LENGTH_MAX = 500
+/** The node of the task may be down, and the command must not wait long for it. */
+const WAIT_MS = 5_000
+
+/**
+ * Returns the last lines that the most recently failed task has written. The result is empty if no
+ * task has failed, or if its log cannot be read.
+ */
+export async function readLastLines(client: Client, serviceId: string): Promise<readonly string[]> {
+  const lines: string[] = []
+  try {
+    const filters = encodeFilters({ service: [serviceId] })
+    const [task] = listAt(await client.get('/tasks', { filters }))
+      .filter((each) => textAt(each, 'Status', 'State') === 'failed')
+      .toSorted((a, b) => Date.parse(textAt(b, 'UpdatedAt')) - Date.parse(textAt(a, 'UpdatedAt')))
+    if (task === undefined) return []
+    const query = { stdout: '1', stderr: '1', tail: String(LINES_MAX) }
+    const signal = AbortSignal.timeout(WAIT_MS)
+    const chunks = client.stream(`/tasks/${textAt(task, 'ID')}/logs`, { query, signal })
+    const read = flagAt(task, 'Spec', 'ContainerSpec', 'TTY') ? readLines : readFrames
+    for await (const { data } of read(chunks))
+      lines.push(escapeLine(data.toString().trimEnd().slice(0, LINE_LENGTH_MAX)))
+  } catch (error) {
+    if (!(error instanceof SwarmError)) throw error
+  }
+  return lines
+}

@@ -1,0 +1,119 @@
+/**
+ * Converts the `build` sections of a Compose project to a list of the images that must be built.
+ * Every key works, causes a note, or is refused with its line. `cli/stack/build-images.ts` builds
+ * the images.
+ */
+import { isAbsolute } from '../compose/host-path.ts'
+import { isEqual } from '../equal.ts'
+import type { SwarmError } from '../errors.ts'
+import { formatReference, parseReference } from '../image-reference.ts'
+import { at, type Json, listAt, numberAt, objectAt, textAt, textsAt } from '../json.ts'
+import { note, type StackContext } from './mapping.ts'
+
+export type Build = {
+  /** The name of the image, as the Compose file writes it. */
+  readonly image: string
+  /** The absolute path of the folder with the files for the build. */
+  readonly folder: string
+  /** The path of the Dockerfile. A relative path starts at `folder`. */
+  readonly dockerfile: string
+  /** The text of the Dockerfile, if the Compose file contains it. */
+  readonly inline: string | undefined
+  /** The parameters of the request `POST /build`. */
+  readonly query: readonly (readonly [string, string])[]
+  /** The names of the image that begin with a registry. The image is pushed under these names. */
+  readonly pushed: readonly string[]
+  /** Whether the image is built even if its files and settings have not changed. */
+  readonly isAlways: boolean
+}
+
+export type ServiceBuild = Build & {
+  /** Returns an error with the line of this key of the `build` section. */
+  readonly refuse: (key: string, reason: string) => SwarmError
+}
+
+const ELSEWHERE = 'build the image with another tool, and deploy with --no-build'
+const REFUSED = [
+  ...['additional_contexts', 'entitlements', 'no_cache_filter', 'privileged'],
+  ...['provenance', 'sbom', 'secrets', 'ssh'],
+]
+const WITHOUT_EFFECT = ['cache_from', 'cache_to']
+
+/** Returns the image of a service. Without `image`, it has the same name as with Docker Compose. */
+export function imageOf(stack: string, name: string, service: Json): string {
+  return textAt(service, 'image') || `${stack}-${name}`.toLowerCase()
+}
+
+/** Returns one build for each image. Services with the same image must have the same `build`. */
+export function listBuilds(context: StackContext): readonly ServiceBuild[] {
+  const builds = new Map<string, Build & { readonly name: string }>()
+  const refuseKey = (name: string, key: string, reason: string): SwarmError =>
+    context.project.refuse(['services', name, 'build', ...(key === '' ? [] : [key])], reason)
+  for (const [name, service] of Object.entries(objectAt(context.project.model, 'services'))) {
+    if (at(service, 'build') === undefined) continue
+    checkKeys(at(service, 'build'), (key, reason) => refuseKey(name, key, reason))
+    for (const key of WITHOUT_EFFECT.filter((each) => at(service, 'build', each) !== undefined))
+      note({ ...context, name }, `build.${key}`, 'has no effect: the node uses its own cache')
+    const build = toBuild(imageOf(context.stack, name, service), service)
+    if (build.image.includes('@'))
+      throw refuseKey(name, '', 'the image of a build cannot have a digest: name it by a tag')
+    const other = builds.get(fullNameOf(build.image))
+    if (other === undefined) builds.set(fullNameOf(build.image), { ...build, name })
+    else if (!isEqual(other, { ...build, name: other.name }))
+      throw refuseKey(name, '', `service ${other.name} builds ${build.image} with other settings`)
+  }
+  return [...builds.values()].map(({ name, ...build }) => ({
+    ...build,
+    refuse: (key, reason) => refuseKey(name, key, reason),
+  }))
+}
+
+/** Returns the name with its registry and tag, so that `shop` and `shop:latest` are equal. */
+export function fullNameOf(image: string): string {
+  return formatReference(parseReference(image))
+}
+
+function checkKeys(build: Json, refuse: ServiceBuild['refuse']): void {
+  const isOff = (value: Json): boolean => [undefined, false, 'false'].some((off) => off === value)
+  const refused = REFUSED.find((key) => !isOff(at(build, key)))
+  if (refused !== undefined)
+    throw refuse(refused, `a deployment cannot build with it: ${ELSEWHERE}`)
+  if (!['', 'default'].includes(textAt(build, 'isolation')))
+    throw refuse('isolation', 'it is for Windows alone')
+  if (listAt(build, 'platforms').length > 1)
+    throw refuse('platforms', `a node builds only for its own platform: ${ELSEWHERE}`)
+  if (!isAbsolute(textAt(build, 'context')))
+    throw refuse('context', 'only a folder is supported: clone the repository, and name its folder')
+}
+
+function toBuild(image: string, service: Json): Build {
+  const build = at(service, 'build')
+  const names = [...new Set([image, ...textsAt(build, 'tags')])]
+  const ulimits = Object.entries(objectAt(build, 'ulimits')).map(([name, limit]) => ({
+    Name: name,
+    Soft: typeof limit === 'number' ? limit : numberAt(limit, 'soft'),
+    Hard: typeof limit === 'number' ? limit : numberAt(limit, 'hard'),
+  }))
+  const query: Build['query'] = [
+    ...names.map((name) => ['t', name] as const),
+    ...textsAt(build, 'extra_hosts').map((host) => ['extrahosts', host.replace('=', ':')] as const),
+    ['buildargs', JSON.stringify(objectAt(build, 'args'))],
+    ['labels', JSON.stringify(objectAt(build, 'labels'))],
+    ['ulimits', JSON.stringify(ulimits)],
+    ['target', textAt(build, 'target')],
+    ['networkmode', textAt(build, 'network')],
+    ['shmsize', String(at(build, 'shm_size') ?? '')],
+    ['platform', textsAt(build, 'platforms')[0] ?? textAt(service, 'platform')],
+    ['nocache', at(build, 'no_cache') === true ? '1' : ''],
+    ['pull', at(build, 'pull') === true ? '1' : ''],
+  ]
+  return {
+    image,
+    folder: textAt(build, 'context'),
+    dockerfile: textAt(build, 'dockerfile'),
+    inline: textAt(build, 'dockerfile_inline') || undefined,
+    query: query.filter(([, value]) => value !== ''),
+    pushed: names.filter((name) => name.startsWith(`${parseReference(name).registry}/`)),
+    isAlways: at(service, 'pull_policy') === 'build',
+  }
+}
