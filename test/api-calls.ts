@@ -29,10 +29,7 @@ const deployed = web.spec === undefined ? [] : [web.spec]
 const WORLD = {
   ...SMALL_WORLD,
   clusters: [cluster({ rootCa: {}, spec: { autolockManagers: true }, unlockKey: UNLOCK_KEY })],
-  services: [
-    web,
-    service({ id: 'stuck', updateStatus: { state: 'paused', targetSpecVersion: 1 } }),
-  ],
+  services: [web, service({ id: 'stuck', updateStatus: { state: 'paused' } })],
   stacks: [1, 2].map((revision) => stack({ id: `r${revision}`, revision, services: deployed })),
   secrets: [secret({ id: 'key', ...named('key') })],
   configs: [config({ id: 'key', ...named('key') })],
