@@ -181,6 +181,14 @@ test.each<[string, Partial<Exit>, string, string, string]>([
   expect(status).toMatchObject({ state, message, error, timestampMs: 9 })
 })
 
+test('a container that is lost with its runtime is no failure of its program', () => {
+  const exits = [anExit({ error: 'runtime lost' }), anExit({ exitCode: 1 })]
+
+  const unseen = exits.map((exit) => observeExit(at('running'), exit, 9).status.unseen)
+
+  expect(unseen).toEqual([true, false])
+})
+
 test('the error of a task that ran out of memory contains its limit', () => {
   const running = at('running')
   const limits = { ...emptyResources, memoryBytes: 16 * 1_048_576 }
@@ -356,12 +364,6 @@ test.each<[string, Container | undefined, boolean]>([
   const record = adoptRestored({ ...emptyKnownTask, task: task(), status, forgotten: false }, found)
 
   expect(record.status).toMatchObject({ state: 'failed', unseen })
-})
-
-test('a container that disappears while the daemon runs counts as failed', () => {
-  const { status } = observeExit(at('running'), anExit({ error: 'runtime lost' }), 9)
-
-  expect(status).toMatchObject({ state: 'failed', error: 'task: runtime lost', unseen: false })
 })
 
 test.each<[TaskState, Container | undefined, TaskState, string | undefined]>([

@@ -447,9 +447,7 @@ export function adopt(
   if (container?.state === 'exited') {
     const exit = container.exit ?? lostExit(record.task.id, wallMs)
     const started = afterStart(found, container, wallMs)
-    // An error text instead of an exit code means that nobody has observed the end of the
-    // container, because the daemon or the host was down.
-    return settleExit({ ...started, container: 'exited', exit }, wallMs, exit.error !== '')
+    return settleExit({ ...started, container: 'exited', exit }, wallMs)
   }
   if (wasStarted(record.status.state) || isFailing(record)) return failUnseen(found, wallMs)
   if (record.status.state !== 'ready' || container !== undefined) return found
@@ -647,7 +645,7 @@ function afterStop(record: TaskRecord, wallMs: number): TaskRecord {
  * If the task's container has ended, returns a record with the task's final state. This must only
  * be called when no operation is in progress.
  */
-function settleExit(record: TaskRecord, wallMs: number, unseen: boolean = false): TaskRecord {
+function settleExit(record: TaskRecord, wallMs: number): TaskRecord {
   const { exit } = record
   if (exit === undefined) return record
   const ended: TaskRecord = { ...record, container: 'exited', ending: undefined, exit: undefined }
@@ -660,7 +658,9 @@ function settleExit(record: TaskRecord, wallMs: number, unseen: boolean = false)
     state,
     error: isUnwanted ? '' : error,
     wallMs,
-    unseen: (failing?.unseen ?? unseen) && !isUnwanted,
+    // An error text instead of an exit code means that nobody has observed the end of the program,
+    // because the daemon, the host or the container runtime has failed.
+    unseen: (failing?.unseen ?? exit.error !== '') && !isUnwanted,
     isFenced: failing?.isFenced === true && !isUnwanted,
   })
 }
