@@ -66,6 +66,16 @@ test('later messages contain the differences to the previous one', () => {
   expect(set.next(store.view())).toBeUndefined()
 })
 
+test('a task that an update takes over is sent again, so that its agent limits the pull', () => {
+  const store = world()
+  const set = new AssignmentSet('n1', NO_NETWORKS)
+  set.next(store.view())
+
+  update(store, set, { ...assigned('t1'), madeByUpdate: true })
+
+  expect(set.next(store.view())?.updates).toMatchObject([{ id: 't1', madeByUpdate: true }])
+})
+
 test('a task that gets its node is new', () => {
   const store = world()
   const set = new AssignmentSet('n1', NO_NETWORKS)

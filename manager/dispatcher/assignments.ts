@@ -173,6 +173,7 @@ function isSameAssignment(a: Task, b: Task): boolean {
     a === b ||
     (a.desiredState === b.desiredState &&
       a.specVersion === b.specVersion &&
+      a.madeByUpdate === b.madeByUpdate &&
       isEqual(a.spec, b.spec) &&
       isEqual(a.endpoint, b.endpoint) &&
       isEqual(a.serviceAnnotations, b.serviceAnnotations))
