@@ -114,9 +114,13 @@ export class Orchestration {
    * the test itself must report when such a task is prepared.
    */
   isPreparing = true
-  #loops = new ControlLoops(newLoops())
+  readonly #newLoops: () => readonly Loop[]
+  #loops: ControlLoops
 
-  constructor(world: World, seed: number | string = 1) {
+  /** `loops` creates the control loops. A test can pass those of a real leader, with its scheduler. */
+  constructor(world: World, seed: number | string = 1, loops: () => readonly Loop[] = newLoops) {
+    this.#newLoops = loops
+    this.#loops = new ControlLoops(loops())
     this.store = storeWith(world)
     this.random = newSeededRandom(seed)
   }
@@ -186,7 +190,7 @@ export class Orchestration {
    * runs.
    */
   changeLeader(): void {
-    this.#loops = new ControlLoops(newLoops())
+    this.#loops = new ControlLoops(this.#newLoops())
   }
 
   write(changes: readonly Change[]): void {
@@ -200,7 +204,10 @@ export class Orchestration {
    */
   lookAtAll(): ReadonlyMap<string, Outcome> {
     return new Map(
-      newLoops().map(({ name, reconcile }) => [name, lookAtAll(reconcile, this.view, this.now)]),
+      this.#newLoops().map(({ name, reconcile }) => [
+        name,
+        lookAtAll(reconcile, this.view, this.now),
+      ]),
     )
   }
 

@@ -214,3 +214,13 @@ describe('progress', () => {
     ])
   })
 })
+
+test.each([
+  ['updating', undefined],
+  ['paused', { kind: 'failed', message: 'service update paused: why' }],
+])('the wait for a service that waits for another one and is %s', (State, end) => {
+  const WaitsFor = [{ Service: 'db', Condition: 'healthy' }]
+  const service = replicated(1, { WaitsFor, UpdateStatus: { State, Message: 'why' } })
+
+  expect(play(service, [[task(1, 'running')]]).end).toEqual(end)
+})

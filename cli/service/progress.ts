@@ -85,9 +85,10 @@ export const newWatch: Watch = {
  */
 export function progressOf(watch: Watch, sight: Sight, ref: string): Progress {
   const waits = describeWaits(sight.service)
-  if (waits !== '') return { watch, lines: new Map([['overall', waits]]), end: undefined }
-  if (at(sight.service, 'JobStatus') !== undefined) return jobProgressOf(watch, sight)
   const status = textAt(sight.service, 'UpdateStatus', 'State')
+  if (waits !== '' && status !== 'paused')
+    return { watch, lines: new Map([['overall', waits]]), end: undefined }
+  if (at(sight.service, 'JobStatus') !== undefined) return jobProgressOf(watch, sight)
   const attempts = observeAttempts(watch.attempts, sight, (task) => isDone(task, sight.service))
   const count = countTasks({ ...watch, attempts }, sight)
   const paused = /^(?:rollback_)?paused$/.test(status)

@@ -8,14 +8,21 @@
 import { SwarmError } from '../../lib/errors.ts'
 import { emptyGenericResource, type GenericResource } from '../../proto/gen/types.ts'
 
-/** The used resources of one kind: their number, and the names of those that have a name. */
-type Taken = { readonly count: number; readonly names: ReadonlySet<string> }
+type Taken = {
+  /** The number of used resources of one kind that have no name. */
+  readonly count: number
+  /**
+   * The number of tasks that have each named resource. Two tasks have the same one while an old task
+   * hands it over to its successor.
+   */
+  readonly names: ReadonlyMap<string, number>
+}
 
 /** The used generic resources of a node, by kind. */
 export type Claims = ReadonlyMap<string, Taken>
 
 export const NO_CLAIMS: Claims = new Map()
-const NO_NAMES: ReadonlySet<string> = new Set()
+const NO_NAMES: ReadonlyMap<string, number> = new Map()
 
 /**
  * The kind of a resource becomes part of the name of an environment variable,
@@ -130,10 +137,11 @@ export function withClaims(
   const changed = new Map(claims)
   for (const { kind, name, count } of given) {
     const before = changed.get(kind)
-    const names = new Set(before?.names)
-    if (name !== '' && sign === 1) names.add(name)
-    if (name !== '' && sign === -1) names.delete(name)
-    const after = { count: (before?.count ?? 0) + sign * count, names }
+    const names = new Map(before?.names)
+    const tasks = (names.get(name) ?? 0) + sign
+    if (name === '' || tasks === 0) names.delete(name)
+    else names.set(name, tasks)
+    const after = { count: (before?.count ?? 0) + (name === '' ? sign * count : 0), names }
     if (after.count === 0 && names.size === 0) changed.delete(kind)
     else changed.set(kind, after)
   }
@@ -144,11 +152,12 @@ function countLeft(kind: string, total: readonly GenericResource[], claims: Clai
   const taken = claims.get(kind) ?? { count: 0, names: NO_NAMES }
   const ofKind = total.filter((each) => each.kind === kind)
   const named = ofKind.filter(({ name }) => name !== '')
-  if (named.length === 0) return ofKind.reduce((sum, { count }) => sum + count, -taken.count)
+  const used = taken.count + taken.names.size
+  if (named.length === 0) return ofKind.reduce((sum, { count }) => sum + count, -used)
   // Tasks may still use named resources that were removed from the node's list. Such resources do
   // not reduce the number of free ones.
   const free = named.filter(({ name }) => !taken.names.has(name)).length
-  return free - (taken.count - taken.names.size)
+  return free - taken.count
 }
 
 function refusal(text: string, why: string): SwarmError {

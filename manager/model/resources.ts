@@ -37,6 +37,17 @@ export function subtractResources(left: Resources, right: Resources): Resources 
   }
 }
 
+/** Returns by how much each amount in `left` exceeds that in `right`. No amount is negative. */
+export function getExcess(left: Resources, right: Resources): Resources {
+  const { nanoCpus, memoryBytes, generic } = subtractResources(left, right)
+  return {
+    ...emptyResources,
+    nanoCpus: Math.max(0, nanoCpus),
+    memoryBytes: Math.max(0, memoryBytes),
+    generic: generic.filter(({ count }) => count > 0),
+  }
+}
+
 /** Returns whether the amounts in `wanted` are available. An amount of 0 is always available. */
 export function fitsResources(wanted: Resources, available: Resources): boolean {
   return (

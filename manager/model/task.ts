@@ -226,13 +226,21 @@ export function getState(task: Task): TaskState {
 }
 
 /**
- * Returns whether the task ended unobserved, because its daemon or its host stopped at the same
- * time. This does not count as a failure of the task. There is one exception: if the task's
- * predecessor ended in the same way, the task itself may be the reason why the daemon stops, so it
- * counts as failed. `before` contains the earlier tasks of the slot.
+ * Returns whether the task has failed because of its daemon, its host or the container runtime, and
+ * not because of its program.
+ */
+export function isUnseen(task: Task): boolean {
+  return getState(task) === 'failed' && task.status?.unseen === true
+}
+
+/**
+ * Returns whether the task ended unobserved (`isUnseen`), and its predecessor did not. Such a task
+ * is replaced without a delay, and is no failure of an update. If the predecessor ended in the same
+ * way, the task itself may be the reason why the daemon stops. `before` contains the earlier tasks
+ * of the slot.
  */
 export function wasUnseen(task: Task, before: readonly Task[]): boolean {
-  if (getState(task) !== 'failed' || task.status?.unseen !== true) return false
+  if (!isUnseen(task)) return false
   const replaced = before.find(({ id }) => id === task.replaces)
   return replaced?.specVersion !== task.specVersion || replaced.status?.unseen !== true
 }

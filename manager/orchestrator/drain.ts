@@ -187,7 +187,8 @@ function isToMakeRoom({ round, service }: Drain, task: Task, successor: Task): b
   return (
     isPrepared(successor) &&
     now >= successor.startAfterMs &&
-    !mayRunBeside(view, service, { before: task, after: successor })
+    (successor.takesRoomOf === task.id ||
+      !mayRunBeside(view, service, { before: task, after: successor }))
   )
 }
 

@@ -16,7 +16,7 @@ import { compareTaskState, isTerminal, isWanted } from '../../proto/task-state.t
 import { isMisplaced } from '../model/dirty.ts'
 import { isFenced } from '../model/disconnect.ts'
 import { isGlobal } from '../model/mode.ts'
-import { fitsResources, getReservations, subtractResources } from '../model/resources.ts'
+import { fitsResources, subtractResources } from '../model/resources.ts'
 import { compareAge, ENFORCED_MESSAGE, getState, withManagerState } from '../model/task.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
@@ -24,6 +24,7 @@ import { slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { countDisruptionsLeft, isLastAvailable } from './disruption.ts'
 import { isMoved } from './draining-tasks.ts'
+import { getNeeds } from './overlap.ts'
 import { type Look, NOTHING, newReconciler } from './reconciler.ts'
 import { replaceTask } from './restart.ts'
 import { endTasks, listSlotTasks, updateTask } from './slots.ts'
@@ -111,13 +112,16 @@ function lookAt(round: Round, nodeId: string, { budgets, waiting }: Memory): Loo
   if (node?.spec?.availability !== 'active' || node.description === undefined) return NOTHING
   let available = node.description.resources ?? emptyResources
   const rejected: Task[] = []
+  const allowed: Task[] = []
   for (const task of listHeld(round.view, node)) {
-    const reserved = getReservations(task)
+    const reserved = getNeeds(task, allowed)
     const service = round.view.services.get(task.serviceId)
     const isToEnd = service !== undefined && !isMoved(service) && isMisplaced(task, service, node)
     const isAllowed = !isToEnd && fitsResources(reserved, available)
-    if (isAllowed) available = subtractResources(available, reserved)
-    else if (service === undefined || budgets.take(service, task)) rejected.push(task)
+    if (isAllowed) {
+      available = subtractResources(available, reserved)
+      allowed.push(task)
+    } else if (service === undefined || budgets.take(service, task)) rejected.push(task)
     else waiting.set(service.id, (waiting.get(service.id) ?? new Set()).add(nodeId))
   }
   return {

@@ -1,18 +1,19 @@
 /**
  * Determines whether the old task of a slot must end before its successor can start. Usually there
- * is room for both tasks. If no node has room, the scheduler leaves the new task pending. The old
- * task then ends early if this helps, because its node could run the new task instead. The old task
- * may occupy a published port, resources, or the last place that the service may use on this node.
- * The result is computed from the node's tasks, so every leader gets the same one.
+ * is room for both tasks. If no node has room, the scheduler leaves the new task pending. The new
+ * task then takes the room of the old one (`handover.ts`), if their node could run it instead. The
+ * old task may occupy a published port, resources, or the last place that the service may use on
+ * this node. The result is computed from the node's tasks, so every leader gets the same one.
  */
 import { emptyNetwork, type Node, type Task } from '../../proto/gen/objects.ts'
-import { emptyResources } from '../../proto/gen/types.ts'
+import { emptyResources, type Resources } from '../../proto/gen/types.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { parseConstraints } from '../model/constraint.ts'
 import { findUnmetDemand, listNetworkDemands } from '../model/demands.ts'
+import { type Claims, fitsGeneric, NO_CLAIMS, withClaims } from '../model/generic-resources.ts'
 import { isNodeReady } from '../model/node.ts'
 import { hostPortsOf, isHolding } from '../model/reservations.ts'
-import { fitsResources, getReservations, subtractResources } from '../model/resources.ts'
+import { fitsResources, getExcess, getReservations, subtractResources } from '../model/resources.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { isUnplaced } from './slots.ts'
@@ -37,10 +38,48 @@ export function needsRoomOf(view: View, before: Task, after: Task): boolean {
   const node = view.nodes.get(before.nodeId)
   if (node === undefined || !isUnplaced(after) || !isHolding(before)) return false
   if (after.nodeId !== '' && after.nodeId !== node.id) return false
-  if (!isOpenTo(view, node, after)) return false
-  const placed = [...view.tasks.by('node', node.id)].filter(isHolding)
-  const others = placed.filter(({ id }) => id !== before.id)
-  return hasRoom(view, { node, others }, after) && !hasRoom(view, { node, others: placed }, after)
+  if (!isOpenTo(view, node, after) || waitsForRoom(view, before)) return false
+  const others = listOthers(view, before)
+  // An old task hands its room over to only one task at a time.
+  if (others.some(({ takesRoomOf }) => takesRoomOf === before.id)) return false
+  const all = [...others, before]
+  return hasRoom(view, { node, others }, after) && !hasRoom(view, { node, others: all }, after)
+}
+
+/** Returns whether the task must not start yet, because an old task still occupies its room. */
+export function waitsForRoom(view: View, { takesRoomOf }: Task): boolean {
+  const before = takesRoomOf === '' ? undefined : view.tasks.get(takesRoomOf)
+  return before !== undefined && isHolding(before)
+}
+
+/** Returns the other tasks that occupy resources on the node of this task. */
+export function listOthers(view: View, { id, nodeId }: Task): readonly Task[] {
+  return [...view.tasks.by('node', nodeId)].filter((task) => task.id !== id && isHolding(task))
+}
+
+/**
+ * Returns the resources that the task needs in addition to the tasks in `others`. If it takes the
+ * room of one of them, the two never run together, so it needs only what exceeds that room.
+ */
+export function getNeeds(task: Task, others: readonly Task[]): Resources {
+  const before = findPredecessor(task, others)
+  const reserved = getReservations(task)
+  return before === undefined ? reserved : getExcess(reserved, getReservations(before))
+}
+
+/** Returns the generic resources that these tasks of one node occupy. */
+export function listClaims(tasks: readonly Task[]): Claims {
+  return tasks.reduce((claims, task) => {
+    const named = task.assignedGeneric.filter(({ name }) => name !== '')
+    const counted = getNeeds(task, tasks).generic.filter(({ kind }) =>
+      task.assignedGeneric.some((each) => each.kind === kind && each.name === ''),
+    )
+    return withClaims(claims, [...named, ...counted], 1)
+  }, NO_CLAIMS)
+}
+
+function findPredecessor({ takesRoomOf }: Task, others: readonly Task[]): Task | undefined {
+  return takesRoomOf === '' ? undefined : others.find(({ id }) => id === takesRoomOf)
 }
 
 /**
@@ -80,11 +119,15 @@ function hasRoom(view: View, { node, others }: Candidate, task: Task): boolean {
   const ports = new Set(others.flatMap(hostPortsOf))
   if (hostPortsOf(task).some((port) => ports.has(port))) return false
   const total = node.description?.resources ?? emptyResources
-  const left = others.map(getReservations).reduce(subtractResources, total)
-  if (!fitsResources(getReservations(task), left)) return false
+  const left = others.map((other) => getNeeds(other, others)).reduce(subtractResources, total)
+  const reserved = getReservations(task)
+  if (!fitsResources(reserved, left)) return false
+  if (!fitsGeneric(reserved.generic, total.generic, listClaims(others))) return false
   const wanted = others.filter(({ desiredState }) => isWanted(desiredState))
   const maxReplicas = task.spec?.placement?.maxReplicas ?? 0
-  const replicas = wanted.filter(({ serviceId }) => serviceId === task.serviceId).length
+  const replicas = wanted.filter(
+    (other) => other.serviceId === task.serviceId && findPredecessor(other, wanted) === undefined,
+  ).length
   return (maxReplicas === 0 || replicas < maxReplicas) && mayBeBeside(view, wanted, task)
 }
 

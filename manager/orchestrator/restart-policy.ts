@@ -9,7 +9,7 @@ import type { Task } from '../../proto/gen/objects.ts'
 import { emptyRestartPolicy, type RestartPolicy } from '../../proto/gen/specs.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
 import { wasFenced } from '../model/disconnect.ts'
-import { getState, isJobTask, wasUnseen } from '../model/task.ts'
+import { getState, isJobTask, isUnseen } from '../model/task.ts'
 
 /**
  * Returns the maximum number of restarts that the policy permits. 0 means that there is no limit.
@@ -26,7 +26,7 @@ export function shouldRestart(task: Task, slot: readonly Task[], now: number): b
   const policy = task.spec?.restart ?? emptyRestartPolicy
   if (!meetsCondition(task, policy)) return false
   if (findDone(slot, task.jobIteration) !== undefined) return false
-  if (policy.maxAttempts === 0 || !endedByItself(task, slot)) return true
+  if (policy.maxAttempts === 0 || !endedByItself(task)) return true
   return countAttempts(task, slot, now) < policy.maxAttempts
 }
 
@@ -68,10 +68,10 @@ function meetsCondition(task: Task, policy: RestartPolicy): boolean {
  * Returns whether the program of the task ended by itself or could not start. The result is false
  * if the task ended because of a failure of its node, host or container runtime.
  */
-function endedByItself(task: Task, slot: readonly Task[]): boolean {
+function endedByItself(task: Task): boolean {
   const state = getState(task)
   const isEnd = isTerminal(state) && state !== 'shutdown' && state !== 'orphaned'
-  return isEnd && !wasFenced(task) && !wasUnseen(task, slot)
+  return isEnd && !wasFenced(task) && !isUnseen(task)
 }
 
 /**
@@ -121,7 +121,7 @@ function isOfSameSpec(task: Task, other: Task): boolean {
 export function isAttempt(task: Task, slot: readonly Task[]): boolean {
   if (task.replaces === '' || task.madeByUpdate || task.startAfterMs === 0) return false
   const replaced = slot.find(({ id }) => id === task.replaces)
-  return replaced?.startAfterMs !== task.startAfterMs || endedByItself(replaced, slot)
+  return replaced?.startAfterMs !== task.startAfterMs || endedByItself(replaced)
 }
 
 /**

@@ -8,6 +8,7 @@ import type { RestartPolicy, ServiceSpec } from '../../proto/gen/specs.ts'
 import type { TaskState } from '../../proto/gen/types.ts'
 import { node, type Part, service, storeWith, task } from '../../test/build.ts'
 import { lookAtAll, Orchestration } from '../../test/orchestration.ts'
+import { slotKey } from '../store/schema.ts'
 import { newRestartReconciler } from './restart.ts'
 
 const three = [node({ id: 'n1' }), node({ id: 'n2' }), node({ id: 'n3' })]
@@ -63,10 +64,34 @@ test.each(['replicated', 'global'] as const)(
 
     lose()
     expect(newest(world)).toMatchObject({ desiredState: 'running', startAfterMs: 0 })
+    const second = newest(world)
     lose()
-    expect(newest(world)).toMatchObject({ desiredState: 'ready', startAfterMs: world.now + 5_000 })
+    world.advance(4_999)
+    expect(newest(world).id).toBe(second.id)
+    world.advance(1)
+    expect(newest(world)).toMatchObject({ replaces: second.id, desiredState: 'running' })
   },
 )
+
+test.each<[string, Part<ServiceSpec>]>([
+  ['replicated service', {}],
+  ['global service', { mode: { kind: 'global', global: {} } }],
+])('power cuts in a row use no restart attempt of a %s', (_what, spec) => {
+  const world = running({ maxAttempts: 1 }, spec)
+  const countWanted = (): number =>
+    world.wantedOf('web').filter((each) => slotKey(each) === slotKey(newest(world))).length
+  const fail = (unseen: boolean): number => {
+    world.report(newest(world).id, 'failed', { unseen })
+    world.advance(5_000)
+    world.changeLeader()
+    return countWanted()
+  }
+
+  const cuts = Array.from({ length: 10 }, () => fail(true))
+
+  expect(cuts).toEqual(Array(10).fill(1))
+  expect([fail(false), fail(true), fail(true), fail(false)]).toEqual([1, 1, 1, 0])
+})
 
 test('the delay grows with each restart in a row, and an update begins anew', () => {
   const world = running({ delayMs: 1_000, maxDelayMs: 3_000 })

@@ -23,7 +23,7 @@ import { isKept, wasFenced } from '../model/disconnect.ts'
 import { isGlobal } from '../model/mode.ts'
 import { countRestarts, getRestartDelayMs } from '../model/restart-delay.ts'
 import { isHeldBack, versionFor } from '../model/start-order.ts'
-import { getState, newTask, wasEnforced, wasUnseen, withDesired } from '../model/task.ts'
+import { getState, isUnseen, newTask, wasEnforced, wasUnseen, withDesired } from '../model/task.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { slotKey } from '../store/schema.ts'
@@ -31,9 +31,10 @@ import type { View } from '../store/view.ts'
 import { isServing } from './disruption.ts'
 import { isLeaving, isMoved, mayRunBeside } from './draining-tasks.ts'
 import { findLostMs, getGiveUpMs } from './lost-tasks.ts'
+import { waitsForRoom } from './overlap.ts'
 import { isSlotKey, type Look, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
 import { shouldRestart } from './restart-policy.ts'
-import { lookAtMissing } from './returning-tasks.ts'
+import { isToBeUpdated, lookAtMissing } from './returning-tasks.ts'
 import {
   createTask,
   endTasks,
@@ -127,10 +128,8 @@ function lookAtSlot(round: Round, key: string): Look {
     if (loss === undefined) {
       const lostMs = findLostMs(round.view, task)
       if (lostMs !== undefined && lostMs > round.now) nextMs = earlier(nextMs, lostMs)
-    } else if (loss === 'ended' && isHeld(task) && round.now < task.startAfterMs)
-      // The task failed before it was allowed to start. It is replaced only when its restart delay
-      // is over. Otherwise the failed preparations would follow each other without any delay.
-      nextMs = earlier(nextMs, task.startAfterMs)
+    } else if (loss === 'ended' && round.now < getReplaceMs(round, slot, task))
+      nextMs = earlier(nextMs, getReplaceMs(round, slot, task))
     else {
       const replaced = replaceTask(round, slot, { task, loss })
       // The task is kept for now and has no successor, because its node may return. The slot must
@@ -149,6 +148,24 @@ function lookAtSlot(round: Round, key: string): Look {
   return { changes: promotion.changes, nextMs: earlier(nextMs, promotion.nextMs) }
 }
 
+/**
+ * Returns the cluster time from which a task that has ended is replaced. Usually this is at once,
+ * and the successor waits for the restart delay. There are two exceptions:
+ * - If the task failed before it was allowed to start, its own delay must be over. Otherwise the
+ *   failed preparations would follow each other without any delay.
+ * - If the task is the second in a row that ended with its host or runtime, the delay passes before
+ *   the successor is created. A successor with a delay of its own would count as a restart attempt.
+ */
+function getReplaceMs({ view, now }: Round, { tasks }: SlotView, task: Task): number {
+  if (isHeld(task)) return task.startAfterMs
+  const isDelayed = isUnseen(task) && !isOnDrained(view, task) && shouldRestart(task, tasks, now)
+  return isDelayed ? task.endedClusterMs + getRestartDelayMs(task) : 0
+}
+
+function isOnDrained(view: View, task: Task): boolean {
+  return view.nodes.get(task.nodeId)?.spec?.availability === 'drain'
+}
+
 function isHeld(task: Task): boolean {
   return task.desiredState === 'ready'
 }
@@ -159,7 +176,7 @@ function findLoss(view: View, task: Task, now: number): Loss | undefined {
   if (isTerminal(state)) return wasFenced(task) ? 'fenced' : 'ended'
   const lostMs = findLostMs(view, task)
   if (lostMs !== undefined) return lostMs <= now ? 'lost' : undefined
-  return view.nodes.get(task.nodeId)?.spec?.availability === 'drain' ? 'drained' : undefined
+  return isOnDrained(view, task) ? 'drained' : undefined
 }
 
 function findOwnLoss(
@@ -192,11 +209,10 @@ export function replaceTask(
   if (!isAllowed && isToBeKept) return []
   const isGivenUp = loss === 'ended' && isPreparedInVain(round.view, { service, tasks }, task)
   if (hasSuccessor || !isAllowed || isGivenUp) return [ended]
-  const isDrained =
-    loss === 'drained' || round.view.nodes.get(task.nodeId)?.spec?.availability === 'drain'
+  const isAttempt = loss === 'ended' && !isUnseen(task) && !isOnDrained(round.view, task)
   const isOfUpdate =
     task.madeByUpdate && !isTaskDirty(task, service, round.view.nodes.get(task.nodeId))
-  const delayedMs = loss === 'ended' && !isDrained ? round.now + getRestartDelayMs(task) : 0
+  const delayedMs = isAttempt ? round.now + getRestartDelayMs(task) : 0
   const version = versionFor(service, task)
   const successor = newTask(
     version,
@@ -248,7 +264,7 @@ function mayBeKept({ view, now }: Round, service: Service, task: Task): boolean 
     node !== undefined &&
     node.spec?.availability !== 'drain' &&
     now < getGiveUpMs(view, task) &&
-    !isTaskDirty(task, service, node)
+    !isToBeUpdated(task, service, node)
   )
 }
 
@@ -286,6 +302,7 @@ function lookAtHeld(round: Round, { service, tasks }: SlotView): Look {
   const running = tasks.filter((task) => task.desiredState === 'running' && !isMissing(task))
   if (running.some((task) => !isDirty(task) && !isLeaving(round.view, service, task)))
     return { changes: endTasks([held], 'shutdown', round.now) }
+  if (waitsForRoom(round.view, held)) return NOTHING
   // Some services permit an old task to continue until the new one is running. The new task may
   // then start beside the old one, but only if its node has already prepared it.
   const isLetBe = (task: Task): boolean =>

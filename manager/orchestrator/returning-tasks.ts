@@ -11,11 +11,13 @@
  *                                    └────────────────────────────────────▶ shutdown
  */
 import { SECOND_MS } from '../../lib/clock.ts'
-import type { Service, Task } from '../../proto/gen/objects.ts'
+import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
 import { isTaskDirty, matchesPlacement } from '../model/dirty.ts'
 import { isKept } from '../model/disconnect.ts'
+import { isWaiting } from '../model/start-order.ts'
 import { getState } from '../model/task.ts'
+import { findCurrentStatus, isPaused } from '../model/update-status.ts'
 import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
 import { getGiveUpMs } from './lost-tasks.ts'
@@ -57,7 +59,7 @@ function decideFate(
 ): 'kept' | 'given-up' | number {
   const node = view.nodes.get(task.nodeId)
   if (node === undefined || !isKept(task) || isTerminal(getState(task))) return 'given-up'
-  if (isTaskDirty(task, service, node)) return 'given-up'
+  if (isToBeUpdated(task, service, node)) return 'given-up'
   switch (node.status?.state) {
     case 'down': {
       const giveUpMs = getGiveUpMs(view, task)
@@ -72,6 +74,16 @@ function decideFate(
     default:
       return Number.POSITIVE_INFINITY
   }
+}
+
+/**
+ * Returns whether the task is outdated and an update is going to replace it anyway. While the update
+ * is paused or waits for other services, tasks with the new spec may be unable to start. The
+ * outdated task is then still needed.
+ */
+export function isToBeUpdated(task: Task, service: Service, node: Node): boolean {
+  const isHalted = isWaiting(service) || isPaused(findCurrentStatus(service))
+  return !isHalted && isTaskDirty(task, service, node)
 }
 
 /**

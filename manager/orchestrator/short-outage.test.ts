@@ -4,6 +4,7 @@
  * replacements end. This is the default for all services.
  */
 import { expect, test } from 'vitest'
+import { defined } from '../../lib/assert.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import { node, type Part, service } from '../../test/build.ts'
@@ -110,6 +111,24 @@ test('a task that ended with the power of its host does not get its slot back', 
   expect(world.wantedOf('web')).toMatchObject([
     { replaces: task?.id, status: { state: 'running' } },
   ])
+})
+
+test('an old task survives an outage while its update to a missing image is paused', () => {
+  const world = running()
+  const before = world.wantedOf('web')
+  const { nodeId = '' } = before[0] ?? {}
+  const { spec } = service({ id: 'web', spec: { task: { container: { image: 'typo' } } } })
+  world.isPreparing = false
+  world.setSpec('web', defined(spec, 'web has a spec'))
+  world.report(world.tasksOf('web').at(-1)?.id ?? '', 'rejected')
+
+  world.turnNode(nodeId, 'down')
+  world.advance(20_000)
+  world.turnNode(nodeId, 'ready')
+  world.advance(SETTLE_MS)
+
+  expect(world.getService('web').updateStatus?.state).toBe('paused')
+  expect(idsOf(world.wantedOf('web'))).toEqual(idsOf(before))
 })
 
 test('a replacement that finds no other node ends when the node returns', () => {

@@ -175,6 +175,70 @@ describe('an update that waits', () => {
     expect(world.getService('web').waitsFor).toEqual(['migrate'])
   })
 
+  /** Changes the job `migrate` and the service `web`, which waits for it. */
+  const migrate = (web: Part<ServiceSpec> = {}): Orchestration => {
+    const world = newWorld({
+      migrate: { mode: JOB, task: { restart: { condition: 'none' } } },
+      web: { ...web, dependencies: [on('migrate', { condition: 'completed' })] },
+    })
+    world.report(newest(world, 'migrate').id, 'complete')
+    run(world, 'web')
+    change(world, 'migrate', 'v2')
+    change(world, 'web', 'v2')
+    return world
+  }
+
+  test.each([
+    ['pause', 'paused'],
+    ['continue', 'paused'],
+    ['rollback', 'rolled back'],
+  ] as const)('ends with the reason if the migration fails for good: %s', (failureAction, end) => {
+    const world = migrate({ update: { failureAction } })
+    const old = newest(world, 'web')
+    const failed = newest(world, 'migrate')
+    expect(messageOf(world, 'web')).toBe('update waits for migrate to complete')
+
+    world.report(failed.id, 'failed', { error: 'task: non-zero exit (1)' })
+
+    expect(messageOf(world, 'web')).toBe(
+      `update ${end} due to its dependencies: task ${failed.id} of service migrate has failed: task: non-zero exit (1)`,
+    )
+    expect(world.wantedOf('web')).toEqual([old])
+  })
+
+  test('is paused after ten minutes, and continues when the migration completes', () => {
+    const world = migrate({ update: { failureAction: 'rollback' } })
+    world.advance(599_999)
+    expect(world.getService('web').updateStatus?.state).toBe('updating')
+    world.changeLeader()
+    world.advance(1)
+    expect(messageOf(world, 'web')).toBe(
+      'update paused due to its dependencies: it still waits for migrate to complete',
+    )
+
+    world.report(newest(world, 'migrate').id, 'complete')
+
+    expect(messageOf(world, 'web')).toBe('update in progress')
+    expect(newest(world, 'web').spec?.container?.image).toBe('v2')
+  })
+
+  test('is paused if an update in its chain of dependencies is paused', () => {
+    const world = newWorld({
+      db: {},
+      api: { dependencies: [on('db')] },
+      web: { dependencies: [on('api')] },
+    })
+    for (const id of ['db', 'api', 'web']) run(world, id)
+    world.isPreparing = false
+    for (const id of ['db', 'api', 'web']) change(world, id, 'v2')
+
+    world.report(newest(world, 'db').id, 'rejected')
+
+    expect(messageOf(world, 'web')).toBe(
+      'update paused due to its dependencies: the update of service db is paused',
+    )
+  })
+
   test('replaces tasks that have never been allowed to start', () => {
     const world = newWorld({ db: {}, web: { dependencies: [on('db')] } })
     change(world, 'web', 'v2')
@@ -241,6 +305,10 @@ function run(world: Orchestration, id: string): void {
 
 function newest(world: Orchestration, id: string): Task {
   return defined(world.tasksOf(id).at(-1), 'the service has a task')
+}
+
+function messageOf(world: Orchestration, id: string): string | undefined {
+  return world.getService(id).updateStatus?.message
 }
 
 function desiredOf(world: Orchestration, id: string): readonly string[] {

@@ -47,8 +47,18 @@ export function newStartOrderReconciler(): Reconcile {
 /** Returns the ids of changed services, and of those that wait if a change may concern them. */
 function listTouched({ view, changed }: Round, waiting: ReadonlySet<string>): Iterable<string> {
   if (changed.all) return [...view.services.list()].map((service) => service.id)
-  const ids = new Set(changed.ids.services)
-  if (waiting.size === 0) return ids
+  return new Set([...changed.ids.services, ...listConcerned({ view, changed }, waiting)])
+}
+
+/**
+ * `waiting` contains the ids of services that wait for other services. Returns those of them that
+ * the recent changes may concern.
+ */
+export function listConcerned(
+  { view, changed }: Pick<Round, 'view' | 'changed'>,
+  waiting: ReadonlySet<string>,
+): Iterable<string> {
+  if (waiting.size === 0) return []
   // After a change of services or nodes, all services that wait for another one are checked,
   // because it is not known which of them are affected. A removed service can no longer be found by
   // its name, and a changed node can concern any global service.
@@ -59,7 +69,7 @@ function listTouched({ view, changed }: Round, waiting: ReadonlySet<string>): It
       changedIds.has(findByName(view, name)?.id),
     )
   // All of them are checked, because they can wait for each other.
-  return isVague || [...waiting].some(isAwaited) ? new Set([...ids, ...waiting]) : ids
+  return isVague || [...waiting].some(isAwaited) ? waiting : []
 }
 
 function lookAt(round: Round, service: Service): Look {
@@ -74,7 +84,7 @@ function lookAt(round: Round, service: Service): Look {
   return { changes: [{ kind: 'update', table: 'services', object }] }
 }
 
-function findByName(view: View, name: string): Service | undefined {
+export function findByName(view: View, name: string): Service | undefined {
   const [service] = view.services.by('name', nameKey(name))
   return service
 }
@@ -131,7 +141,7 @@ function isChecked(task: Task): boolean {
  * settings of a job can change although the job does not run again, for example when a secret is
  * replaced. Its last run then still counts.
  */
-function newCurrentTest({ view }: Round, service: Service): (task: Task) => boolean {
+export function newCurrentTest({ view }: Round, service: Service): (task: Task) => boolean {
   if (isJob(service)) return (task) => !isOfOldIteration(task, service)
   const isDirty = newDirtyTest(service, (id) => view.nodes.get(id))
   return (task) => !isDirty(task)

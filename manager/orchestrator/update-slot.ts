@@ -4,7 +4,8 @@
  * image and checks volumes, secrets and devices. With stop-first, the old task then ends before the
  * new one starts. With start-first, the old task ends when the new one is running. If a task only
  * moves because the service's constraints have changed, it is always replaced start-first. If no
- * node has room for both tasks (`overlap.ts`), the old task ends before the new one is prepared.
+ * node has room for both tasks, the new one is prepared on the node of the old one, and the slot is
+ * replaced stop-first (`handover.ts`).
  *
  * An update replaces `parallelism` slots at the same time. In this diagram, it has that many
  * workers, and each worker replaces one slot at a time:
@@ -46,6 +47,7 @@ import {
   type Slot,
   updateTask,
 } from './slots.ts'
+import { findRetryEndMs } from './update-stall.ts'
 
 /**
  * The state of a slot in an update:
@@ -55,8 +57,8 @@ import {
  * - `due`: the slot must be replaced, and waits until the parallelism of the update permits it.
  * - `waiting`: the old task continues until the new one is prepared, or with start-first until the
  *   new one is running.
- * - `prepared`: the old task ends next, because the new one could start at once or needs the old
- *   one's room.
+ * - `prepared`: the old task ends next, because the new one could start at once. If the new task
+ *   has no node and needs the old one's room, it is assigned to the old one's node instead.
  * - `postponed`: the node of the old task is temporarily away, so the old task cannot be stopped.
  * - `left`: the new task cannot run, so the old task continues.
  */
@@ -94,7 +96,7 @@ export type SlotWork = SlotTasks & {
   /** Whether a task of the slot is running. */
   readonly isServing: boolean
   /**
-   * The slot's new task, if it has waited for a long time because no node has room for it, while an
+   * The slot's new task, if it has found no node or could not be prepared for a long time, while an
    * old task is still running. Otherwise undefined.
    */
   readonly hopeless: Task | undefined
@@ -133,8 +135,8 @@ export function assessSlot(slot: Slot, context: SlotContext): SlotWork {
   const left = { ...tasks, old }
   if (keep === undefined) return { ...work, kind: kindWithoutNext(left, context), surplus, old }
   const kind = kindWithNext(left, keep, view)
-  const isHopeless =
-    kind === 'waiting' && tasks.isOldUp && isUnplaced(keep) && now >= getHopelessMs(keep)
+  const hopelessMs = isUnplaced(keep) ? getHopelessMs(keep) : findRetryEndMs(view, keep)
+  const isHopeless = kind === 'waiting' && tasks.isOldUp && now >= (hopelessMs ?? Infinity)
   return { ...work, kind, surplus, old, hopeless: isHopeless ? keep : undefined }
 }
 
@@ -145,7 +147,9 @@ function describeTasks(
 ): SlotTasks {
   const isOldUp = (keep === undefined || getState(keep) !== 'running') && isAnyUp(view, old)
   const isMakingRoom =
-    isOldUp && keep !== undefined && old.some((task) => needsRoomOf(view, task, keep))
+    isOldUp &&
+    keep !== undefined &&
+    old.some((task) => keep.takesRoomOf === task.id || needsRoomOf(view, task, keep))
   return {
     ...{ slot, keep, old, isOldUp, isMakingRoom },
     made: slot.tasks.filter((task) => task.madeByUpdate && !isDirty(task)),
@@ -275,7 +279,9 @@ function getBusyMs(tasks: SlotTasks, { round, config }: SlotContext): number {
     const upMs = task.runningClusterMs || (isUnlucky ? 0 : task.endedClusterMs)
     if (upMs > 0) return Math.max(busyMs, upMs + config.delayMs)
     if (isUnplaced(task)) return Math.max(busyMs, getUnplacedMs(tasks, task, round.view))
-    return isWanted(task.desiredState) ? Number.POSITIVE_INFINITY : busyMs
+    if (!isWanted(task.desiredState)) return busyMs
+    const retryEndMs = tasks.isOldUp ? findRetryEndMs(round.view, task) : undefined
+    return Math.max(busyMs, retryEndMs ?? Number.POSITIVE_INFINITY)
   }, freeMs)
 }
 

@@ -4,7 +4,8 @@
  * number until `delay` has passed. The whole state of an update is stored in the service's update
  * status and in its tasks (`update-slot.ts`), so a new leader can continue the update at any point.
  * The restart reconciler allows new tasks to start and replaces failed ones. `update-failures.ts`
- * decides whether there are too many failures.
+ * decides whether there are too many failures. `update-stall.ts` and `update-dependencies.ts` limit
+ * how long an update waits for other slots and other services.
  *
  * A paused update does nothing until the spec changes. A rollback is an update to the previous
  * spec. It uses that spec's settings for rollbacks, and a failed rollback is not rolled back again.
@@ -36,10 +37,13 @@ import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { countDisruptionsLeft } from './disruption.ts'
 import { mayStart } from './global.ts'
+import { Handovers, needsHandover } from './handover.ts'
 import { type Look, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
 import { endTasks, isFilled, listSlots } from './slots.ts'
+import { listConcerned } from './start-order.ts'
 import { earlier } from './timers.ts'
 import { chooseSlots, getSettledMs, listUnused } from './update-choice.ts'
+import { assessWait, isWaitOver } from './update-dependencies.ts'
 import {
   assessRoom,
   countFailures,
@@ -49,6 +53,7 @@ import {
   type Update,
 } from './update-failures.ts'
 import { assessSlot, replaceInSlot, type SlotWork } from './update-slot.ts'
+import { findStall } from './update-stall.ts'
 
 /** The default settings of an update, which are the same as in Docker Swarm. */
 export const DEFAULT_UPDATE: UpdateConfig = {
@@ -57,10 +62,22 @@ export const DEFAULT_UPDATE: UpdateConfig = {
   monitorMs: 5 * SECOND_MS,
 }
 
+/** What the reconciler keeps besides the store. A new leader computes it again in its first run. */
+type Memory = {
+  /** The ids of the services whose updates wait for other services. */
+  readonly waiting: Set<string>
+  readonly handovers: Handovers
+}
+
 export function newUpdateReconciler(): Reconcile {
+  const memory: Memory = { waiting: new Set(), handovers: new Handovers() }
   return newReconciler({
-    listTouched,
-    lookAt,
+    listTouched: (round) => {
+      if (round.changed.all) memory.waiting.clear()
+      memory.handovers.begin()
+      return [...listTouched(round), ...listConcerned(round, memory.waiting)]
+    },
+    lookAt: (round, serviceId) => lookAt(round, serviceId, memory),
     subjectOf: serviceOfKey,
     keysPerRound: 10,
   })
@@ -84,10 +101,12 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   return ids
 }
 
-function lookAt(round: Round, serviceId: string): Look {
+function lookAt(round: Round, serviceId: string, { waiting, handovers }: Memory): Look {
+  waiting.delete(serviceId)
   const service = round.view.services.get(serviceId)
   // Jobs are not updated slot by slot. A changed job runs again as a whole.
   if (service === undefined || isJob(service)) return NOTHING
+  if (isWaitOver(service)) return { changes: [updateService(service, undefined)] }
   const status = findCurrentStatus(service)
   if (isPaused(status)) return NOTHING
   // If tasks become outdated after a completed rollback, a new update begins. It does not continue
@@ -96,8 +115,11 @@ function lookAt(round: Round, serviceId: string): Look {
   const running = isGoing ? status : beginStatus(round, service)
   const config = findUpdateConfig({ ...service, updateStatus: running }) ?? DEFAULT_UPDATE
   const update = { service, status: running, config, works: assessSlots(round, service, config) }
-  if (isWaiting(service)) return lookAtWaiting(round, update)
-  if (!update.works.every(isUpToDate)) return lookAtWork(round, update)
+  if (isWaiting(service)) {
+    waiting.add(serviceId)
+    return lookAtWaiting(round, update)
+  }
+  if (!update.works.every(isUpToDate)) return lookAtWork(round, update, handovers)
   const look = isGoing ? lookAtEnd(round, update) : forgetStale(service)
   return { ...look, changes: [...look.changes, ...endSurplus(update, round.now)] }
 }
@@ -107,7 +129,8 @@ function lookAt(round: Round, serviceId: string): Look {
  * replaced yet. Only old tasks that were never allowed to start are replaced now, so that they get
  * the current spec.
  */
-function lookAtWaiting(round: Round, { service, works }: Update): Look {
+function lookAtWaiting(round: Round, update: Update): Look {
+  const { service, status, works } = update
   const idle = works.filter(
     ({ kind, old, isOldUp }) =>
       kind === 'due' &&
@@ -115,7 +138,13 @@ function lookAtWaiting(round: Round, { service, works }: Update): Look {
       old.length > 0 &&
       old.every((task) => isHeldBack(service, task)),
   )
-  return { changes: idle.flatMap((work) => replaceInSlot(work, { round, service })) }
+  const changes = idle.flatMap((work) => replaceInSlot(work, { round, service }))
+  // A service that has never started has no update. It waits without a time limit.
+  if (changes.length > 0 || service.startedSpecVersion === 0) return { changes }
+  const wait = assessWait(round, service, status)
+  if (wait.kind === 'failed') return endEarly(round, update, { status, cause: wait.cause })
+  const nextMs = wait.kind === 'waiting' ? wait.untilMs : undefined
+  return { changes: statusChanges(service, wait.status), nextMs }
 }
 
 /**
@@ -174,18 +203,27 @@ function assessSlots(round: Round, service: Service, config: UpdateConfig): read
  * Starts and continues the replacement of outdated slots as far as the parallelism, the disruption
  * budget and earlier failures permit.
  */
-function lookAtWork(round: Round, update: Update): Look {
+function lookAtWork(round: Round, update: Update, handovers: Handovers): Look {
   const { service, config, works } = update
   const { status, end } = countFailures({ ...update.status, convergedClusterMs: 0 }, update)
-  if (end !== undefined) return endEarly(round, update, end)
+  if (end !== undefined) return endByTask(round, update, end)
   const budget = countDisruptionsLeft(round, service)
   const room = assessRoom(round.now, { ...update, status })
   if (room.culprit !== undefined)
-    return endEarly(round, update, { status, taskId: room.culprit.id })
+    return endByTask(round, update, { status, taskId: room.culprit.id })
   const chosen = chooseSlots(works, { config, now: round.now, budget, room })
   const isStuck = chosen.length === 0 && budget <= 0 && config.failureAction !== 'continue'
   const culprit = isStuck ? findLasting(works, service) : undefined
-  if (culprit !== undefined) return endEarly(round, update, { status, taskId: culprit.id })
+  if (culprit !== undefined) return endByTask(round, update, { status, taskId: culprit.id })
+  const isLimited = chosen.length === 0 && Math.min(budget, room.left) <= 0
+  const stall = isLimited ? findStall(round, update) : undefined
+  if (stall !== undefined && stall.atMs <= round.now) {
+    const limit = budget <= 0 ? 'the disruption budget' : 'its failure ratio'
+    return endEarly(round, update, { status, cause: `due to ${limit}: ${stall.reason}` })
+  }
+  const steps = chosen.map((work) =>
+    needsHandover(work) ? handovers.handOver(round, work) : replaceInSlot(work, { round, service }),
+  )
   const isBlocked = ({ isServing, mayOverlap }: SlotWork): boolean =>
     budget <= 0 && isServing && !mayOverlap
   const unused = works
@@ -196,9 +234,11 @@ function lookAtWork(round: Round, update: Update): Look {
       ...statusChanges(service, { ...status, message: describeProgress(status, works) }),
       ...endSurplus(update, round.now),
       ...endTasks(unused, 'shutdown', round.now),
-      ...chosen.flatMap((work) => replaceInSlot(work, { round, service })),
+      ...steps.flatMap((changes) => changes ?? []),
     ],
-    nextMs: getNextMs(works, round.now, room.nextMs),
+    nextMs: steps.includes(undefined)
+      ? round.now
+      : getNextMs(works, round.now, earlier(room.nextMs, stall?.atMs)),
   }
 }
 
@@ -210,17 +250,17 @@ function lookAtWork(round: Round, update: Update): Look {
 function getNextMs(
   works: readonly SlotWork[],
   now: number,
-  roomMs: number | undefined,
+  limitMs: number | undefined,
 ): number | undefined {
   const isCrowded = works.some(({ isMakingRoom }) => isMakingRoom)
   return [...works.map(({ busyUntilMs }) => busyUntilMs), isCrowded ? getSettledMs(works) : 0]
     .filter((atMs) => atMs > now && Number.isFinite(atMs))
-    .reduce<number | undefined>(earlier, roomMs)
+    .reduce<number | undefined>(earlier, limitMs)
 }
 
 /**
- * Returns the message for the update status. If an old task has to end before its successor is
- * prepared, the message says so.
+ * Returns the message for the update status. If an old task has to end first because its successor
+ * needs its room, the message says so.
  */
 function describeProgress({ message }: UpdateStatus, works: readonly SlotWork[]): string {
   const isNew = !message.endsWith(MAKING_ROOM) && works.some(({ isMakingRoom }) => isMakingRoom)
@@ -237,7 +277,7 @@ const MAKING_ROOM =
 function lookAtEnd(round: Round, update: Update): Look {
   const { service, config, works } = update
   const { status, end } = countFailures(update.status, update)
-  if (end !== undefined) return endEarly(round, update, end)
+  if (end !== undefined) return endByTask(round, update, end)
   if (works.some((work) => work.busyUntilMs === Infinity))
     return { changes: statusChanges(service, { ...status, convergedClusterMs: 0 }) }
   const convergedClusterMs = status.convergedClusterMs || round.now
@@ -272,12 +312,21 @@ function describeLeft(works: readonly SlotWork[]): string {
   return `, but ${tasks} on: ${reason}`
 }
 
-/**
- * Ends an update with too many failures. The service is rolled back if its spec requests this and
- * if its previous spec can still be used. Otherwise the update is paused.
- */
-function endEarly(round: Round, { service, works }: Update, { status, taskId }: EarlyEnd): Look {
+/** Ends an update with too many failures, and names the last failed task as the cause. */
+function endByTask(round: Round, update: Update, { status, taskId }: EarlyEnd): Look {
   const cause = `due to failure or early termination of task ${taskId}${findReason(round, taskId)}`
+  return endEarly(round, update, { status, cause })
+}
+
+/**
+ * Ends an update that has failed. The service is rolled back if its spec requests this and if its
+ * previous spec can still be used. Otherwise the update is paused.
+ */
+function endEarly(
+  round: Round,
+  { service, works }: Update,
+  { status, cause }: { readonly status: UpdateStatus; readonly cause: string },
+): Look {
   const pause = (state: 'paused' | 'rollback-paused', message: string): Look => {
     const unused = works.flatMap((work) => listUnused(work, { isBlocked: true, now: round.now }))
     return {

@@ -2,7 +2,7 @@
  * Tests how three hosts exchange images. An image that was built or loaded on one host runs on all
  * of them. A registry sends each image only once. Tasks can start with images from other hosts while
  * the registry is down. A private image is sent only to a node with a task that has credentials for
- * it. The registry runs on the first host.
+ * it. An update with expired credentials stops no task. The registry runs on the first host.
  */
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -19,11 +19,12 @@ import {
   imageFile,
   pushImage,
 } from '../../deploy/quickstart/image.ts'
-import { type Cluster, IMAGE, openCluster } from './cluster.ts'
+import { asJson, type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { REGISTRY_USER } from './image-host.ts'
 
 const PORT = 5_000
 const PRIVATE_PORT = 5_001
+const EXPIRING_PORT = 5_002
 const WAIT_MS = 60_000
 const run = promisify(execFile)
 
@@ -209,4 +210,39 @@ test('a node gets a private image only for a task with credentials', async () =>
   for (const child of registries.splice(0)) child.kill('SIGKILL')
   await create('friend', pinned, '--with-registry-auth', ...on('h3'))
   await cluster.untilRunning(first, 'friend', 1)
+})
+
+test('an update with expired credentials leaves a task with a host port running', async () => {
+  const htpasswd = join(cluster.state.place.folder, 'expiring')
+  writeFileSync(htpasswd, REGISTRY_USER.htpasswd)
+  await startRegistry(EXPIRING_PORT, `auth: {htpasswd: {realm: locked, path: ${htpasswd}}}`)
+  const registry = `${first.address}:${EXPIRING_PORT}`
+  const { name: user, password, next } = REGISTRY_USER
+  const authorization = `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`
+  for (const name of ['night:1', 'night:2'])
+    await pushImage(`http://${registry}`, newImage(name), authorization)
+  await docker(first, 'login', '-u', user, '-p', password, registry)
+  const port = ['--publish', 'published=8300,target=80,mode=host']
+  const place = ['--constraint', 'node.hostname==h2', '--update-order', 'start-first']
+  await create('night', `${registry}/night:1`, '--with-registry-auth', ...port, ...place)
+  const [old] = await cluster.untilRunning(first, 'night', 1)
+  const update = (...args: readonly string[]): Promise<string> =>
+    docker(first, 'service', 'update', '-d', '--image', `${registry}/night:2`, ...args, 'night')
+
+  writeFileSync(htpasswd, next.htpasswd)
+  await update()
+  const message = await waitFor('the update to be paused', WAIT_MS, async () => {
+    const service = asJson(await cluster.call(first, 'GET', '/services/night'))
+    const status = asJson(service['UpdateStatus'] ?? {})
+    return status['State'] === 'paused' ? status['Message'] : undefined
+  })
+  expect(message).toContain('the registry refused the credentials')
+  expect(await cluster.untilRunning(first, 'night', 1)).toMatchObject([{ id: old?.id }])
+
+  await docker(first, 'login', '-u', user, '-p', next.password, registry)
+  await update('--with-registry-auth')
+  await waitFor('the new task to run', WAIT_MS, async () => {
+    const tasks = await cluster.listTasks(first, 'night')
+    return tasks.find(({ id, state }) => id !== old?.id && state === 'running')
+  })
 })

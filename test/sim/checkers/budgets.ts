@@ -2,15 +2,17 @@
  * Checks disruption budgets (docs/task-model.md), which limit how many slots of a service may be
  * without a running task. No log entry may stop tasks in more slots than the budget still allows.
  * Some services start new tasks before they stop old ones. Their slots must always have a running
- * task, unless a drain has reached its deadline. A log entry may contain several consecutive
+ * task, unless a drain has reached its deadline. An update must not stop a running task before its
+ * successor is prepared. A log entry may contain several consecutive
  * changes, and the checker sees only the state before and after all of them. So it counts only
  * slots that certainly had no running task.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Service, Task } from '../../../proto/gen/objects.ts'
-import { isUnplaced, slotOf } from './slots.ts'
+import { TaskStateNumber } from '../../../proto/gen/types.ts'
+import { isUnplaced, mustLeave, slotOf } from './slots.ts'
 import type { Step, StepChecker } from './step.ts'
-import { isMissing, isWanted, stateOf } from './task-facts.ts'
+import { isFenced, isMissing, isWanted, stateOf } from './task-facts.ts'
 
 export class BudgetChecker implements StepChecker {
   /**
@@ -25,6 +27,7 @@ export class BudgetChecker implements StepChecker {
     for (const { before, after } of step.tasks) {
       if (before === undefined || !isTakenDown(step, before, after)) continue
       if (after !== undefined && isRejected(after) && this.#restored.has(after.id)) continue
+      if (after !== undefined) yield* checkPrepared(step, after)
       const slots = taken.get(before.serviceId) ?? new Set()
       taken.set(before.serviceId, slots.add(slotOf(before)))
     }
@@ -34,6 +37,28 @@ export class BudgetChecker implements StepChecker {
   restored(view: View): void {
     for (const { id } of view.tasks.list()) this.#restored.add(id)
   }
+}
+
+/**
+ * Checks a task that was the last running one of its slot and was told to end. If an update is
+ * replacing it, a successor must have been prepared. Tasks that must leave their node are left out,
+ * and so are fenced tasks, which the enforcer ends in the same way. Before cluster version 3, a task
+ * also ends first if its successor needs its room.
+ */
+function* checkPrepared({ before, after }: Step, old: Task): Iterable<string> {
+  const [cluster] = before.clusters.list()
+  if ((cluster?.clusterVersion ?? 3) < 3 || isRejected(old) || isFenced(old)) return
+  if (mustLeave(before, old) || mustLeave(after, old)) return
+  const others = [...after.tasks.by('slot', slotOf(old))].filter(({ id }) => id !== old.id)
+  const next = others.find((task) => task.madeByUpdate && isWanted(task))
+  const isPrepared = others.some((task) => {
+    const was = before.tasks.get(task.id)
+    return (
+      was !== undefined && isWanted(was) && TaskStateNumber[stateOf(task)] >= TaskStateNumber.ready
+    )
+  })
+  if (next !== undefined && !isPrepared)
+    yield `T8: task ${old.id} is stopped for ${next.id}, which is ${stateOf(next)} and not prepared`
 }
 
 function* checkService(
@@ -67,6 +92,7 @@ function isCrowded({ before, after }: Pick<Step, 'before' | 'after'>, slot: stri
   return [...after.tasks.by('slot', slot)].some((task) => {
     const was = before.tasks.get(task.id)
     const isInItsRoom = ended.some(({ nodeId }) => nodeId === task.nodeId)
+    if (ended.some(({ id }) => id === task.takesRoomOf)) return true
     return isWanted(task) && (isUnplaced(task) || (was ? isUnplaced(was) : isInItsRoom))
   })
 }

@@ -1,14 +1,15 @@
 /**
  * Checks generic resources, such as GPUs (rule T4 in docs/simulator.md). Each placed task must get
  * as many as it requests, and its node must have them. If the resources have names, no two tasks on
- * a node may use the same one. The checker adds up the resources of the node's tasks without the
- * scheduler's code.
+ * a node may use the same one, unless one task waits for the room of the other (`places.ts`). The
+ * checker adds up the resources of the node's tasks without the scheduler's code.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Node, Task } from '../../../proto/gen/objects.ts'
 import type { GenericResource } from '../../../proto/gen/types.ts'
+import { listPlaced, sumNeeds } from './places.ts'
 import type { Step, StepChecker } from './step.ts'
-import { isPlaced } from './task-facts.ts'
+import { isPlaced, shareRoom } from './task-facts.ts'
 
 export class GenericChecker implements StepChecker {
   *check(step: Step): Iterable<string> {
@@ -36,10 +37,11 @@ function* checkGiven({ before, after }: Step, task: Task): Iterable<string> {
   for (const { kind, name } of task.assignedGeneric)
     if (name !== '' && !total.some((each) => each.kind === kind && each.name === name))
       yield `T4: task ${task.id} was given ${kind} ${name}, which node ${node.id} does not have`
-  for (const other of listHolding(after, task.nodeId)) {
+  for (const other of listPlaced(after, task.nodeId)) {
     const twice = task.assignedGeneric.find(
       ({ kind, name }) =>
         other.id !== task.id &&
+        !shareRoom(task, other) &&
         name !== '' &&
         other.assignedGeneric.some((each) => each.kind === kind && each.name === name),
     )
@@ -66,14 +68,7 @@ function listWanted(task: Task): readonly GenericResource[] {
 }
 
 function countHeld(view: View, nodeId: string, kind: string): number {
-  return listHolding(view, nodeId).reduce(
-    (sum, { assignedGeneric }) => sum + count(assignedGeneric, kind),
-    0,
-  )
-}
-
-function listHolding(view: View, nodeId: string): readonly Task[] {
-  return [...view.tasks.by('node', nodeId)].filter(isPlaced)
+  return sumNeeds(listPlaced(view, nodeId), ({ assignedGeneric }) => count(assignedGeneric, kind))
 }
 
 function count(resources: readonly GenericResource[], kind: string): number {

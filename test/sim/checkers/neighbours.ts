@@ -9,7 +9,7 @@
 import type { View } from '../../../manager/store/view.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import type { Step, StepChecker } from './step.ts'
-import { isPlaced, isWanted } from './task-facts.ts'
+import { isPlaced, isWanted, shareRoom } from './task-facts.ts'
 
 export class NeighbourChecker implements StepChecker {
   *check(step: Step): Iterable<string> {
@@ -76,7 +76,7 @@ function findShunned(view: View, task: Task, nodeId: string): Task | undefined {
   const far = listFar(task)
   const ids = far.map((service) => idOf(view, service))
   for (const other of view.tasks.by('node', nodeId)) {
-    if (other.id === task.id || !isThere(other)) continue
+    if (other.id === task.id || !isThere(other) || shareRoom(task, other)) continue
     if (ids.includes(other.serviceId) || listFar(other).includes(own)) return other
   }
   return undefined

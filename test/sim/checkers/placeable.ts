@@ -7,37 +7,31 @@ import type { View } from '../../../manager/store/view.ts'
 import type { Node, Task } from '../../../proto/gen/objects.ts'
 import { hasGeneric } from './generic.ts'
 import { mayBeBeside } from './neighbours.ts'
-import { demandOf, type Held, hold, isReady, mayRun } from './places.ts'
-
-/** Maps each node to the resources, ports and tasks that are in use there. */
-export type Occupation = ReadonlyMap<string, Held>
-
-/** Computes from the tasks which resources and ports are in use on each node. */
-export function surveyNodes(view: View): Occupation {
-  const held = new Map<string, Held>()
-  for (const task of view.tasks.list()) hold(held, task)
-  return held
-}
+import { demandOf, isReady, isReplicaOf, listPlaced, mayRun } from './places.ts'
 
 /** Returns a node on which the task could be placed now, or undefined if it has to wait. */
-export function findPlace(view: View, occupation: Occupation, task: Task): Node | undefined {
+export function findPlace(view: View, task: Task): Node | undefined {
   for (const node of view.nodes.list()) {
     if (task.nodeId !== '' && task.nodeId !== node.id) continue
     if (!isReady(node) || !mayRun(task, node)) continue
-    if (!hasRoom(node, occupation.get(node.id), task) || !hasGeneric(view, node, task)) continue
+    if (!hasRoom(node, listPlaced(view, node.id), task) || !hasGeneric(view, node, task)) continue
     if (mayBeBeside(view, task, node.id)) return node
   }
   return undefined
 }
 
-function hasRoom(node: Node, held: Held | undefined, task: Task): boolean {
-  const { nanoCpus, memoryBytes, ports } = demandOf(task)
-  const total = node.description?.resources
+function hasRoom(node: Node, there: readonly Task[], task: Task): boolean {
+  const wanted = demandOf(task)
+  const held = there.map(demandOf)
+  const fits = (field: 'nanoCpus' | 'memoryBytes'): boolean =>
+    wanted[field] === 0 ||
+    held.reduce((sum, each) => sum + each[field], wanted[field]) <=
+      (node.description?.resources?.[field] ?? 0)
   const max = task.spec?.placement?.maxReplicas ?? 0
   return (
-    (nanoCpus === 0 || (held?.nanoCpus ?? 0) + nanoCpus <= (total?.nanoCpus ?? 0)) &&
-    (memoryBytes === 0 || (held?.memoryBytes ?? 0) + memoryBytes <= (total?.memoryBytes ?? 0)) &&
-    !ports.some((port) => held?.ports.has(port) === true) &&
-    (max === 0 || (held?.tasks.get(task.serviceId)?.size ?? 0) < max)
+    fits('nanoCpus') &&
+    fits('memoryBytes') &&
+    !held.some(({ ports }) => ports.some((port) => wanted.ports.includes(port))) &&
+    (max === 0 || there.filter((other) => isReplicaOf(other, task)).length < max)
   )
 }

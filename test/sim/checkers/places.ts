@@ -5,82 +5,114 @@
  *   respected.
  * - T7: hard constraints are satisfied when the task is assigned.
  *
- * The checker tracks the resources of nodes task by task, so the cost depends only on the size of
- * the entry. It has its own evaluator for the constraints that simulated clients use.
+ * A task may be placed to take the room of an old task of its slot. Such a pair counts only with the
+ * larger of its two tasks. In return, the new task must not be allowed to run until the old one has
+ * ended. So the limits always hold for the tasks that may run.
+ *
+ * The checker has its own evaluator for the constraints that simulated clients use.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Node, Task } from '../../../proto/gen/objects.ts'
 import type { Step, StepChecker, TaskStep } from './step.ts'
-import { isPlaced, isWanted } from './task-facts.ts'
-
-export type Held = {
-  nanoCpus: number
-  memoryBytes: number
-  /** Maps each port in use, such as `tcp/80`, to the task that uses it. */
-  readonly ports: Map<string, string>
-  /** Maps each service to those of its tasks on this node that should run and have not ended. */
-  readonly tasks: Map<string, Set<string>>
-}
+import { isPlaced, isWanted, shareRoom } from './task-facts.ts'
 
 export class PlaceChecker implements StepChecker {
-  readonly #held: Map<string, Held> = new Map();
-
   *check(step: Step): Iterable<string> {
-    for (const { before } of step.tasks) if (before !== undefined) release(this.#held, before)
-    const placed: Task[] = []
-    for (const task of step.tasks) {
-      const { after } = task
-      if (after === undefined) continue
-      const taken = hold(this.#held, after)
-      if (taken !== undefined)
-        yield `T5: port ${taken.port} of node ${after.nodeId} is given to task ${after.id} and held by ${taken.by}`
-      if (isPlacement(task)) placed.push(after)
-    }
+    const placed = step.tasks.filter(isPlacement).flatMap(({ after }) => after ?? [])
     for (const task of placed) {
-      yield* this.#checkPlacement(step, task)
-      yield* this.#checkReplicas(placed, task)
+      const there = listPlaced(step.after, task.nodeId)
+      yield* checkPorts(task, there)
+      yield* checkPlacement(step, task, there)
+      yield* checkReplicas(placed, task, there)
     }
+    for (const { after } of step.tasks) if (after !== undefined) yield* checkHandover(step, after)
   }
+}
 
-  restored(view: View): void {
-    this.#held.clear()
-    for (const task of view.tasks.list()) hold(this.#held, task)
-  }
+/** Returns the tasks that occupy room on the node. */
+export function listPlaced(view: View, nodeId: string): readonly Task[] {
+  return [...view.tasks.by('node', nodeId)].filter(isPlaced)
+}
 
-  *#checkPlacement(step: Step, task: Task): Iterable<string> {
-    const held = this.#held.get(task.nodeId)
-    const node = step.after.nodes.get(task.nodeId) ?? step.before.nodes.get(task.nodeId)
-    if (held === undefined || node === undefined) {
-      if (node === undefined)
-        yield `T7: task ${task.id} was given to node ${task.nodeId}, which does not exist`
-      return
-    }
-    const total = node.description?.resources
-    const wanted = task.spec?.resources?.reservations
-    if ((wanted?.nanoCpus ?? 0) > 0 && held.nanoCpus > (total?.nanoCpus ?? 0))
-      yield `T4: node ${node.id} has ${held.nanoCpus} nano CPUs reserved of ${total?.nanoCpus} with task ${task.id}`
-    if ((wanted?.memoryBytes ?? 0) > 0 && held.memoryBytes > (total?.memoryBytes ?? 0))
-      yield `T4: node ${node.id} has ${held.memoryBytes} bytes reserved of ${total?.memoryBytes} with task ${task.id}`
-    // One log entry can contain several changes that the leader made one after another. The checker
-    // does not know after which of them the node was chosen. So it accepts a node that was suitable
-    // either before or after the entry.
-    if (!isEligible(step.before, task) && !isEligible(step.after, task))
-      yield `T7: task ${task.id} was given to node ${node.id} (${describe(node)}), which it is not allowed on`
-  }
+/**
+ * Returns the most that the tasks of one node can need at the same time. `amountOf` returns what one
+ * task needs. A task and the successor that takes its room count with the larger of their amounts.
+ */
+export function sumNeeds(there: readonly Task[], amountOf: (task: Task) => number): number {
+  return there.reduce((sum, task) => {
+    const old = there.find(({ id }) => id === task.takesRoomOf)
+    return sum + Math.max(0, amountOf(task) - (old === undefined ? 0 : amountOf(old)))
+  }, 0)
+}
 
-  /**
-   * Checks rule T5, the limit of replicas per node. If one log entry places several tasks of a
-   * service, their specs may have different limits, and the highest one applies.
-   */
-  *#checkReplicas(placed: readonly Task[], task: Task): Iterable<string> {
-    const limits = placed
-      .filter((other) => other.nodeId === task.nodeId && other.serviceId === task.serviceId)
-      .map((other) => other.spec?.placement?.maxReplicas ?? 0)
-    const max = limits.includes(0) ? 0 : Math.max(...limits)
-    const count = this.#held.get(task.nodeId)?.tasks.get(task.serviceId)?.size ?? 0
-    if (max > 0 && count > max)
-      yield `T5: node ${task.nodeId} has ${count} tasks of service ${task.serviceId} with task ${task.id}, ${max} are allowed`
+/** Checks a task that takes the room of an old task, as long as the old task has not ended. */
+function* checkHandover({ after: view }: Step, task: Task): Iterable<string> {
+  const old = task.takesRoomOf === '' ? undefined : view.tasks.get(task.takesRoomOf)
+  if (old === undefined || !isPlaced(old) || !isPlaced(task)) return
+  if (old.nodeId !== task.nodeId || old.serviceId !== task.serviceId || old.slot !== task.slot)
+    yield `T4: task ${task.id} takes the room of ${old.id}, which has another slot or node`
+  if (task.desiredState === 'running')
+    yield `T4: task ${task.id} is let run while ${old.id} still has its room on ${old.nodeId}`
+  const rival = listPlaced(view, task.nodeId).find(
+    (other) => other.id !== task.id && other.takesRoomOf === old.id,
+  )
+  if (rival !== undefined) yield `T4: tasks ${task.id} and ${rival.id} take the room of ${old.id}`
+}
+
+function* checkPorts(task: Task, there: readonly Task[]): Iterable<string> {
+  const others = there.filter((other) => other.id !== task.id && !shareRoom(task, other))
+  for (const port of demandOf(task).ports) {
+    const by = others.find((other) => demandOf(other).ports.includes(port))
+    if (by !== undefined)
+      yield `T5: port ${port} of node ${task.nodeId} is given to task ${task.id} and held by ${by.id}`
   }
+}
+
+function* checkPlacement(step: Step, task: Task, there: readonly Task[]): Iterable<string> {
+  const node = step.after.nodes.get(task.nodeId) ?? step.before.nodes.get(task.nodeId)
+  if (node === undefined) {
+    yield `T7: task ${task.id} was given to node ${task.nodeId}, which does not exist`
+    return
+  }
+  for (const [field, unit] of AMOUNTS) {
+    const total = node.description?.resources?.[field] ?? 0
+    const reserved = sumNeeds(there, (each) => demandOf(each)[field])
+    if (demandOf(task)[field] > 0 && reserved > total)
+      yield `T4: node ${node.id} has ${reserved} ${unit} reserved of ${total} with task ${task.id}`
+  }
+  // One log entry can contain several changes that the leader made one after another. The checker
+  // does not know after which of them the node was chosen. So it accepts a node that was suitable
+  // either before or after the entry.
+  if (!isEligible(step.before, task) && !isEligible(step.after, task))
+    yield `T7: task ${task.id} was given to node ${node.id} (${describe(node)}), which it is not allowed on`
+}
+
+const AMOUNTS = [
+  ['nanoCpus', 'nano CPUs'],
+  ['memoryBytes', 'bytes'],
+] as const
+
+/**
+ * Checks rule T5, the limit of replicas per node. If one log entry places several tasks of a
+ * service, their specs may have different limits, and the highest one applies.
+ */
+function* checkReplicas(
+  placed: readonly Task[],
+  task: Task,
+  there: readonly Task[],
+): Iterable<string> {
+  const limits = placed
+    .filter((other) => other.nodeId === task.nodeId && other.serviceId === task.serviceId)
+    .map((other) => other.spec?.placement?.maxReplicas ?? 0)
+  const max = limits.includes(0) ? 0 : Math.max(...limits)
+  const count = sumNeeds(there, (each) => Number(isReplicaOf(each, task)))
+  if (max > 0 && count > max)
+    yield `T5: node ${task.nodeId} has ${count} tasks of service ${task.serviceId} with task ${task.id}, ${max} are allowed`
+}
+
+/** Whether `other` counts towards the limit of replicas per node for `task`. */
+export function isReplicaOf(other: Task, task: Task): boolean {
+  return other.serviceId === task.serviceId && isWanted(other)
 }
 
 /** Whether the log entry places the task on a node. */
@@ -148,51 +180,6 @@ function satisfies(node: Node, constraint: string): boolean {
         ? (node.description?.hostname ?? '')
         : node.id
   return (actual === value) !== isNot
-}
-
-/**
- * Adds the task's resources and ports to those that are in use on its node. Returns the first of
- * its ports that another task already uses, or undefined if there is none.
- */
-export function hold(
-  nodes: Map<string, Held>,
-  task: Task,
-): { readonly port: string; readonly by: string } | undefined {
-  if (!isPlaced(task) || task.nodeId === '') return undefined
-  const held = heldBy(nodes, task.nodeId)
-  const { nanoCpus, memoryBytes, ports } = demandOf(task)
-  held.nanoCpus += nanoCpus
-  held.memoryBytes += memoryBytes
-  if (isWanted(task)) {
-    const tasks = held.tasks.get(task.serviceId)
-    if (tasks === undefined) held.tasks.set(task.serviceId, new Set([task.id]))
-    else tasks.add(task.id)
-  }
-  let taken: { readonly port: string; readonly by: string } | undefined
-  for (const port of ports) {
-    const by = held.ports.get(port)
-    if (by !== undefined && by !== task.id) taken ??= { port, by }
-    else held.ports.set(port, task.id)
-  }
-  return taken
-}
-
-function release(nodes: Map<string, Held>, task: Task): void {
-  if (!isPlaced(task) || task.nodeId === '') return
-  const held = heldBy(nodes, task.nodeId)
-  const { nanoCpus, memoryBytes, ports } = demandOf(task)
-  held.nanoCpus -= nanoCpus
-  held.memoryBytes -= memoryBytes
-  held.tasks.get(task.serviceId)?.delete(task.id)
-  for (const port of ports) if (held.ports.get(port) === task.id) held.ports.delete(port)
-}
-
-function heldBy(nodes: Map<string, Held>, nodeId: string): Held {
-  const known = nodes.get(nodeId)
-  if (known !== undefined) return known
-  const held: Held = { nanoCpus: 0, memoryBytes: 0, ports: new Map(), tasks: new Map() }
-  nodes.set(nodeId, held)
-  return held
 }
 
 function describe(node: Node): string {

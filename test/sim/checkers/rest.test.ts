@@ -6,7 +6,7 @@ import { describe, expect, test } from 'vitest'
 import type { Node, Service, Task } from '../../../proto/gen/objects.ts'
 import { emptyPortConfig } from '../../../proto/gen/types.ts'
 import { cluster, node, type Part, service, storeWith, task } from '../../build.ts'
-import { findPlace, surveyNodes } from './placeable.ts'
+import { findPlace } from './placeable.ts'
 import { findUnrest } from './rest.ts'
 
 type World = {
@@ -177,7 +177,7 @@ describe('findPlace()', () => {
   ])('%s is a place: %s', (_what, isOne, tasks, wanted) => {
     const view = storeWith({ nodes: [node({ id: 'n1' })], services: [web()], tasks }).view()
 
-    const place = findPlace(view, surveyNodes(view), waiting('new', wanted))
+    const place = findPlace(view, waiting('new', wanted))
 
     expect(place?.id).toBe(isOne ? 'n1' : undefined)
   })

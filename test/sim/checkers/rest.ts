@@ -6,14 +6,13 @@
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Node, Service, Task } from '../../../proto/gen/objects.ts'
-import { findPlace, type Occupation, surveyNodes } from './placeable.ts'
+import { findPlace } from './placeable.ts'
 import { isReady, satisfiesAll } from './places.ts'
 import { slotOf } from './slots.ts'
 import { hasEnded, isMissing, isUpToDate, isWanted, keepMsOf, stateOf } from './task-facts.ts'
 
 type Survey = {
   readonly view: View
-  readonly occupation: Occupation
   /** The tasks in each slot of the service, the oldest first. */
   readonly slots: ReadonlyMap<string, readonly Task[]>
 }
@@ -23,9 +22,8 @@ type Survey = {
  * of the rule that is broken.
  */
 export function findUnrest(view: View): string | undefined {
-  const occupation = surveyNodes(view)
   for (const service of view.services.list()) {
-    const survey = { view, occupation, slots: listSlots(view, service) }
+    const survey = { view, slots: listSlots(view, service) }
     const missing =
       (isPaused(service) ? undefined : findMissingSlots(survey, service)) ??
       findUnfinishedUpdate(survey, service) ??
@@ -33,7 +31,7 @@ export function findUnrest(view: View): string | undefined {
     if (missing !== undefined) return missing
   }
   for (const task of view.tasks.list()) {
-    const missing = findUnsettled(view, occupation, task)
+    const missing = findUnsettled(view, task)
     if (missing !== undefined) return missing
   }
   return undefined
@@ -242,7 +240,7 @@ function findLongHistory({ view, slots }: Survey, service: Service): string | un
  * Checks rules L4 and L7. If a task waits, it must have a valid reason, which its status contains.
  * A task that should end must have ended, unless its node is down.
  */
-function findUnsettled(view: View, occupation: Occupation, task: Task): string | undefined {
+function findUnsettled(view: View, task: Task): string | undefined {
   const state = stateOf(task)
   if (isWanted(task)) {
     const node = view.nodes.get(task.nodeId)
@@ -256,7 +254,7 @@ function findUnsettled(view: View, occupation: Occupation, task: Task): string |
     if (isOnDrained(view, task)) return `L6: task ${task.id} is wanted on ${task.nodeId}, drained`
     if (state === 'new') return `L4: task ${task.id} is new`
     if (state !== 'pending') return undefined
-    const place = findPlace(view, occupation, task)
+    const place = findPlace(view, task)
     if (place !== undefined) return `L4: task ${task.id} waits and could be placed on ${place.id}`
     return task.status?.error === '' ? `L4: task ${task.id} waits without a reason` : undefined
   }

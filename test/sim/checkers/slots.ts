@@ -172,7 +172,7 @@ function isDrained(view: View, task: Task): boolean {
  * Whether the task must leave its node. This is the case if the node is drained or does not satisfy
  * the service's constraints, or if the service's tasks are being distributed more evenly.
  */
-function mustLeave(view: View, task: Task): boolean {
+export function mustLeave(view: View, task: Task): boolean {
   const node = view.nodes.get(task.nodeId)
   const { constraints = [] } = view.services.get(task.serviceId)?.spec?.task?.placement ?? {}
   const isMarked = (view.tasks.get(task.id)?.moveUntilMs ?? 0) > 0

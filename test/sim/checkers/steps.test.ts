@@ -147,6 +147,10 @@ describe('the checker of places', () => {
   const where = (constraint: string): Part<Task> => ({
     spec: { placement: { constraints: [constraint] } },
   })
+  const big: Part<Task> = { ...on80, spec: { ...cpus(3e9).spec, ...limited.spec } }
+  const waiting: Part<Task> = { takesRoomOf: 't1', desiredState: 'ready' }
+  const heir = (id: string, part: Part<Task> = {}): Task =>
+    placed(id, { ...big, ...waiting, ...part })
 
   test.each<[string, readonly Entry[]]>([
     ['a full node', [{ tasks: [placed('t1', cpus(2e9)), placed('t2', cpus(2e9))] }]],
@@ -169,6 +173,14 @@ describe('the checker of places', () => {
         { tasks: [placed('t1', { ...limited, desiredState: 'shutdown' }), placed('t2', limited)] },
       ],
     ],
+    [
+      'a task that waits for the port, the CPUs and the place of an old one',
+      [
+        { tasks: [placed('t1', big)] },
+        { tasks: [heir('t2')] },
+        { tasks: [in1('shutdown', big), heir('t2', { desiredState: 'running' })] },
+      ],
+    ],
     ['a constraint that holds', [{ tasks: [placed('t1', where('node.role==worker'))] }]],
     [
       'a constraint that held when it was placed',
@@ -189,6 +201,27 @@ describe('the checker of places', () => {
             placed('t1', { spec: { resources: { reservations: { memoryBytes: 2 ** 34 } } } }),
           ],
         },
+      ],
+    ],
+    [
+      'T4',
+      'a task that starts before it has the room of the old one',
+      [
+        { tasks: [placed('t1', big), heir('t2')] },
+        { tasks: [heir('t2', { desiredState: 'running' })] },
+      ],
+    ],
+    [
+      'T4',
+      'two tasks that wait for the same room',
+      [{ tasks: [placed('t1'), ...['t2', 't3'].map((id) => placed(id, waiting))] }],
+    ],
+    [
+      'T4',
+      'a task that needs more than the old one leaves',
+      [
+        { tasks: [placed('t1', cpus(2e9)), placed('t3', cpus(2e9))] },
+        { tasks: [placed('t2', { ...cpus(3e9), ...waiting })] },
       ],
     ],
     [
@@ -374,6 +407,16 @@ describe('the checker of disruption budgets', () => {
     expect(play(new BudgetChecker(), [before, { tasks: [loses1, next1] }])).toEqual([
       'T8: service web loses web/1 at once, 1 of its slots are down, and 1 may be',
     ])
+  })
+
+  test.each([
+    ['assigned', ['T8: task t1 is stopped for t3, which is assigned and not prepared']],
+    ['ready', []],
+  ] as const)('a task is stopped for the new task of an update that is %s', (state, problems) => {
+    const made = in1(state, { id: 't3', desiredState: 'ready', madeByUpdate: true })
+    const entries = [{ tasks: [in1('running'), made] }, { tasks: [loses1] }]
+
+    expect(play(new BudgetChecker(), entries)).toEqual(problems)
   })
 
   test('accepts a slot that was removed and created again in the same entry', () => {

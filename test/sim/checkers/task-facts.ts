@@ -78,3 +78,8 @@ export function isUpToDate(task: Task, service: Service): boolean {
 export function isMissing(task: Task): boolean {
   return task.lostClusterMs > 0 && isWanted(task)
 }
+
+/** Whether one of the two tasks was placed to take the room of the other one after its end. */
+export function shareRoom(left: Task, right: Task): boolean {
+  return left.takesRoomOf === right.id || right.takesRoomOf === left.id
+}

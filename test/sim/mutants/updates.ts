@@ -57,6 +57,14 @@ export const updateMutants: readonly Mutant[] = [
     why: 'all slots are replaced before failures of the first ones are visible',
   },
   {
+    name: 'successor-starts-without-room',
+    file: 'manager/orchestrator/restart.ts',
+    search: '  if (waitsForRoom(round.view, held)) return NOTHING\n',
+    replacement: '',
+    caughtBy: 'T4',
+    why: 'a new task starts while the old one still has its port or its memory',
+  },
+  {
     name: 'rollback-to-the-failed-spec',
     file: 'manager/model/update-status.ts',
     search: '    spec: service.previousSpec,\n',

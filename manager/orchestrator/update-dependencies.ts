@@ -1,0 +1,73 @@
+/**
+ * Determines the status of an update that waits for other services (`start-order.ts`). The update
+ * fails at once if one of these services has failed for good. It is paused if it has waited for
+ * `STALL_MS`, but not rolled back, because a long migration may still succeed. Unlike other paused
+ * updates, it continues by itself when the other services have reached the requested state.
+ */
+import type { Service, UpdateStatus } from '../../proto/gen/objects.ts'
+import { describeWait, isWaiting, listAwaited } from '../model/start-order.ts'
+import { getState } from '../model/task.ts'
+import { findCurrentStatus, isPaused } from '../model/update-status.ts'
+import type { Round } from '../store/round.ts'
+import { findFinished, listSlots } from './slots.ts'
+import { findByName, newCurrentTest } from './start-order.ts'
+import { STALL_MS } from './update-stall.ts'
+
+const CAUSE = 'due to its dependencies'
+
+export type Wait =
+  /** `untilMs` is the cluster time at which the update is paused. */
+  | { readonly kind: 'waiting'; readonly status: UpdateStatus; readonly untilMs: number }
+  | { readonly kind: 'overdue'; readonly status: UpdateStatus }
+  | { readonly kind: 'failed'; readonly cause: string }
+
+/** Returns whether the update of a waiting service keeps waiting, is paused or fails. */
+export function assessWait(round: Round, service: Service, status: UpdateStatus): Wait {
+  const failure = findFailure(round, service)
+  if (failure !== undefined) return { kind: 'failed', cause: `${CAUSE}: ${failure}` }
+  const untilMs = status.startedClusterMs + STALL_MS
+  const waits = describeWait(service)
+  if (round.now < untilMs)
+    return { kind: 'waiting', status: { ...status, message: `update ${waits}` }, untilMs }
+  const message = `update paused ${CAUSE}: it still ${waits}`
+  return { kind: 'overdue', status: { ...status, state: 'paused', message } }
+}
+
+/**
+ * Returns whether the service's status describes a wait for other services, although this wait is
+ * over. The update then begins with a new status.
+ */
+export function isWaitOver(service: Service): boolean {
+  const message = service.updateStatus?.message ?? ''
+  const prefixes = ['update waits for ', `update paused ${CAUSE}`]
+  return !isWaiting(service) && prefixes.some((prefix) => message.startsWith(prefix))
+}
+
+/**
+ * Returns why a service for which this one waits cannot reach the requested state without the help
+ * of a user. Returns undefined if all of them may still reach it.
+ */
+function findFailure(round: Round, service: Service): string | undefined {
+  for (const { service: name, optional } of listAwaited(service)) {
+    const other = optional ? undefined : findByName(round.view, name)
+    if (other === undefined) continue
+    const failure = isWaiting(other)
+      ? findFailure(round, other)
+      : findOwnFailure(round, other, name)
+    if (failure !== undefined) return failure
+  }
+  return undefined
+}
+
+function findOwnFailure(round: Round, service: Service, name: string): string | undefined {
+  if (isPaused(findCurrentStatus(service)) && !isWaitOver(service))
+    return `the update of service ${name} is paused`
+  const isCurrent = newCurrentTest(round, service)
+  for (const { tasks } of listSlots(round.view, service)) {
+    const last = findFinished(tasks, round.now)
+    if (last === undefined || !isCurrent(last)) continue
+    if (getState(last) === 'failed' || getState(last) === 'rejected')
+      return `task ${last.id} of service ${name} has failed: ${last.status?.error}`
+  }
+  return undefined
+}

@@ -1,0 +1,99 @@
+/**
+ * Tests updates that make no progress, mostly because other slots have no running task. Such an
+ * update must continue when these slots recover, and otherwise end with the reason.
+ */
+import { describe, expect, test } from 'vitest'
+import { MINUTE_MS } from '../../lib/clock.ts'
+import type { UpdateConfig } from '../../proto/gen/specs.ts'
+import { type UpdateShape, UpdateStory } from '../../test/update-story.ts'
+
+describe.each([
+  ['one leader', false],
+  ['a new leader after every event', true],
+] as const)('with %s', (_name, isNewLeader) => {
+  /** Begins an update of four replicas with a budget of one. One replica finds no node. */
+  const beginCrowded = (update: UpdateShape['update']): UpdateStory => {
+    const story = new UpdateStory(
+      { replicas: 3, maxReplicas: 1, maxUnavailable: 1, update },
+      isNewLeader,
+    )
+    story.scale(4)
+    story.advance(MINUTE_MS)
+    story.update()
+    return story
+  }
+
+  test.each<[Partial<UpdateConfig>, string]>([
+    [{ failureAction: 'pause' }, 'update paused'],
+    [{ failureAction: 'continue' }, 'update paused'],
+    [{ failureAction: 'rollback' }, 'update rolled back'],
+    [{ order: 'start-first', parallelism: 2 }, 'update paused'],
+  ])('a replica without a node uses up the budget: %o', (update, outcome) => {
+    const story = beginCrowded(update)
+
+    story.advance(29_999)
+    expect(story.status()?.state).toBe('updating')
+    story.advance(1)
+
+    expect(story.status()?.message).toMatch(
+      new RegExp(`^${outcome} due to the disruption budget: task \\w+ .*: no suitable node$`),
+    )
+    expect(story.running()).toBe(3)
+  })
+
+  test('the update continues if the replica finds a node in time', () => {
+    const story = beginCrowded({})
+    story.advance(20_000)
+
+    story.world.setNode({ ...story.world.getNode('n1'), id: 'n4' })
+    for (let step = 0; step < 10; step++) {
+      story.comeUp()
+      story.advance(5_000)
+    }
+
+    expect([story.status()?.state, story.tasks('old')]).toEqual(['completed', []])
+  })
+
+  test.each<[string, UpdateShape, string]>([
+    ['the budget', { maxUnavailable: 1, update: { failureAction: 'continue' } }, 'the disruption'],
+    ['the failure ratio', { update: { maxFailureRatio: 0.25 } }, 'its failure ratio'],
+  ])('a restarted task that never runs exhausts %s', (_what, shape, cause) => {
+    const story = new UpdateStory({ replicas: 4, ...shape }, isNewLeader)
+    story.update()
+    story.stopOld()
+    story.report(story.tasks('new')[0], 'failed')
+
+    story.advance(10 * MINUTE_MS - 1)
+    expect(story.status()?.state).toBe('updating')
+    story.advance(1)
+
+    expect(story.status()?.message).toContain(`update paused due to ${cause}`)
+    expect(story.running()).toBe(3)
+  })
+
+  test('an older agent that repeats a failed pull forever does not block the update', () => {
+    const story = new UpdateStory({ isPreparing: false }, isNewLeader)
+    for (const id of ['n1', 'n2', 'n3']) story.changeNode(id, { description: { version: 2 } })
+    const before = story.tasks('old')
+    story.update()
+    story.report(story.tasks('new')[0], 'preparing', { error: 'connection refused' })
+
+    story.advance(10 * MINUTE_MS)
+
+    expect(story.status()?.message).toMatch(/^update paused .*: connection refused$/)
+    expect(story.world.wantedOf('web')).toEqual(before)
+  })
+
+  test('a long delay and a slow start of a new task are no stall', () => {
+    const update = { delayMs: 60 * MINUTE_MS }
+    const story = new UpdateStory({ replicas: 2, maxUnavailable: 1, update }, isNewLeader)
+    story.update()
+    story.stopOld()
+
+    story.advance(30 * MINUTE_MS)
+    story.comeUp()
+    story.advance(59 * MINUTE_MS)
+
+    expect(story.status()?.state).toBe('updating')
+  })
+})
