@@ -17,6 +17,7 @@ test.each([
   [driver('json-file', { 'max-size': '10m', 'max-file': '3' }), [10_000_000, 3]],
   [driver('', { 'max-size': '200k', 'max-file': '10' }), [200_000, 10]],
   [driver('local', { 'max-size': '1.5 GB' }), [1_500_000_000, 5]],
+  [driver('json-file', { 'max-size': '10k', 'max-file': '3' }), [150_000, 3]],
   [driver('local', { 'max-file': '7' }), [LOG_LIMITS.fileBytes, 7]],
   // With Docker's defaults, a container has a single log file of the maximum size. tsswarm keeps
   // two files of half this size instead.
@@ -43,7 +44,8 @@ test.each([
 test.each([
   driver('json-file', { tag: '{{.Name}}', labels: 'a,b', 'labels-regex': '^com', env: 'A' }),
   driver('json-file', { 'env-regex': '^(OS|USER)', mode: 'non-blocking', 'max-buffer-size': '4m' }),
-  driver('local', { compress: 'false', mode: 'blocking' }),
+  driver('local', { compress: 'false', mode: 'blocking', tag: 'x', labels: 'a', env: 'A' }),
+  driver('fluentd', { 'fluentd-async-connect': 'true' }),
   driver('syslog', { 'syslog-address': 'tcp+tls://[fe80::1]:6514', 'syslog-facility': 'local7' }),
   driver('gelf', { 'gelf-address': 'udp://graylog:12201', 'gelf-compression-type': 'none' }),
   driver('fluentd', { 'fluentd-address': 'fluentd:24224', 'fluentd-async': 'true' }),
@@ -57,7 +59,7 @@ test.each([
   [driver('sysloc'), "LogDriver.Name: logger: no log driver named 'sysloc' is registered, use one"],
   [driver('syslog', { bogus: '1' }), "unknown log opt 'bogus' for syslog log driver"],
   [driver('', { 'gelf-address': 'x' }), "unknown log opt 'gelf-address' for json-file log driver"],
-  [driver('local', { tag: 'x' }), "unknown log opt 'tag' for local log driver"],
+  [driver('local', { tags: 'x' }), "unknown log opt 'tags' for local log driver"],
   [driver('local', { mode: 'fast' }), 'logger: logging mode not supported: fast'],
   [driver('', { 'max-buffer-size': '1m' }), "only supported with 'mode=non-blocking'"],
   [driver('', { 'max-size': '1m', compress: 'true' }), 'compress cannot be true when max-file is'],
@@ -67,7 +69,7 @@ test.each([
   [driver('', { 'max-size': '-1' }), 'LogDriver.Options.max-size: "-1" is no size, use one like'],
   [driver('', { 'max-size': '' }), 'LogDriver.Options.max-size: "" is no size'],
   [driver('', { 'max-size': '99999p' }), 'LogDriver.Options.max-size: "99999p" is no size'],
-  [driver('', { 'max-size': '1k' }), 'LogDriver.Options.max-size: "1k" is less than 150k'],
+  [driver('', { 'max-size': '0' }), 'LogDriver.Options.max-size: "0" is less than 1 byte'],
   [driver('', { 'max-file': '0' }), 'LogDriver.Options.max-file: "0" is no number from 1 to 1000'],
   [driver('', { 'max-file': '1e2' }), 'LogDriver.Options.max-file: "1e2" is no number'],
 ])('%j is refused', (given, message) => {
@@ -77,5 +79,6 @@ test.each([
 test('agents of the first version with log drivers know only sizes of files', () => {
   expect(findYoungPart(driver('local', { 'max-size': '1m', 'max-file': '3' }))).toBeUndefined()
   expect(findYoungPart(driver('json-file', { tag: 'x' }))).toBe('log option tag')
+  expect(findYoungPart(driver('', { 'max-size': '10k' }))).toBe('log option max-size below 150k')
   expect(findYoungPart(driver('none'))).toBe('log driver none')
 })

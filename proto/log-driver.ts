@@ -37,7 +37,7 @@ const COMMON_OPTIONS = [
 const DRIVER_OPTIONS: ReadonlyMap<string, readonly string[]> = new Map([
   ['', [...FILE_OPTIONS, ...ATTRIBUTE_OPTIONS]],
   ['json-file', [...FILE_OPTIONS, ...ATTRIBUTE_OPTIONS]],
-  ['local', FILE_OPTIONS],
+  ['local', [...FILE_OPTIONS, ...ATTRIBUTE_OPTIONS]],
   ...Object.entries(TARGET_OPTIONS).map(
     ([name, options]) => [name, [...options, ...ATTRIBUTE_OPTIONS]] as const,
   ),
@@ -63,8 +63,8 @@ const FIRST_DRIVERS = ['', 'json-file', 'local']
 const FIRST_OPTIONS = ['max-size', 'max-file']
 
 /**
- * The minimum size of a log file in bytes. The largest amount of output that is read at once must
- * fit into half of a file (`agent/runtime/log-file.ts`).
+ * Smaller sizes of a log file are raised to this number of bytes. The largest amount of output that
+ * is read at once must fit into half of a file (`agent/runtime/log-file.ts`).
  */
 const SIZE_MIN = 150_000
 const FILES_MAX = 1_000
@@ -127,7 +127,9 @@ export function isCompressed({ name, options }: LogDriver): boolean {
 export function findYoungPart({ name, options }: LogDriver): string | undefined {
   if (!FIRST_DRIVERS.includes(name)) return `log driver ${name}`
   const option = [...options.keys()].find((key) => !FIRST_OPTIONS.includes(key))
-  return option === undefined ? undefined : `log option ${option}`
+  if (option !== undefined) return `log option ${option}`
+  const isSmall = readBytes(options.get('max-size') ?? '') < SIZE_MIN
+  return isSmall ? 'log option max-size below 150k' : undefined
 }
 
 function checkOptions(name: string, options: ReadonlyMap<string, string>, field: string): void {
@@ -155,7 +157,7 @@ function checkOptions(name: string, options: ReadonlyMap<string, string>, field:
     throw refusal(
       `${field}.Options: logger: max-buffer-size option is only supported with 'mode=non-blocking'`,
     )
-  if (buffer !== undefined) parseSize(buffer, `${field}.Options.max-buffer-size`, 1)
+  if (buffer !== undefined) parseSize(buffer, `${field}.Options.max-buffer-size`)
   for (const option of ['compress', 'cache-compress', 'cache-disabled'])
     checkFlag(options.get(option), `${field}.Options.${option}`)
   checkAttributes(options, `${field}.Options`)
@@ -174,7 +176,7 @@ function readLimits(
   const size = options.get(`${prefix}max-size`)
   const files = options.get(`${prefix}max-file`)
   const fileBytes =
-    size === undefined ? LOG_LIMITS.fileBytes : parseSize(size, `${field}max-size`, SIZE_MIN)
+    size === undefined ? LOG_LIMITS.fileBytes : Math.max(SIZE_MIN, parseSize(size, `${field}max-size`))
   const defaultFiles =
     size === undefined ? LOG_LIMITS.fileCount : (OWN_FILES.get(name) ?? SERVER_FILES)
   const fileCount = files === undefined ? defaultFiles : parseFiles(files, `${field}max-file`)
@@ -189,16 +191,17 @@ function readLimits(
     : { fileBytes, fileCount }
 }
 
-/** Parses a size in bytes. As in Docker, `10m` is 10,000,000. */
-function parseSize(text: string, field: string, min: number): number {
+/** Returns a size in bytes, or NaN if the text is no size. As in Docker, `10m` is 10,000,000. */
+function readBytes(text: string): number {
   const match = /^(\d+(?:\.\d+)?) ?([kmgtp]?)(?:i?b)?$/.exec(text.toLowerCase())
-  const bytes = Math.floor(Number(match?.[1]) * 1_000 ** UNITS.indexOf(match?.[2] ?? ''))
+  return Math.floor(Number(match?.[1]) * 1_000 ** UNITS.indexOf(match?.[2] ?? ''))
+}
+
+function parseSize(text: string, field: string): number {
+  const bytes = readBytes(text)
   if (!Number.isSafeInteger(bytes))
     throw refusal(`${field}: "${text}" is no size, use one like 10m`)
-  if (bytes < min)
-    throw refusal(
-      `${field}: "${text}" is less than ${min < 1_000 ? `${min} byte` : `${min / 1_000}k`}`,
-    )
+  if (bytes < 1) throw refusal(`${field}: "${text}" is less than 1 byte`)
   return bytes
 }
 

@@ -75,6 +75,8 @@ export const TARGET_OPTIONS: Readonly<Record<string, readonly string[]>> = {
     ...['gelf-tcp-max-reconnect', 'gelf-tcp-reconnect-delay'],
   ],
   fluentd: [
+    // Docker Engines before version 28 also accept this older name of `fluentd-async`.
+    'fluentd-async-connect',
     ...['fluentd-address', 'fluentd-async', 'fluentd-async-reconnect-interval'],
     ...['fluentd-buffer-limit', 'fluentd-max-retries', 'fluentd-request-ack'],
     ...['fluentd-retry-wait', 'fluentd-sub-second-precision'],
@@ -212,6 +214,7 @@ function parseFluentd(options: Reader): Omit<LogTarget, 'tls' | 'waitingBytesMax
   // Docker uses this option to decide whether a container waits for the log server. Here containers
   // never wait for it, so the value is checked but has no effect.
   options.flag('fluentd-async')
+  options.flag('fluentd-async-connect')
   const interval = options.duration('fluentd-async-reconnect-interval') ?? 0
   if (interval !== 0 && (interval < 100 || interval > 10_000))
     throw options.refusal(

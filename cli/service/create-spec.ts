@@ -5,25 +5,25 @@
 
 import { chooseCapabilities } from '../../lib/capability-lists.ts'
 import { compact, type Json, type JsonObject } from '../../lib/json.ts'
-import { type Flags, nameOfFlag } from '../command.ts'
+import { type Flags, nameOfFlag, type World } from '../command.ts'
 import { parseChoice, parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import { SETTING_FLAGS } from './flags.ts'
 import { applyHostOptions } from './host-options.ts'
-import { type Environment, parseLabels, readEnv } from './label.ts'
+import { parseLabels, readEnv } from './label.ts'
 import { parseMount } from './mount.ts'
 import { applyPlacement } from './placement.ts'
 import { parsePublish } from './publish.ts'
 import { applySettings } from './settings.ts'
 
-export function createSpec(flags: Flags, args: readonly string[], environment: Environment): Json {
+export function createSpec(flags: Flags, args: readonly string[], world: Pick<World, 'env' | 'warn'>): Json {
   const [image = '', ...rest] = args
   const constraints = flags.list('constraint')
   const spec = compact({
     Name: flags.text('name'),
     Labels: parseLabels(flags.list('label'), 'label'),
     TaskTemplate: compact({
-      ContainerSpec: containerSpec(flags, { image, args: rest, environment }),
+      ContainerSpec: containerSpec(flags, { image, args: rest, world }),
       Placement: constraints.length === 0 ? undefined : { Constraints: constraints },
     }),
     Mode: modeOf(flags),
@@ -48,7 +48,7 @@ function containerSpec(
   given: {
     readonly image: string
     readonly args: readonly string[]
-    readonly environment: Environment
+    readonly world: Pick<World, 'env' | 'warn'>
   },
 ): JsonObject {
   const labels = flags.list('container-label')
@@ -59,7 +59,8 @@ function containerSpec(
   const env = readEnv({
     files: flags.list('env-file'),
     entries: flags.list('env'),
-    environment: given.environment,
+    environment: given.world.env,
+    warn: given.world.warn,
   })
   return compact({
     Image: given.image,

@@ -39,8 +39,9 @@ export function readEnv(given: {
   readonly files: readonly string[]
   readonly entries: readonly string[]
   readonly environment: Environment
+  readonly warn?: (line: string) => void
 }): readonly string[] {
-  const lines = [...given.files.flatMap(readEnvFile), ...given.entries]
+  const lines = [...given.files.flatMap((path) => readEnvFile(path, given.warn)), ...given.entries]
   return mergeEnv(
     [],
     lines.flatMap((line) => resolveEntry(line, given.environment)),
@@ -48,19 +49,29 @@ export function readEnv(given: {
 }
 
 /** Returns the lines of an env file, without blank lines and comments. */
-function readEnvFile(path: string): readonly string[] {
+function readEnvFile(path: string, warn?: (line: string) => void): readonly string[] {
   return readText(path, `--env-file ${path}`)
     .split('\n')
     .flatMap((text, at) => {
       const line = text.trimStart()
       if (line === '' || line.startsWith('#')) return []
-      const [key] = splitPair(line)
+      const [key, value] = splitPair(line)
       const place = `--env-file ${path}: line ${at + 1}`
       if (key === '') throw usageError(`${place} has no variable name before the "="`)
       if (/\s/.test(key))
         throw usageError(`${place}: the variable name "${key}" contains a space or tab`)
+      const surprise = findSurprise(value ?? '')
+      if (surprise !== undefined)
+        warn?.(`WARNING: ${place}: the value of ${key} includes ${surprise}, as in Docker`)
       return [line]
     })
+}
+
+/** Names a part of the value that shells and Compose would remove, but `--env-file` keeps. */
+function findSurprise(value: string): string | undefined {
+  if (/^(["']).*\1$/.test(value)) return 'its quotes'
+  if (/\s#/.test(value)) return 'the text from "#" on'
+  return value === value.trim() ? undefined : 'the spaces at its start or end'
 }
 
 /**

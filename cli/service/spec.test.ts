@@ -399,6 +399,23 @@ describe('service create', () => {
     expect(err).toContain(message)
   })
 
+  test('--env-file keeps quotes, comments and spaces in values, and warns of them', async () => {
+    const folder = mkdtempSync(join(tmpdir(), 'tsswarm-cli-'))
+    const lines = ['A="1"', 'B=2 # two', 'C=3 ', 'D=say "a#b"']
+    writeFileSync(join(folder, 'env'), lines.join('\n'))
+
+    const args = ['service', 'create', '-d', '--env-file', join(folder, 'env'), 'img']
+    const { err } = await daemon.run(args)
+
+    rmSync(folder, { recursive: true })
+    expect(at(daemon.asked.at(-1)?.body, ...CONTAINER, 'Env')).toEqual(lines)
+    expect(err.match(/line \d.*/g)).toEqual([
+      'line 1: the value of A includes its quotes, as in Docker',
+      'line 2: the value of B includes the text from "#" on, as in Docker',
+      'line 3: the value of C includes the spaces at its start or end, as in Docker',
+    ])
+  })
+
   test('--with-registry-auth sends what docker login left', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'tsswarm-cli-'))
     const auth = Buffer.from('me:se:cret').toString('base64')
