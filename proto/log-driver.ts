@@ -176,7 +176,9 @@ function readLimits(
   const size = options.get(`${prefix}max-size`)
   const files = options.get(`${prefix}max-file`)
   const fileBytes =
-    size === undefined ? LOG_LIMITS.fileBytes : Math.max(SIZE_MIN, parseSize(size, `${field}max-size`))
+    size === undefined
+      ? LOG_LIMITS.fileBytes
+      : Math.max(SIZE_MIN, parseSize(size, `${field}max-size`))
   const defaultFiles =
     size === undefined ? LOG_LIMITS.fileCount : (OWN_FILES.get(name) ?? SERVER_FILES)
   const fileCount = files === undefined ? defaultFiles : parseFiles(files, `${field}max-file`)

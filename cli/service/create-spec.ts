@@ -16,7 +16,11 @@ import { applyPlacement } from './placement.ts'
 import { parsePublish } from './publish.ts'
 import { applySettings } from './settings.ts'
 
-export function createSpec(flags: Flags, args: readonly string[], world: Pick<World, 'env' | 'warn'>): Json {
+export function createSpec(
+  flags: Flags,
+  args: readonly string[],
+  world: Pick<World, 'env' | 'warn'>,
+): Json {
   const [image = '', ...rest] = args
   const constraints = flags.list('constraint')
   const spec = compact({

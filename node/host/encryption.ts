@@ -35,7 +35,7 @@ import type { NetworkTable } from '../../proto/network-table.ts'
 import { newCommandFailure } from './command-failure.ts'
 import type { KeeperClient } from './keeper-client.ts'
 import { applyCommands } from './kernel.ts'
-import { readJson } from './kernel-view.ts'
+import { readJson } from './kernel-lists.ts'
 
 export type EncryptionOptions = {
   readonly keeper: KeeperClient

@@ -5,6 +5,7 @@
  * alias was left incomplete by a crashed process (`agent/network/commands.ts`,
  * `segment-commands.ts`). This file changes nothing in the kernel.
  */
+import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { inNamespace } from '../../agent/network/command.ts'
 import { parseMark } from '../../agent/network/commands.ts'
@@ -36,9 +37,9 @@ import {
   NEIGHBOUR_LINKS,
 } from '../../agent/network/segment-commands.ts'
 import { BRIDGE, TUNNEL } from '../../agent/network/segment-setup.ts'
-import { Fields } from '../../lib/json-fields.ts'
-import { newCommandFailure } from './command-failure.ts'
+import type { Fields } from '../../lib/json-fields.ts'
 import type { KeeperClient } from './keeper-client.ts'
+import { parseList, readJson } from './kernel-lists.ts'
 
 const NAMESPACES = '/run/netns'
 const FORWARDING = '/proc/sys/net/ipv4/ip_forward'
@@ -96,7 +97,7 @@ export async function readKernel(client: KeeperClient, hash: string): Promise<Ke
     // `ip` prints the aliases of network links only with the option `-details`.
     listLinks(keeper, ['ip', '-json', '-details', 'address', 'show']),
     listRoutes(keeper),
-    readdir(NAMESPACES).catch(() => []),
+    listNamespaces(),
     findFirewalls(keeper, hash),
     readTableVersion(keeper, '', tableName(hash)),
     keeper.run(['cat', FORWARDING]),
@@ -139,6 +140,10 @@ export async function readSiteRoutes(
   hash: string,
 ): Promise<readonly string[]> {
   return listOthersRoutes(hash, await listRoutes(keeper))
+}
+
+async function listNamespaces(): Promise<readonly string[]> {
+  return existsSync(NAMESPACES) ? readdir(NAMESPACES) : []
 }
 
 function listOthersRoutes(hash: string, routes: readonly Route[]): readonly string[] {
@@ -211,7 +216,7 @@ async function readLostLans(
   const lost = await Promise.all(
     onLans.map(async ([taskId, own]) => {
       const show = ['ip', '-json', '-n', namespaceName(hash, taskId), 'link', 'show']
-      const found = parseList((await keeper.run([...show, 'type', 'macvlan'])).stdout)
+      const found = await readJson(keeper, [...show, 'type', 'macvlan'])
       const names = new Set(
         found.flatMap((each) => (each.has('ifname') ? each.text('ifname') : [])),
       )
@@ -237,7 +242,7 @@ async function readSegment(
   const namespace = segmentName(hash, networkId)
   const ip = ['ip', '-json', '-n', namespace]
   const [links, neighbours, forwards, tableVersion] = await Promise.all([
-    listLinks(keeper, [...ip, 'link', 'show']).catch(() => []),
+    listLinks(keeper, [...ip, 'link', 'show']),
     keeper.run([...ip, 'neighbour', 'show', 'nud', 'permanent']),
     keeper.run(['bridge', '-json', '-n', namespace, 'fdb', 'show', 'dev', TUNNEL]),
     readTableVersion(keeper, namespace, NAMESPACE_TABLE),
@@ -358,19 +363,4 @@ async function findFirewalls(keeper: Runner, hash: string): Promise<FirewallView
     read('nft', '--terse', 'list', 'table', ...FIREWALLD_TABLE),
   ])
   return readFirewalls({ iptables, firewalld }, `${linkPrefix(hash)}-`)
-}
-
-/** Runs a command that prints a JSON list, and returns the objects in that list. */
-export async function readJson(
-  keeper: Runner,
-  argv: readonly string[],
-): Promise<readonly Fields[]> {
-  const result = await keeper.run(argv)
-  if (result.exitCode !== 0) throw newCommandFailure(argv, result.stderr)
-  return parseList(result.stdout)
-}
-
-function parseList(stdout: string): readonly Fields[] {
-  const list: unknown = JSON.parse(stdout === '' ? '[]' : stdout)
-  return new Fields({ list }).objects('list', (fields) => fields)
 }

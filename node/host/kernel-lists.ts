@@ -1,0 +1,37 @@
+/**
+ * Runs `ip` and similar programs, and parses the JSON lists that they print. A list is either
+ * complete or an error. The daemon replaces what is missing in a list, so an incomplete list would
+ * make it remove network links and namespaces that work.
+ */
+import { Fields } from '../../lib/json-fields.ts'
+import { newCommandFailure } from './command-failure.ts'
+import type { KeeperClient } from './keeper-client.ts'
+
+/** The errors of `ip -n` for a namespace that does not exist, or whose file is not mounted. */
+const NO_NAMESPACE = /network namespace "[^"]*"(?:: No such file| failed: Invalid argument)/
+/** The kernel may skip entries if a list changes while it is read. `ip` then prints this warning. */
+const INTERRUPTED = 'Dump was interrupted'
+const ATTEMPTS_MAX = 5
+
+/**
+ * Runs a command that prints a JSON list, and returns the objects in that list. The list is empty
+ * if the command's network namespace does not exist. Throws a SwarmError after any other failure.
+ */
+export async function readJson(
+  keeper: Pick<KeeperClient, 'run'>,
+  argv: readonly string[],
+): Promise<readonly Fields[]> {
+  for (let attempt = 1; ; attempt++) {
+    const { exitCode, stdout, stderr } = await keeper.run(argv)
+    const isInterrupted = stderr.includes(INTERRUPTED)
+    if (isInterrupted && attempt < ATTEMPTS_MAX) continue
+    if (exitCode === 0 && !isInterrupted) return parseList(stdout)
+    if (NO_NAMESPACE.test(stderr)) return []
+    throw newCommandFailure(argv, stderr)
+  }
+}
+
+export function parseList(stdout: string): readonly Fields[] {
+  const list: unknown = JSON.parse(stdout === '' ? '[]' : stdout)
+  return new Fields({ list }).objects('list', (fields) => fields)
+}
