@@ -84,7 +84,7 @@ async function main(config: Config, log: Log): Promise<void> {
     isHostShuttingDown: () => isHostShuttingDown(keeper),
     listStandalone: () => standalone?.listRunning() ?? [],
   })
-  const builds = openBuilds({ runtime, standalone, host: keeper, config })
+  const builds = openBuilds({ runtime, standalone, host: keeper, config, log })
   const backend = new NodeBackend({
     ...{ node, config, runtime, networks, standalone, builds, log },
     loopDelayMs: () => loopDelayMs,

@@ -24,13 +24,7 @@ export type IgnoreRules = {
  * invalid.
  */
 export function parseIgnoreRules(text: string): IgnoreRules {
-  const patterns = text
-    .replace(/^\uFEFF/, '')
-    .split(/\r?\n/)
-    .filter((line) => !line.startsWith('#'))
-    .map((line) => line.trim())
-    .filter((line) => line !== '' && line !== '!')
-    .map(newPattern)
+  const patterns = listIgnorePatterns(text).map(newPattern)
   return {
     excludes: (path) => {
       const folders = path.split('/').map((_, at, names) => names.slice(0, at + 1).join('/'))
@@ -47,14 +41,28 @@ export function parseIgnoreRules(text: string): IgnoreRules {
   }
 }
 
-function newPattern(line: string): Pattern {
-  const isExcluding = !line.startsWith('!')
+/** Returns the patterns of a `.dockerignore` file as relative paths, some with `!` in front. */
+export function listIgnorePatterns(text: string): readonly string[] {
+  return text
+    .replace(/^\uFEFF/, '')
+    .split(/\r?\n/)
+    .filter((line) => !line.startsWith('#'))
+    .map((line) => cleanPattern(line.trim()))
+    .filter((line) => line !== '' && line !== '!')
+}
+
+function cleanPattern(line: string): string {
   const names: string[] = []
   for (const name of line.replace(/^!\s*/, '').split('/')) {
     if (name === '..') names.pop()
     else if (name !== '' && name !== '.') names.push(name)
   }
-  const path = names.join('/')
+  return `${line.startsWith('!') ? '!' : ''}${names.join('/')}`
+}
+
+function newPattern(line: string): Pattern {
+  const isExcluding = !line.startsWith('!')
+  const path = line.replace(/^!/, '')
   return { isExcluding, expression: compile(path), start: path.replace(/[*?[\\].*$/s, '') }
 }
 

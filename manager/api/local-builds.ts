@@ -2,7 +2,9 @@
  * LocalBuilds: the interface between the HTTP API and the builder of this node (`docker build`).
  * `node/builds` implements it.
  */
+import type { Duplex } from 'node:stream'
 import { SwarmError } from '../../lib/errors.ts'
+import { formatReference, parseReference } from '../../lib/image-reference.ts'
 import type { JsonObject } from '../../lib/json.ts'
 import type { PullEvent } from '../../proto/node-image.ts'
 
@@ -17,14 +19,52 @@ export interface LocalBuilds {
     report: (event: BuildEvent) => Promise<void>,
     signal: AbortSignal,
   ): Promise<string>
+  /** Missing if the node's runtime cannot build images. */
+  openBuildKit?(): Promise<BuildKitApi>
+}
+
+/** Serves the connections of the docker plugin buildx. A promise resolves when the connection closes. */
+export interface BuildKitApi {
+  /** Serves a connection on which the client requests builds. */
+  serveControl(connection: Duplex): Promise<void>
+  /** Serves a connection on which the client offers its files, secrets and credentials. */
+  serveSession(id: string, connection: Duplex): Promise<void>
+}
+
+/** The header in which buildx sends the ID of a session. */
+export const SESSION_HEADER = 'x-docker-expose-session-uuid'
+
+/** A folder on the client's machine. A call copies the wanted files to this node. */
+export type ClientFolder = (wanted: WantedFiles) => Promise<void>
+
+export type WantedFiles = {
+  /** The folder of this node for the files. Files that it contains already are not copied again. */
+  readonly root: string
+  /** Relative paths or patterns. An empty path stands for the whole folder. */
+  readonly paths: readonly string[]
+  /** The patterns of a `.dockerignore` file. */
+  readonly excludes: readonly string[]
+}
+
+export type NamedContext =
+  | { readonly kind: 'image'; readonly reference: string }
+  | { readonly kind: 'folder'; readonly folder: ClientFolder }
+
+/** What only the docker plugin buildx can give to a build. */
+export type BuildxInputs = {
+  /** The folder with the Dockerfile. Undefined if the Dockerfile is a part of the context. */
+  readonly dockerfileFolder: ClientFolder | undefined
+  /** The contexts of the flag `--build-context` by their names. */
+  readonly contexts: ReadonlyMap<string, NamedContext>
+  readonly findSecret: (id: string) => Promise<Uint8Array | undefined>
 }
 
 export type BuildRequest = {
   /**
-   * The files for the build: an archive, or the address of an archive or a Dockerfile. Undefined for
-   * an empty context.
+   * The files for the build: an archive, the address of an archive or a Dockerfile, or a folder of
+   * the client. Undefined for an empty context.
    */
-  readonly context: AsyncIterable<Uint8Array> | URL | undefined
+  readonly context: AsyncIterable<Uint8Array> | URL | ClientFolder | undefined
   /** The path of the Dockerfile within the files for the build. */
   readonly dockerfile: string
   readonly names: readonly string[]
@@ -45,13 +85,25 @@ export type BuildRequest = {
   /** The settings for the containers of RUN instructions, as in Docker's `HostConfig`. */
   readonly hostConfig: JsonObject
   /** Returns the credentials for an image, in the format of the HTTP header X-Registry-Auth. */
-  readonly findAuth: (image: string) => string
+  readonly findAuth: (image: string) => Promise<string>
+  /** Undefined for other clients. If it is given, the Dockerfile follows the rules of BuildKit. */
+  readonly buildx: BuildxInputs | undefined
 }
 
 export type BuildEvent =
+  /** Reports that an instruction begins. The first instruction has the number 1. */
+  | {
+      readonly kind: 'step'
+      readonly number: number
+      readonly count: number
+      readonly source: string
+    }
+  /** Reports that the build cache contains the result of the current instruction. */
+  | { readonly kind: 'cached' }
+  /** A remark of the builder, in the words of Docker's classic builder. */
   | { readonly kind: 'text'; readonly text: string }
-  /** Text that a command of the build has written to its standard error. */
-  | { readonly kind: 'error-text'; readonly text: string }
+  /** Text that a command of the build has written to its standard output or standard error. */
+  | { readonly kind: 'output'; readonly text: string; readonly isError: boolean }
   /** Reports that the image of one stage of the Dockerfile is complete. */
   | { readonly kind: 'image'; readonly id: string }
   | { readonly kind: 'pull'; readonly image: string; readonly event: PullEvent }
@@ -64,4 +116,12 @@ export class BuildFailure extends SwarmError {
     super('unknown', message)
     this.exitCode = exitCode
   }
+}
+
+/** Returns the full form of a name that the user wants to give to a new image. */
+export function parseBuildName(name: string): string {
+  const reference = parseReference(name)
+  if (reference.digest !== undefined)
+    throw new SwarmError('invalid-argument', 'refusing to create a tag with a digest reference')
+  return formatReference(reference)
 }

@@ -2,109 +2,25 @@
  * Tests whole builds, with simulated containers and a simulated store of images. The real store is
  * tested in `test/e2e/standalone.test.ts`.
  */
-import { execFile } from 'node:child_process'
-import { hash } from 'node:crypto'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { lstat, readdir, readFile, symlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { newestSteps, STEP_LABEL } from '../../agent/runtime/containerd/image/build-images.ts'
 import { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'
-import type {
-  BuildImage,
-  BuildStep,
-  ImageBuild,
-  ImageBuilding,
-} from '../../agent/runtime/image-building.ts'
 import { packContext } from '../../cli/build/pack-context.ts'
 import type { JsonObject } from '../../lib/json.ts'
-import type { BuildRequest } from '../../manager/api/local-builds.ts'
-import { TestImages } from '../../test/images.ts'
-import { newTestStandalone, TestStandaloneRuntime } from '../../test/standalone-runtime.ts'
-import type { HostPrograms } from './context.ts'
+import type { BuildEvent, BuildRequest } from '../../manager/api/local-builds.ts'
+import { host, openTestBuilder, type TestBuilder } from '../../test/builder.ts'
 import { copySources, findSources } from './copy.ts'
-import { NodeBuilds } from './node-builds.ts'
 import { withMounts } from './run-mounts.ts'
 
-const BASE = { id: idOf('base'), name: 'docker.io/library/base:latest' }
-const PLATFORM = { os: 'linux', architecture: 'amd64', variant: '' }
-const CHECK = { Test: ['CMD', 'a'], Interval: 5e9 }
-
-const host: HostPrograms = {
-  run: ([program = '', ...args]) =>
-    new Promise((resolve) => {
-      execFile(program, args, (error, stdout, stderr) =>
-        resolve({ exitCode: error === null ? 0 : 2, stdout, stderr }),
-      )
-    }),
-}
-
-function idOf(text: string): string {
-  return `sha256:${hash('sha256', text)}`
-}
-
-/** Keeps the results of steps in memory. Their files are not created. */
-class TestBuilding implements ImageBuilding, ImageBuild {
-  readonly platform = PLATFORM
-  readonly steps: (BuildStep & BuildImage)[] = []
-  /** The IDs of images that were removed while a build was running. */
-  readonly removed = new Set<string>()
-
-  open(): ImageBuild {
-    return this
-  }
-
-  async listSteps(): Promise<ReadonlyMap<string, BuildImage>> {
-    // The order of the images in the store is not the order in which they were created.
-    const images = this.steps.map(({ name, key, id }, at) => ({
-      name,
-      labels: new Map([[STEP_LABEL, `${key} ${id} ${at}`]]),
-    }))
-    return newestSteps(images.toReversed())
-  }
-
-  async find(name: string): Promise<BuildImage | undefined> {
-    return name === BASE.name ? BASE : undefined
-  }
-
-  async keep({ id }: BuildImage): Promise<boolean> {
-    return !this.removed.has(id)
-  }
-
-  async read({ id }: BuildImage): Promise<JsonObject> {
-    const config = this.steps.find((step) => step.id === id)?.config ?? { Healthcheck: CHECK }
-    const rootfs = { type: 'layers', diff_ids: [] }
-    return { architecture: 'amd64', os: 'linux', rootfs, config }
-  }
-
-  async tag(): Promise<void> {}
-
-  async add(step: BuildStep): Promise<BuildImage> {
-    const id = idOf(String(this.steps.length))
-    const image = { id, name: `unnamed.invalid/image@${id}` }
-    this.steps.push({ ...step, ...image })
-    return image
-  }
-
-  async look<T>(_image: BuildImage | undefined, use: (root: string) => Promise<T>): Promise<T> {
-    return use(folder)
-  }
-
-  async close(): Promise<void> {}
-}
-
 let folder: string
-let building: TestBuilding
-let runtime: TestStandaloneRuntime
-let standalone: ReturnType<typeof newTestStandalone>
+let builder: TestBuilder
 
 beforeEach(async () => {
   folder = mkdtempSync(join(tmpdir(), 'builds-'))
-  building = new TestBuilding()
-  runtime = new TestStandaloneRuntime()
-  standalone = newTestStandalone(runtime)
-  await standalone.open()
+  builder = await openTestBuilder(folder)
 })
 
 afterEach(() => rmSync(folder, { recursive: true }))
@@ -131,29 +47,20 @@ async function build(
   text: string,
   { files = {}, leaving = new AbortController(), last, ...options }: Options = {},
 ): Promise<string> {
-  const builds = new NodeBuilds({
-    ...{ building, standalone, host, images: new TestImages(), locks: new KeyedLock() },
-    directory: join(folder, 'loading'),
-    inspection: {
-      attach: async (id) => ({
-        copyOutput: async () => runtime.end(id, 0),
-        close: async () => undefined,
-      }),
-    },
-  })
   const request: BuildRequest = {
     context: packContext(write({ ...files, Dockerfile: text }), { dockerfile: 'Dockerfile' }),
     ...{ dockerfile: 'Dockerfile', names: [], args: new Map(), labels: new Map(), target: '' },
     ...{ platform: '', usesCache: true, pulls: false, removal: 'after-success', hostConfig: {} },
-    findAuth: () => '',
+    ...{ findAuth: async () => '', buildx: undefined },
     ...options,
   }
   let output = ''
-  const report = async (event: { readonly kind: string; readonly text?: string }) => {
-    output += event.text ?? ''
+  const report = async (event: BuildEvent) => {
+    if (event.kind === 'cached') output += 'Using cache'
+    if (event.kind === 'text') output += event.text
     if (last !== undefined && output.includes(last)) leaving.abort()
   }
-  await builds.build(request, report, leaving.signal)
+  await builder.builds.build(request, report, leaving.signal)
   return output
 }
 
@@ -180,10 +87,10 @@ test('the cache returns the latest result, unless it was removed', async () => {
   await build('FROM base\nRUN x')
   await build('FROM base\nRUN x', { usesCache: false })
   await build('FROM base\nRUN x\nRUN y')
-  const [, latest, next] = building.steps
+  const [, latest, next] = builder.building.steps
 
   expect(next?.parent?.id).toBe(latest?.id)
-  building.removed.add(latest?.id ?? '')
+  builder.building.removed.add(latest?.id ?? '')
   expect(await build('FROM base\nRUN x')).not.toContain('Using cache')
 })
 
@@ -200,14 +107,21 @@ test('a Dockerfile outside of the context is not copied and does not change the 
 test('settings follow the rules of Docker', async () => {
   await build('FROM base\nLABEL a=b\\\\\nLABEL c=d\nHEALTHCHECK CMD x')
 
-  expect(building.steps.at(-1)?.config).toMatchObject({ Labels: { a: 'b\\', c: 'd' } })
-  expect(building.steps.at(-1)?.config['Healthcheck']).toEqual({ Test: ['CMD-SHELL', 'x'] })
+  expect(builder.building.steps.at(-1)?.config).toMatchObject({ Labels: { a: 'b\\', c: 'd' } })
+  expect(builder.building.steps.at(-1)?.config['Healthcheck']).toEqual({ Test: ['CMD-SHELL', 'x'] })
+})
+
+test('a pattern may match no file if another source exists', async () => {
+  const files = { a: '1' }
+
+  await expect(build('FROM base\nCOPY a b* /d/', { files })).resolves.toContain('--->')
+  await expect(build('FROM base\nCOPY b* /d/', { files })).rejects.toThrow('no source files')
 })
 
 test('no container and no file is left if the client leaves before a command runs', async () => {
   await expect(build('FROM base\nRUN x', { last: 'Running in' })).rejects.toThrow('abort')
 
-  expect(standalone.list()).toEqual([])
+  expect(builder.standalone.list()).toEqual([])
   expect(await readdir(join(folder, 'loading'))).toEqual([])
 })
 

@@ -18,15 +18,16 @@ import { SwarmError } from '../../lib/errors.ts'
 import { formatReference, parseReference } from '../../lib/image-reference.ts'
 import { textAt, textsAt } from '../../lib/json.ts'
 import { type BuildEvent, BuildFailure, type BuildRequest } from '../../manager/api/local-builds.ts'
-import type { LocalImages } from '../../proto/node-stores.ts'
+import type { LocalImages, LocalVolumes } from '../../proto/node-stores.ts'
 import { parseSignal } from '../../proto/signal.ts'
 import { systemRandom } from '../io/random.ts'
 import { newHexId } from '../standalone/new-container.ts'
 import { BuildArgs } from './build-args.ts'
+import type { Files } from './client-files.ts'
 import type { Context, HostPrograms } from './context.ts'
 import { makeFolder } from './copy.ts'
-import { planCopy } from './copy-step.ts'
-import type { Plan, PlannedStage } from './plan.ts'
+import { findOwner, type Origin, planCopy } from './copy-step.ts'
+import { type Plan, type PlannedStage, withoutUnusedStages } from './plan.ts'
 import { planMount, type RunMount, withMounts } from './run-mounts.ts'
 import { formatScript, type RunTools, runStep } from './run-step.ts'
 import { envOf, expansionOf, newStage, type Stage } from './stage.ts'
@@ -40,6 +41,9 @@ export type BuildTools = RunTools & {
    * ensure this, also between different builds.
    */
   readonly locks: KeyedLock
+  /** A folder in memory for the secrets of running commands. */
+  readonly secretDirectory: string
+  readonly volumes: LocalVolumes
 }
 
 type Report = (event: BuildEvent) => Promise<void>
@@ -52,6 +56,10 @@ export type BuildParts = {
   readonly report: Report
   readonly signal: AbortSignal
   readonly context: Context
+  /** The files of the build context. */
+  readonly files: Files
+  /** The folders of the flag `--build-context` by their names. */
+  readonly folders: ReadonlyMap<string, Files>
   readonly images: ImageBuild
   readonly plan: Plan
 }
@@ -75,10 +83,12 @@ export class Build {
   readonly #options: BuildTools
   readonly #parts: BuildParts
   readonly #args: BuildArgs
-  readonly #stages: Stage[] = []
+  /** The finished stages by their position in the Dockerfile. */
+  readonly #stages = new Map<number, Stage>()
   readonly #containers: string[] = []
   #steps: ReadonlyMap<string, BuildImage> = new Map()
   #number = 0
+  #count = 0
 
   constructor(options: BuildTools, parts: BuildParts) {
     this.#options = options
@@ -87,14 +97,17 @@ export class Build {
   }
 
   async run(): Promise<string> {
-    const { images, plan, request, report } = this.#parts
+    const { images, request, report } = this.#parts
     this.#checkPlatform(request.platform)
     if (request.usesCache) this.#steps = await images.listSteps()
-    for (const instruction of plan.globals) {
-      await this.#begin(instruction)
-      for (const [name, value] of this.#listArgs(instruction, (key) => this.#args.findGlobal(key)))
+    const find = (key: string): string | undefined => this.#args.findGlobal(key)
+    for (const instruction of this.#parts.plan.globals)
+      for (const [name, value] of this.#listArgs(instruction, find))
         this.#args.declareGlobal(name, value)
-    }
+    const plan =
+      request.buildx === undefined ? this.#parts.plan : withoutUnusedStages(this.#parts.plan, find)
+    this.#count = plan.count
+    for (const instruction of plan.globals) await this.#begin(instruction)
     let stage: Stage | undefined
     try {
       for (const planned of plan.stages) {
@@ -117,7 +130,7 @@ export class Build {
     return image.id
   }
 
-  async #runStage({ from, base, name, instructions }: PlannedStage): Promise<Stage> {
+  async #runStage({ from, base, name, instructions, position }: PlannedStage): Promise<Stage> {
     const { escapeChar } = this.#parts.plan
     await this.#begin(from)
     const find = (key: string): string | undefined => this.#args.findGlobal(key)
@@ -138,7 +151,7 @@ export class Build {
       await this.#showImage(stage)
     }
     this.#args.endStage()
-    this.#stages.push(stage)
+    this.#stages.set(position, stage)
     return stage
   }
 
@@ -163,7 +176,7 @@ export class Build {
     const key = hash('sha256', JSON.stringify(parts))
     const stored = this.#steps.get(key)
     if (stored !== undefined && (await images.keep(stored))) {
-      await this.#say(' ---> Using cache\n')
+      await this.#parts.report({ kind: 'cached' })
       stage.image = stored
       return
     }
@@ -183,7 +196,7 @@ export class Build {
       const copy = await planCopy({
         ...{ ...this.#parts, host: this.#options.host, instruction, expansion },
         directory: textAt(stage.config, 'WorkingDir'),
-        findImage: (reference) => this.#findSource(reference),
+        findOrigin: (from) => this.#findOrigin(from),
       })
       return { createdBy: note(copy.note, ' '), files: async () => copy.files }
     }
@@ -206,12 +219,15 @@ export class Build {
     if (name === 'ENTRYPOINT' && !stage.hasCommand) stage.config = { ...stage.config, Cmd: null }
     if (name !== 'WORKDIR') return this.#setting(note(applied.note))
     const path = textAt(stage.config, 'WorkingDir')
-    return this.#setting(note(applied.note, ' '), {
+    // BuildKit gives a new folder to the current user, and the classic builder gives it to root.
+    const user = this.#parts.request.buildx === undefined ? '' : textAt(stage.config, 'User')
+    const outcome = this.#setting(note(applied.note, ' '), {
       kind: 'change',
       change: async (root) => {
-        await makeFolder(root, path, { owner: ROOT })
+        await makeFolder(root, path, { owner: user === '' ? ROOT : await findOwner(root, user) })
       },
     })
+    return user === '' ? outcome : { ...outcome, sources: [user] }
   }
 
   /**
@@ -248,8 +264,9 @@ export class Build {
       else if (name === 'mount')
         mounts.push(
           await planMount(option, {
-            ...{ ...this.#parts, directory: textAt(config, 'WorkingDir') },
-            findImage: (reference) => this.#findSource(reference),
+            ...{ ...this.#options, ...this.#parts, directory: textAt(config, 'WorkingDir') },
+            findOrigin: (from) => this.#findOrigin(from),
+            findSecret: this.#parts.request.buildx?.findSecret,
           }),
         )
       else throw refusal(`RUN --${name}=${option} is not supported`)
@@ -265,7 +282,7 @@ export class Build {
     const exact = JSON.stringify([keyed, command])
     const sources = [exact, ...options, ...mounts.map((mount) => mount.key)]
     const prefix = keyed.length === 0 ? [] : [`|${keyed.length}`, ...keyed]
-    const env = [...textsAt(config, 'Env'), ...all]
+    const env = [...textsAt(config, 'Env'), ...all, ...mounts.flatMap((mount) => mount.env ?? [])]
     const { request, report, signal } = this.#parts
     return {
       createdBy: [...prefix, ...command].join(' '),
@@ -282,7 +299,7 @@ export class Build {
             await this.#say(` ---> Running in ${id.slice(0, SHORT_ID_LENGTH)}\n`)
           },
           output: (output: string, isError: boolean): Promise<void> =>
-            report({ kind: isError ? 'error-text' : 'text', text: output }),
+            report({ kind: 'output', text: output, isError }),
         }
         const { containerId, exitCode, error } = await withMounts(
           mounts,
@@ -311,15 +328,19 @@ export class Build {
    * Finds the image that a FROM instruction names: the result of an earlier build stage, or another
    * image. An image that this node lacks is pulled.
    */
-  async #findBase(reference: string): Promise<BuildImage> {
-    const stage = this.#stages.find(({ name }) => name !== '' && name === reference.toLowerCase())
-    if (stage?.image !== undefined) return stage.image
+  async #findBase(given: string): Promise<BuildImage> {
     const { images } = this.#options
     const { request, signal, report } = this.#parts
-    const known = request.pulls ? undefined : await this.#findStored(reference)
+    const named = request.buildx?.contexts.get(given.replace(/:latest$/, ''))
+    if (named?.kind === 'folder') throw refusal(`the context ${given} is a folder and no image`)
+    const stage = named === undefined ? this.#findStage(given) : undefined
+    if (stage?.image !== undefined) return stage.image
+    const reference = named?.reference ?? given
+    const pulls = request.pulls && !isImageId(reference)
+    const known = pulls ? undefined : await this.#findStored(reference)
     if (known !== undefined && (await this.#parts.images.keep(known))) return known
-    if (request.pulls || !(await this.#hasImage(reference))) {
-      const pull = { image: reference, registryAuth: request.findAuth(reference) }
+    if (pulls || !(await this.#hasImage(reference))) {
+      const pull = { image: reference, registryAuth: await request.findAuth(reference) }
       for await (const event of images.pull(pull, signal))
         await report({ kind: 'pull', image: reference, event })
     }
@@ -333,7 +354,7 @@ export class Build {
 
   /** Finds an image by its name. This is faster than a search that also includes IDs. */
   async #findStored(reference: string): Promise<BuildImage | undefined> {
-    if (/^(?:sha256:)?[0-9a-f]{64}$/.test(reference)) return undefined
+    if (isImageId(reference)) return undefined
     return this.#parts.images.find(formatReference(parseReference(reference)))
   }
 
@@ -347,13 +368,18 @@ export class Build {
     }
   }
 
-  /** Finds the build stage or image that `COPY --from` names. */
-  async #findSource(reference: string): Promise<BuildImage> {
-    const named = this.#stages.find(({ name }) => name !== '' && name === reference.toLowerCase())
-    const stage = named ?? (/^\d+$/.test(reference) ? this.#stages[Number(reference)] : undefined)
-    if (stage?.image !== undefined) return stage.image
+  #findStage(reference: string): Stage | undefined {
+    return [...this.#stages.values()].find(({ name }) => name !== '' && name === reference.toLowerCase())
+  }
+
+  /** Finds the build stage, image or folder that `--from` names. The default is the context. */
+  async #findOrigin(reference: string | undefined): Promise<Origin> {
+    if (reference === undefined) return { kind: 'files', files: this.#parts.files }
+    const files = this.#parts.folders.get(reference)
+    if (files !== undefined) return { kind: 'files', files }
+    const numbered = /^\d+$/.test(reference) ? this.#stages.get(Number(reference)) : undefined
     try {
-      return await this.#findBase(reference)
+      return { kind: 'image', image: numbered?.image ?? (await this.#findBase(reference)) }
     } catch (error) {
       if (!(error instanceof SwarmError)) throw error
       throw new SwarmError(error.code, `invalid from flag value ${reference}: ${error.message}`, {
@@ -403,8 +429,7 @@ export class Build {
 
   async #begin({ source }: Instruction): Promise<void> {
     this.#number += 1
-    await this.#say(`Step ${this.#number}/${this.#parts.plan.count} : ${source}`)
-    await this.#say('\n')
+    await this.#parts.report({ kind: 'step', number: this.#number, count: this.#count, source })
   }
 
   async #showImage({ image }: Stage): Promise<void> {
@@ -415,6 +440,10 @@ export class Build {
   #say(text: string): Promise<void> {
     return this.#parts.report({ kind: 'text', text })
   }
+}
+
+function isImageId(reference: string): boolean {
+  return /^(?:sha256:)?[0-9a-f]{64}$/.test(reference)
 }
 
 function refusal(message: string): SwarmError {

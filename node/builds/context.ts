@@ -3,14 +3,14 @@
  * folder of this node until the build ends.
  */
 import { createWriteStream } from 'node:fs'
-import { copyFile, mkdir, mkdtemp, open, readFile, rm, stat } from 'node:fs/promises'
+import { copyFile, mkdir, mkdtemp, open, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { downloadFile } from '../../agent/runtime/containerd/image/download.ts'
 import { findInRoot } from '../../agent/runtime/containerd/rootfs.ts'
 import { parseIgnoreRules } from '../../lib/dockerfile/ignore.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { decodeText } from '../../lib/text-file.ts'
+import { findText } from './client-files.ts'
 
 export type HostPrograms = {
   run(
@@ -78,12 +78,7 @@ export class Context {
   }
 
   async readDockerfile(name: string): Promise<string> {
-    const text = await this.#findText(name)
-    if (text === undefined)
-      throw new SwarmError('invalid-argument', `Cannot locate specified Dockerfile: ${name}`)
-    if (text === '')
-      throw new SwarmError('invalid-argument', `the Dockerfile (${name}) cannot be empty`)
-    return text
+    return checkDockerfile(name, await findText(this.root, name))
   }
 
   /**
@@ -91,7 +86,7 @@ export class Context {
    * files in any case, because the builder needs them.
    */
   async removeIgnored(dockerfile: string): Promise<void> {
-    const { excludes } = parseIgnoreRules((await this.#findText('.dockerignore')) ?? '')
+    const { excludes } = parseIgnoreRules((await findText(this.root, '.dockerignore')) ?? '')
     for (const name of [dockerfile, '.dockerignore'])
       if (excludes(name.replace(/^(?:\.?\/)+/, ''))) {
         const file = await findInRoot(this.root, name)
@@ -101,14 +96,6 @@ export class Context {
 
   async close(): Promise<void> {
     await rm(this.#folder, { recursive: true, force: true })
-  }
-
-  /** Returns the text of a file of the build context, in any common encoding. */
-  async #findText(name: string): Promise<string | undefined> {
-    const path = await findInRoot(this.root, name)
-    // Reading from a device or a pipe might never end.
-    if (path === undefined || !(await stat(path)).isFile()) return undefined
-    return decodeText(await readFile(path), name)
   }
 
   async #unpack(path: string): Promise<void> {
@@ -121,6 +108,15 @@ export class Context {
     const [reason = ''] = stderr.trim().split('\n')
     throw new SwarmError('invalid-argument', `the build context cannot be unpacked: ${reason}`)
   }
+}
+
+/** Returns the text of a Dockerfile. Throws if the file is missing or empty. */
+export function checkDockerfile(name: string, text: string | undefined): string {
+  if (text === undefined)
+    throw new SwarmError('invalid-argument', `Cannot locate specified Dockerfile: ${name}`)
+  if (text === '')
+    throw new SwarmError('invalid-argument', `the Dockerfile (${name}) cannot be empty`)
+  return text
 }
 
 /** Whether the file is a tar archive, or a compressed file that may contain one. */

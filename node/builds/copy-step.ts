@@ -7,6 +7,8 @@ import type { BuildImage, ImageBuild, StepFiles } from '../../agent/runtime/imag
 import { type Instruction, parseArray } from '../../lib/dockerfile/parse.ts'
 import { type Expansion, expandText, expandWord, splitWords } from '../../lib/dockerfile/words.ts'
 import { SwarmError } from '../../lib/errors.ts'
+import type { BuildRequest } from '../../manager/api/local-builds.ts'
+import type { Files } from './client-files.ts'
 import type { Context, HostPrograms } from './context.ts'
 import {
   copySources,
@@ -18,7 +20,13 @@ import {
   type Source,
 } from './copy.ts'
 
+/** The place from which an instruction takes files. */
+export type Origin =
+  | { readonly kind: 'files'; readonly files: Files }
+  | { readonly kind: 'image'; readonly image: BuildImage }
+
 export type CopyParts = {
+  readonly request: Pick<BuildRequest, 'buildx'>
   readonly instruction: Instruction
   readonly expansion: Expansion
   /** The folder in the image to which relative paths refer. */
@@ -27,8 +35,8 @@ export type CopyParts = {
   readonly images: ImageBuild
   readonly host: HostPrograms
   readonly signal: AbortSignal
-  /** Finds the build stage or image that the flag `--from` names. */
-  readonly findImage: (reference: string) => Promise<BuildImage>
+  /** Finds the place that the flag `--from` names, or the build context without this flag. */
+  readonly findOrigin: (from: string | undefined) => Promise<Origin>
 }
 
 export type PlannedCopy = {
@@ -57,15 +65,15 @@ export async function planCopy(parts: CopyParts): Promise<PlannedCopy> {
     throw refusal(
       `invalid chmod parameter: '${mode}'. it should be octal string and between 0 and 07777`,
     )
-  const from = flags.get('from')
-  const image = from === undefined ? undefined : await parts.findImage(from)
+  const origin = await parts.findOrigin(flags.get('from'))
+  const isOfImage = origin.kind === 'image'
   const folder = await parts.context.newFolder()
   const owner = flags.get('chown') ?? ''
   const copy = async (sources: readonly Source[], root: string): Promise<void> => {
     // The files of another image keep their owner. Files of the context belong to root.
-    const known =
-      owner !== '' ? await findOwner(root, owner) : image === undefined ? ROOT : undefined
-    const target = { path, directory, mode, owner: known, isOfImage: image !== undefined }
+    const pair = owner.includes(':') ? owner : `${owner}:${owner}`
+    const known = owner !== '' ? await findOwner(root, pair) : isOfImage ? undefined : ROOT
+    const target = { path, directory, mode, owner: known, isOfImage }
     await copySources(root, sources, target, { host: parts.host, folder })
   }
   const note = (digest: string): string => {
@@ -74,12 +82,14 @@ export async function planCopy(parts: CopyParts): Promise<PlannedCopy> {
   }
   const find = (root: string): Promise<readonly Source[]> =>
     listSources(parts, { given, root, folder })
-  if (image === undefined) {
-    const sources = await find(parts.context.root)
+  if (origin.kind === 'files') {
+    const paths = given.slice(0, -1).filter((each) => !/^(?:<<|https?:\/\/)/.test(each))
+    const sources = await find(await origin.files.fetch(paths))
     const change = (root: string): Promise<void> => copy(sources, root)
     return { note: note(await digestSources(sources)), files: { kind: 'change', change } }
   }
   // The files of an image never change, so its ID is sufficient for the build cache.
+  const { image } = origin
   const digest = hash('sha256', JSON.stringify([image.id, given]))
   const change = (root: string): Promise<void> =>
     images.look(image, async (source) => copy(await find(source), root))
@@ -99,7 +109,7 @@ function readFlags({ name, flags }: Instruction, expansion: Expansion): Map<stri
 }
 
 async function listSources(
-  { instruction, expansion, signal }: CopyParts,
+  { instruction, expansion, signal, request }: CopyParts,
   place: { readonly given: readonly string[]; readonly root: string; readonly folder: string },
 ): Promise<readonly Source[]> {
   const { name, documents } = instruction
@@ -116,6 +126,8 @@ async function listSources(
       sources.push(await download(each, { target, folder, signal }))
     else sources.push(...(await findSources(root, each, { isAdded: name === 'ADD', name })))
   }
+  if (sources.length === 0 && request.buildx === undefined)
+    throw refusal(`${name} failed: no source files were specified`)
   if (sources.length > 1 && !isFolderPath(target))
     throw refusal(
       `When using ${name} with more than one source file, the destination must be a directory and end with a /`,
@@ -147,11 +159,11 @@ function nameOf({ pathname }: URL): string {
   }
 }
 
-/** Returns the owner for `--chown`. Names are looked up in the image. */
-async function findOwner(root: string, owner: string): Promise<Owner> {
+/** Returns the numbers for `USER` or `USER:GROUP`. Names are looked up in the image. */
+export async function findOwner(root: string, owner: string): Promise<Owner> {
   const passwd = await readFileInRoot(root, '/etc/passwd')
   const files = { passwd, group: await readFileInRoot(root, '/etc/group') }
-  return resolveUser(owner.includes(':') ? owner : `${owner}:${owner}`, files)
+  return resolveUser(owner, files)
 }
 
 function refusal(message: string): SwarmError {

@@ -80,7 +80,6 @@ export async function findSources(
   const clean = joinPath('/', given)
   const hasPattern = /[*?[]/.test(clean)
   const paths = hasPattern ? await listMatches(root, clean.slice(1)) : [clean]
-  if (paths.length === 0) refuse('no source files were specified')
   const sources: Source[] = []
   for (const each of paths) {
     const path = await findInRoot(root, each)

@@ -1,9 +1,12 @@
 /** Creates the builder of this node. It needs the runtime `containerd`. */
+import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'
 import type { Runtime } from '../../agent/runtime/runtime.ts'
+import type { Log } from '../../lib/log.ts'
 import type { StandaloneContainers } from '../../manager/api/backend.ts'
 import type { Config } from '../config.ts'
+import { openHostPaths } from '../keeper/host-paths.ts'
 import type { HostPrograms } from './context.ts'
 import { NodeBuilds } from './node-builds.ts'
 
@@ -13,16 +16,23 @@ export function openBuilds({
   standalone,
   host,
   config,
+  log,
 }: {
   readonly runtime: Runtime
   readonly standalone: StandaloneContainers | undefined
   readonly host: HostPrograms
   readonly config: Pick<Config, 'stateDirectory'>
+  readonly log: Log
 }): NodeBuilds | undefined {
-  const { building, images, inspection } = runtime
+  const { building, images, inspection, volumes } = runtime
   if (building === undefined || images === undefined || inspection === undefined) return undefined
-  if (standalone === undefined) return undefined
+  if (standalone === undefined || volumes === undefined) return undefined
   const directory = join(config.stateDirectory, 'loading')
-  const locks = new KeyedLock()
-  return new NodeBuilds({ building, images, inspection, standalone, host, directory, locks })
+  const secretDirectory = join(openHostPaths(config.stateDirectory).runDirectory, 'build-secrets')
+  // A daemon that was killed during a build may have left secrets behind.
+  rmSync(secretDirectory, { recursive: true, force: true })
+  return new NodeBuilds({
+    ...{ building, images, inspection, volumes, standalone, host, log },
+    ...{ directory, secretDirectory, locks: new KeyedLock() },
+  })
 }

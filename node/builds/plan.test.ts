@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import { parseDockerfile } from '../../lib/dockerfile/parse.ts'
 import { BuildArgs } from './build-args.ts'
-import { planStages } from './plan.ts'
+import { planStages, withoutUnusedStages } from './plan.ts'
 
 const TEXT = 'ARG V=1\nFROM a AS One\nRUN x\nFROM b\nRUN y\nRUN z'
 const PLATFORM = { os: 'linux', architecture: 'amd64', variant: '' }
@@ -17,6 +17,20 @@ test.each([
   ['0', 1, 3],
 ])('the target "%s" has %i stages', (target, stages, count) => {
   expect(plan(TEXT, target)).toMatchObject({ count, stages: { length: stages } })
+})
+
+test.each([
+  ['FROM x', []],
+  ['FROM Two', [0, 1]],
+  ['FROM $LAST', [2]],
+  ['FROM x\nCOPY --from=0 a b', [0]],
+  ['FROM x\nRUN --mount=type=bind,from=three,target=/m y', [2]],
+  ['FROM x\nARG S\nCOPY --from=$S a b', [0, 1, 2]],
+])('buildx builds only the stages that %j uses', (last, used) => {
+  const all = plan(`FROM a AS one\nFROM one AS two\nFROM c AS three\n${last}`)
+  const { stages } = withoutUnusedStages(all, (name) => (name === 'LAST' ? 'three' : undefined))
+
+  expect(stages.map(({ position }) => position)).toEqual([...used, 3])
 })
 
 test('labels are instructions of the last stage', () => {

@@ -1,8 +1,9 @@
 /**
  * Divides a Dockerfile into build stages. Stages after the requested one are left out, as with
- * Docker's classic builder.
+ * Docker's classic builder. BuildKit also leaves out the stages that the requested one does not use.
  */
-import type { Dockerfile, Instruction } from '../../lib/dockerfile/parse.ts'
+import { type Dockerfile, type Instruction, parseInstruction } from '../../lib/dockerfile/parse.ts'
+import { expandWord } from '../../lib/dockerfile/words.ts'
 import { SwarmError } from '../../lib/errors.ts'
 
 export type Plan = {
@@ -15,6 +16,8 @@ export type Plan = {
 }
 
 export type PlannedStage = {
+  /** The number of earlier stages in the Dockerfile. `COPY --from` can use it as a name. */
+  readonly position: number
   readonly from: Instruction
   /** The image or build stage that the FROM instruction names. The text may contain variables. */
   readonly base: string
@@ -42,7 +45,7 @@ export function planStages(
   const stages = starts.map((start, at): PlannedStage => {
     const [from, ...rest] = instructions.slice(start, starts[at + 1])
     if (from === undefined) throw refusal('no build stage in current context')
-    return { from, ...parseFrom(from), instructions: rest }
+    return { position: at, from, ...parseFrom(from), instructions: rest }
   })
   const wanted = findStage(stages, target)
   const last = stages[wanted]
@@ -56,8 +59,43 @@ export function planStages(
     ...stages.slice(0, wanted),
     { ...last, instructions: [...last.instructions, ...added] },
   ]
-  const count = kept.reduce((sum, stage) => sum + 1 + stage.instructions.length, globals.length)
-  return { globals, stages: kept, escapeChar, count }
+  return { globals, stages: kept, escapeChar, count: countSteps(globals, kept) }
+}
+
+/**
+ * Leaves out the stages on which the last one does not depend. `find` returns the value of an
+ * argument that is declared before the first FROM.
+ */
+export function withoutUnusedStages(plan: Plan, find: (name: string) => string | undefined): Plan {
+  const { globals, escapeChar } = plan
+  const used = new Set<string>()
+  const stages: PlannedStage[] = []
+  let needsAll = false
+  for (const stage of plan.stages.toReversed()) {
+    const isUsed = used.has(stage.name) || used.has(String(stage.position))
+    if (!isUsed && !needsAll && stages.length > 0) continue
+    stages.unshift(stage)
+    const origins = stage.instructions.flatMap(listOrigins)
+    // The value of a variable in `--from` is not known before its stage runs.
+    needsAll ||= origins.some((origin) => origin.includes('$'))
+    for (const name of [expandWord(stage.base, { find, escapeChar }), ...origins])
+      if (name !== '') used.add(name.toLowerCase())
+  }
+  return { ...plan, stages, count: countSteps(globals, stages) }
+}
+
+/** Returns the stages and images from which an instruction takes files. */
+function listOrigins({ name, text, flags, line }: Instruction): readonly string[] {
+  // A later stage that is based on this one runs the instruction after ONBUILD.
+  if (name === 'ONBUILD') return listOrigins(parseInstruction(text, line, '\\'))
+  return flags.flatMap(({ name: flag, value = '' }) => {
+    if (flag === 'from') return [value]
+    return flag === 'mount' ? (/(?:^|,)from=([^,]*)/.exec(value)?.slice(1) ?? []) : []
+  })
+}
+
+function countSteps(globals: readonly Instruction[], stages: readonly PlannedStage[]): number {
+  return stages.reduce((sum, stage) => sum + 1 + stage.instructions.length, globals.length)
 }
 
 function findStage(stages: readonly PlannedStage[], target: string): number {

@@ -2,14 +2,19 @@
  * Parses `RUN --mount=…` and turns it into mounts of the container that runs the command. Caches are
  * volumes of this node, so they survive the build.
  */
-import { hash } from 'node:crypto'
+import { hash, randomUUID } from 'node:crypto'
+import { chmod, chown, mkdir, rm, writeFile } from 'node:fs/promises'
+import { basename, join } from 'node:path'
 import type { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'
-import type { BuildImage, ImageBuild } from '../../agent/runtime/image-building.ts'
+import type { ImageBuild } from '../../agent/runtime/image-building.ts'
 import { joinPath } from '../../lib/dockerfile/settings.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { JsonObject } from '../../lib/json.ts'
-import type { Context } from './context.ts'
-import { digestSources, findSources } from './copy.ts'
+import type { BuildxInputs } from '../../manager/api/local-builds.ts'
+import type { LocalVolumes } from '../../proto/node-stores.ts'
+import { type Context, FILES_MS, type HostPrograms } from './context.ts'
+import { digestSources, findSources, type Owner, type Source } from './copy.ts'
+import type { Origin } from './copy-step.ts'
 
 export type RunMount = {
   /**
@@ -19,11 +24,13 @@ export type RunMount = {
   readonly key: string
   /** The name of a cache that only one command at a time may use. Empty for other mounts. */
   readonly lock: string
+  /** Environment variables for the command, as `NAME=value`. */
+  readonly env?: readonly string[]
   /**
    * Calls `run` with the mount in the format of Docker's `HostConfig.Mounts`. The mounted files
-   * exist until `run` has resolved.
+   * exist until `run` has resolved. A secret without a file has no mount.
    */
-  readonly use: <T>(run: (mount: JsonObject) => Promise<T>) => Promise<T>
+  readonly use: <T>(run: (mount: JsonObject | undefined) => Promise<T>) => Promise<T>
 }
 
 export type MountParts = {
@@ -31,21 +38,35 @@ export type MountParts = {
   readonly directory: string
   readonly context: Context
   readonly images: ImageBuild
-  readonly findImage: (reference: string) => Promise<BuildImage>
+  readonly host: HostPrograms
+  readonly volumes: LocalVolumes
+  readonly secretDirectory: string
+  readonly findOrigin: (from: string | undefined) => Promise<Origin>
+  /** Undefined if the client cannot send secrets. */
+  readonly findSecret: BuildxInputs['findSecret'] | undefined
 }
 
+type Options = ReadonlyMap<string, string>
+
 const OPTIONS: Readonly<Record<string, readonly string[]>> = {
-  bind: ['from', 'source', 'src', 'target', 'readonly', 'ro'],
-  cache: ['id', 'sharing', 'target'],
+  bind: ['from', 'source', 'target', 'ro', 'rw'],
+  cache: ['id', 'sharing', 'target', 'ro', 'rw', 'uid', 'gid', 'mode'],
+  secret: ['id', 'target', 'env', 'required', 'uid', 'gid', 'mode'],
   tmpfs: ['target'],
 }
-const TARGETS = ['target', 'dst', 'destination']
+const SYNONYMS: Options = new Map([
+  ['dst', 'target'],
+  ['destination', 'target'],
+  ['src', 'source'],
+  ['readonly', 'ro'],
+  ['readwrite', 'rw'],
+])
 
 export async function planMount(text: string, parts: MountParts): Promise<RunMount> {
   const options = new Map(
     text.split(',').map((option): [string, string] => {
       const [name = '', ...value] = option.split('=')
-      return [TARGETS.includes(name) ? 'target' : name, value.join('=')]
+      return [SYNONYMS.get(name) ?? name, value.join('=')]
     }),
   )
   const type = options.get('type') ?? 'bind'
@@ -55,18 +76,13 @@ export async function planMount(text: string, parts: MountParts): Promise<RunMou
   const other = [...options.keys()].find((name) => name !== 'type' && !known.includes(name))
   if (other !== undefined)
     throw refusal(`RUN --mount=type=${type}: the option ${other} is not supported`)
+  if (type === 'secret') return planSecret(options, parts)
   const given = options.get('target') ?? ''
   if (given === '') throw refusal(`RUN --mount=${text}: the option target is missing`)
   const target = joinPath(parts.directory, given)
   if (type === 'tmpfs')
     return { key: '', lock: '', use: (run) => run({ Type: 'tmpfs', Target: target }) }
-  if (type === 'cache') {
-    const name = `build-cache-${hash('sha256', options.get('id') || target).slice(0, 16)}`
-    const isShared = (options.get('sharing') ?? 'shared') === 'shared'
-    const mount = { Type: 'volume', Source: name, Target: target, VolumeOptions: { NoCopy: true } }
-    return { key: '', lock: isShared ? '' : name, use: (run) => run(mount) }
-  }
-  return planBind(target, options, parts)
+  return type === 'cache' ? planCache(target, options, parts) : planBind(target, options, parts)
 }
 
 /**
@@ -83,7 +99,8 @@ export function withMounts<T>(
   const all = ordered.reduce(
     (next, { lock, use }, at) =>
       (given) => {
-        const work = (): Promise<T> => use((mount) => next([...given, mount]))
+        const work = (): Promise<T> =>
+          use((mount) => next(mount === undefined ? given : [...given, mount]))
         // A command can mount the same cache in several places, but it waits for the cache only once.
         const isHeld = ordered[at + 1]?.lock === lock
         return lock === '' || isHeld ? work() : locks.run(lock, work)
@@ -93,27 +110,122 @@ export function withMounts<T>(
   return all([])
 }
 
-async function planBind(
-  target: string,
-  options: ReadonlyMap<string, string>,
-  { context, images, findImage }: MountParts,
-): Promise<RunMount> {
-  const source = options.get('source') ?? options.get('src') ?? '/'
-  const find = async (root: string): Promise<JsonObject> => {
-    const [found] = await findSources(root, source, { isAdded: false, name: 'RUN --mount' })
-    return { Type: 'bind', Source: found?.path ?? root, Target: target, ReadOnly: true }
+function planCache(target: string, options: Options, { volumes }: MountParts): RunMount {
+  const { uid, gid, mode } = readAccess(options, 0o755)
+  const isPlain = uid === 0 && gid === 0 && mode === 0o755
+  // As in BuildKit, commands share a cache only if they ask for the same owner and mode.
+  const id = `${options.get('id') || target}${isPlain ? '' : ` ${uid} ${gid} ${mode}`}`
+  const name = `build-cache-${hash('sha256', id).slice(0, 16)}`
+  const mount = { Type: 'volume', Source: name, Target: target, VolumeOptions: { NoCopy: true } }
+  return {
+    key: '',
+    lock: (options.get('sharing') ?? 'shared') === 'shared' ? '' : name,
+    use: async (run) => {
+      if (!isPlain) {
+        const wanted = { name, driver: '', options: new Map(), labels: new Map() }
+        const { mountpoint } = await volumes.create(wanted)
+        await setAccess(mountpoint, { uid, gid, mode })
+      }
+      return run({ ...mount, ReadOnly: !isWritable(options, true) })
+    },
   }
-  const from = options.get('from')
-  if (from === undefined) {
-    const sources = await findSources(context.root, source, { isAdded: false, name: 'RUN --mount' })
+}
+
+async function planBind(target: string, options: Options, parts: MountParts): Promise<RunMount> {
+  const source = options.get('source') ?? '/'
+  const find = (root: string): Promise<readonly Source[]> =>
+    findSources(root, source, { isAdded: false, name: 'RUN --mount' })
+  const mountOf = async ([found]: readonly Source[]): Promise<JsonObject> => {
+    if (found === undefined) throw refusal(`RUN --mount failed: no file matches ${source}`)
+    const ReadOnly = !isWritable(options, false)
+    const path = ReadOnly ? found.path : await copyForWriting(found.path, parts)
+    return { Type: 'bind', Source: path, Target: target, ReadOnly }
+  }
+  const origin = await parts.findOrigin(options.get('from'))
+  if (origin.kind === 'files') {
+    const sources = await find(await origin.files.fetch([source]))
     const key = await digestSources(sources)
-    return { key, lock: '', use: async (run) => run(await find(context.root)) }
+    return { key, lock: '', use: async (run) => run(await mountOf(sources)) }
   }
-  const image = await findImage(from)
+  const { image } = origin
   return {
     ...{ key: image.id, lock: '' },
-    use: (run) => images.look(image, async (root) => run(await find(root))),
+    use: (run) => parts.images.look(image, async (root) => run(await mountOf(await find(root)))),
   }
+}
+
+/** A command can write to a bind mount, but later instructions must not see its changes. */
+async function copyForWriting(path: string, { context, host }: MountParts): Promise<string> {
+  const copy = join(await context.newFolder(), 'copy')
+  const command = ['cp', '--archive', '--reflink=auto', path, copy]
+  const { exitCode, stderr } = await host.run(command, { timeoutMs: FILES_MS })
+  if (exitCode !== 0) throw refusal(`RUN --mount failed: ${stderr.trim()}`)
+  return copy
+}
+
+/** The value of a secret is no part of the command's key, and no image contains it. */
+async function planSecret(options: Options, parts: MountParts): Promise<RunMount> {
+  const { directory, findSecret, secretDirectory } = parts
+  if (findSecret === undefined)
+    throw refusal('RUN --mount=type=secret needs "docker build" with the plugin buildx')
+  const variable = options.get('env')
+  const given = options.get('target')
+  const id = options.get('id') || basename(given ?? '')
+  if (id === '') throw refusal('RUN --mount=type=secret: the option id is missing')
+  const access = readAccess(options, 0o400)
+  const data = await findSecret(id)
+  if (data === undefined && isOn(options.get('required')))
+    throw refusal(`secret ${id}: not found, add the flag --secret id=${id},src=FILE`)
+  const none = { key: '', lock: '', use: (run) => run(undefined) } satisfies RunMount
+  if (data === undefined) return none
+  const env = variable === undefined ? [] : [`${variable || id}=${Buffer.from(data).toString()}`]
+  if (variable !== undefined && given === undefined) return { ...none, env }
+  const target = joinPath(directory, given ?? `/run/secrets/${id}`)
+  return {
+    ...{ key: '', lock: '', env },
+    use: async (run) => {
+      await mkdir(secretDirectory, { recursive: true, mode: 0o700 })
+      const path = join(secretDirectory, randomUUID())
+      try {
+        await writeFile(path, data, { mode: 0o400 })
+        await setAccess(path, access)
+        return await run({ Type: 'bind', Source: path, Target: target, ReadOnly: true })
+      } finally {
+        await rm(path, { force: true })
+      }
+    },
+  }
+}
+
+type Access = Owner & { readonly mode: number }
+
+function readAccess(options: Options, mode: number): Access {
+  const read = (name: string, pattern: RegExp, radix: number): number | undefined => {
+    const text = options.get(name)
+    if (text === undefined) return undefined
+    if (!pattern.test(text)) throw refusal(`RUN --mount: invalid value "${text}" for ${name}`)
+    return Number.parseInt(text, radix)
+  }
+  return {
+    uid: read('uid', /^\d{1,9}$/, 10) ?? 0,
+    gid: read('gid', /^\d{1,9}$/, 10) ?? 0,
+    mode: read('mode', /^0?[0-7]{1,4}$/, 8) ?? mode,
+  }
+}
+
+async function setAccess(path: string, { uid, gid, mode }: Access): Promise<void> {
+  await chown(path, uid, gid)
+  await chmod(path, mode)
+}
+
+function isWritable(options: Options, byDefault: boolean): boolean {
+  if (options.has('rw')) return isOn(options.get('rw'))
+  return options.has('ro') ? !isOn(options.get('ro')) : byDefault
+}
+
+/** An option without a value is on. */
+function isOn(value: string | undefined): boolean {
+  return value !== undefined && /^(?:|1|t|true)$/i.test(value)
 }
 
 function refusal(message: string): SwarmError {

@@ -131,6 +131,8 @@ export type Route = {
  * example for `docker exec`.
  */
 export type Takeover = {
+  /** The protocol that the reply confirms. The default is tcp. */
+  readonly protocol?: 'h2c'
   readonly contentType: string
   /**
    * Exchanges data with the client over the connection. The promise resolves when the connection
@@ -145,6 +147,8 @@ export type TakeoverRoute = {
   readonly permission?: RoutePermission
   /** If true, the request is a WebSocket handshake instead of a POST with `Upgrade: tcp`. */
   readonly isWebSocket?: boolean
+  /** The value of the header `Upgrade` with which a client asks for the route. The default is tcp. */
+  readonly protocol?: 'h2c'
   readonly take: (api: Api, ask: Ask) => Promise<Takeover>
 }
 

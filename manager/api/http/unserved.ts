@@ -4,9 +4,6 @@
  */
 import { SwarmError } from '../../../lib/errors.ts'
 
-const NO_BUILDKIT =
-  'BuildKit is not a part of this node: build with DOCKER_BUILDKIT=0, see docs/builds.md'
-
 /**
  * The error messages for operations that tsswarm does not support. Each one has a pattern for the
  * paths of these operations, without the API version. The first pattern that matches is used.
@@ -17,7 +14,10 @@ const SENTENCES: readonly (readonly [RegExp, string])[] = [
     'there are no checkpoints of containers: a service starts a new one wherever one is missing',
   ],
   [/^containers\//, 'this operation on containers is not supported yet: see docs/docker-api.md'],
-  [/^(?:session|grpc)(?:\/|$)/, NO_BUILDKIT],
+  [
+    /^(?:session|grpc)(?:\/|$)/,
+    'only buildx can use this path: it sends the header "Upgrade: h2c"',
+  ],
   [
     /^plugins(?:\/|$)/,
     'plugins are not supported: see the drivers of networks, volumes and logs that "docker info" lists',

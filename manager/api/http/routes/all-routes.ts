@@ -5,7 +5,7 @@ import type { Route, TakeoverRoute } from '../route.ts'
 import { archiveRoutes } from './archives.ts'
 import { attachRoutes, attachTakeovers } from './attach.ts'
 import { browserLoginRoutes, browserLoginTakeovers } from './browser-login.ts'
-import { buildRoutes } from './builds.ts'
+import { buildRoutes, buildTakeovers } from './builds.ts'
 import { clusterUsageRoutes } from './cluster-usage.ts'
 import { commitRoutes } from './commits.ts'
 import { containerRoutes } from './containers.ts'
@@ -78,4 +78,5 @@ export const TAKEOVERS: readonly TakeoverRoute[] = [
   ...execTakeovers,
   ...attachTakeovers,
   ...browserLoginTakeovers,
+  ...buildTakeovers,
 ]

@@ -33,14 +33,17 @@ async function build(
 
 test('the output contains the steps, the ID and the names', async () => {
   const { lines } = await build('t=web&t=ghcr.io/x/web:2', async (_, report) => {
-    await report({ kind: 'text', text: 'Step 1/1 : FROM scratch' })
-    await report({ kind: 'error-text', text: 'oh' })
+    await report({ kind: 'step', number: 1, count: 1, source: 'FROM scratch' })
+    await report({ kind: 'cached' })
+    await report({ kind: 'output', text: 'oh', isError: true })
     await report({ kind: 'image', id: ID })
     return ID
   })
 
   expect(lines).toEqual([
     { stream: 'Step 1/1 : FROM scratch' },
+    { stream: '\n' },
+    { stream: ' ---> Using cache\n' },
     { stream: '\u001B[91moh\u001B[0m' },
     { aux: { ID } },
     { stream: 'Successfully built abababababab\n' },
@@ -94,10 +97,10 @@ test('all parameters reach the builder', async () => {
     },
   ])
   const [request] = requests
-  expect(Buffer.from(request?.findAuth('ghcr.io/x/y') ?? '', 'base64url').toString()).toBe(
+  expect(Buffer.from((await request?.findAuth('ghcr.io/x/y')) ?? '', 'base64url').toString()).toBe(
     '{"username":"u"}',
   )
-  expect(request?.findAuth('other')).toBe('')
+  expect(await request?.findAuth('other')).toBe('')
 })
 
 test.each([

@@ -1,17 +1,33 @@
 /**
  * `docker build`: reads the parameters of the request and sends the output as JSON objects, one per
- * line. `LocalBuilds` builds the image on this node.
+ * line. `LocalBuilds` builds the image on this node. The connections of the plugin buildx are
+ * handed over to `LocalBuilds` as they are.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
-import { formatFamiliar, formatReference, parseReference } from '../../../../lib/image-reference.ts'
+import { formatFamiliar, parseReference } from '../../../../lib/image-reference.ts'
 import { isObject, parseJson, type JsonObject as Settings } from '../../../../lib/json.ts'
-import { type BuildEvent, BuildFailure, type BuildRequest } from '../../local-builds.ts'
+import {
+  type BuildEvent,
+  BuildFailure,
+  type BuildKitApi,
+  type BuildRequest,
+  parseBuildName,
+  SESSION_HEADER,
+} from '../../local-builds.ts'
 import { isBytes } from '../body.ts'
+import { pruneCache } from '../build-cache.ts'
 import { toHttpError } from '../errors.ts'
 import { PullReport } from '../pull-report.ts'
 import { getFilters, isSet } from '../query.ts'
-import { type Answer, type Api, type Ask, json, type Route } from '../route.ts'
-import { listCache } from '../shape/build-cache.ts'
+import {
+  type Answer,
+  type Api,
+  type Ask,
+  json,
+  type Route,
+  type Takeover,
+  type TakeoverRoute,
+} from '../route.ts'
 import { newUntilTest } from '../time.ts'
 import { lineOf } from './image-transfers.ts'
 
@@ -33,11 +49,18 @@ const NOTHING = ['', '0', 'false', '[]', 'null']
 const SHORT_ID_LENGTH = 12
 /** A quiet build keeps only the end of its output, which it sends if the build fails. */
 const HELD_CHARS_MAX = 1 << 20
+const GRPC = { protocol: 'h2c', contentType: 'application/grpc' } as const
 const HUB = 'https://index.docker.io/v1/'
 
 export const buildRoutes: readonly Route[] = [
   { method: 'POST', path: '/build', answer: build, isPatient: true, isStreamed: true },
-  { method: 'POST', path: '/build/prune', answer: pruneCache, isPatient: true },
+  { method: 'POST', path: '/build/prune', answer: prune, isPatient: true },
+]
+
+/** buildx opens these connections, and then speaks gRPC on them. */
+export const buildTakeovers: readonly TakeoverRoute[] = [
+  { path: '/grpc', protocol: 'h2c', take: takeControl },
+  { path: '/session', protocol: 'h2c', take: takeSession },
 ]
 
 /**
@@ -99,7 +122,7 @@ async function build(api: Api, ask: Ask): Promise<Answer> {
  * Removes the images in the build cache, except those that a container uses. `docker system prune`
  * also sends this request.
  */
-async function pruneCache({ backend, wallMs }: Api, { query }: Ask): Promise<Answer> {
+async function prune({ backend, wallMs }: Api, { query }: Ask): Promise<Answer> {
   const refused = ['keep-storage', 'reserved-space', 'max-used-space', 'min-free-space'].find(
     (name) => !NOTHING.includes(query.get(name) ?? ''),
   )
@@ -110,24 +133,29 @@ async function pruneCache({ backend, wallMs }: Api, { query }: Ask): Promise<Ans
   // labels, so none of them matches.
   const hasLabel = filters.has('label')
   const isOld = newUntilTest(filters, wallMs())
-  const all = await backend.images.list()
-  const steps = listCache(all).filter(
-    ({ image }) => !hasLabel && image.users.length === 0 && isOld(image.createdMs),
-  )
-  const removed: string[] = []
-  let reclaimed = 0
-  for (const { image, sizeBytes } of steps) {
-    try {
-      const { ids } = await backend.images.remove(image.id, { force: true })
-      removed.push(...ids)
-      reclaimed += sizeBytes
-    } catch (error) {
-      // The image was already removed together with another one, or a container uses it now. In
-      // both cases it is skipped.
-      if (!(error instanceof SwarmError)) throw error
-    }
-  }
-  return json({ CachesDeleted: removed, SpaceReclaimed: reclaimed })
+  const removed = hasLabel ? [] : await pruneCache(backend.images, isOld)
+  return json({
+    CachesDeleted: removed.map(({ image }) => image.id),
+    SpaceReclaimed: removed.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
+  })
+}
+
+async function takeControl(api: Api): Promise<Takeover> {
+  const buildKit = await openBuildKit(api)
+  return { ...GRPC, run: (connection) => buildKit.serveControl(connection) }
+}
+
+async function takeSession(api: Api, { headers }: Ask): Promise<Takeover> {
+  const id = String(headers[SESSION_HEADER] ?? '')
+  if (id === '')
+    throw new SwarmError('invalid-argument', 'the header X-Docker-Expose-Session-Uuid is missing')
+  const buildKit = await openBuildKit(api)
+  return { ...GRPC, run: (connection) => buildKit.serveSession(id, connection) }
+}
+
+function openBuildKit({ backend }: Api): Promise<BuildKitApi> {
+  if (backend.builds.openBuildKit !== undefined) return backend.builds.openBuildKit()
+  throw new SwarmError('unimplemented', 'this node cannot build images: use the runtime containerd')
 }
 
 async function* follow(
@@ -214,9 +242,15 @@ function formatEvent(event: BuildEvent, reports: Map<string, PullReport>): strin
   switch (event.kind) {
     case 'text':
       return lineOf({ stream: event.text })
+    case 'step':
+      return [`Step ${event.number}/${event.count} : ${event.source}`, '\n']
+        .map((stream) => lineOf({ stream }))
+        .join('')
+    case 'cached':
+      return lineOf({ stream: ' ---> Using cache\n' })
     // Docker's classic builder shows error output in red.
-    case 'error-text':
-      return lineOf({ stream: `\u001B[91m${event.text}\u001B[0m` })
+    case 'output':
+      return lineOf({ stream: event.isError ? `\u001B[91m${event.text}\u001B[0m` : event.text })
     case 'image':
       return lineOf({ aux: { ID: event.id } })
     case 'pull': {
@@ -236,7 +270,7 @@ function readRequest({ query, headers, body }: Ask): BuildRequest {
   if (query.get('version') === '2')
     throw new SwarmError(
       'unimplemented',
-      'version: BuildKit is not a part of this node: set DOCKER_BUILDKIT=0',
+      'version: this way to use BuildKit is not supported: install buildx, or set DOCKER_BUILDKIT=0',
     )
   const remote = query.get('remote') ?? ''
   if (remote !== '' && !/^https?:\/\//.test(remote))
@@ -251,7 +285,7 @@ function readRequest({ query, headers, body }: Ask): BuildRequest {
     names: query
       .getAll('t')
       .filter((name) => name !== '')
-      .map(readName),
+      .map(parseBuildName),
     args: readTexts(query, 'buildargs'),
     labels: readTexts(query, 'labels'),
     target: query.get('target') ?? '',
@@ -265,14 +299,8 @@ function readRequest({ query, headers, body }: Ask): BuildRequest {
         : 'never',
     hostConfig: readHostConfig(query),
     findAuth: newAuthFinder(String(headers['x-registry-config'] ?? '')),
+    buildx: undefined,
   }
-}
-
-function readName(name: string): string {
-  const reference = parseReference(name)
-  if (reference.digest !== undefined)
-    throw new SwarmError('invalid-argument', 'refusing to create a tag with a digest reference')
-  return formatReference(reference)
 }
 
 /**
@@ -320,10 +348,10 @@ function readHostConfig(query: URLSearchParams): Settings {
 }
 
 /** Parses the header X-Registry-Config, which contains the credentials for each registry. */
-function newAuthFinder(header: string): (image: string) => string {
+function newAuthFinder(header: string): BuildRequest['findAuth'] {
   const value = parseJson(Buffer.from(header, 'base64').toString())
   const registries = isObject(value) ? value : {}
-  return (image) => {
+  return async (image) => {
     const { registry } = parseReference(image)
     const names = registry === 'docker.io' ? [HUB, registry] : [registry, `https://${registry}`]
     const found = names.map((name) => registries[name]).find((each) => each !== undefined)

@@ -45,7 +45,8 @@ async function ping({ backend }: Api): Promise<Answer> {
     contentType: 'text/plain; charset=utf-8',
     text: 'OK',
     headers: {
-      'Builder-Version': '2',
+      // With the value 2, old docker CLIs would use a BuildKit protocol that only they speak.
+      'Builder-Version': '1',
       Swarm: swarm,
       ...NO_CACHE,
     },

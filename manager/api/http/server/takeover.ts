@@ -43,7 +43,7 @@ export function isTakeover(
   const { path } = splitUrl(url)
   const route = routes.find((each) => isMatch(each.path, path))
   if (route === undefined || method !== getMethod(route)) return false
-  return protocols.includes(route.isWebSocket ? 'websocket' : 'tcp')
+  return protocols.includes(route.isWebSocket ? 'websocket' : (route.protocol ?? 'tcp'))
 }
 
 export function getMethod({ isWebSocket }: TakeoverRoute): 'GET' | 'POST' {
@@ -81,7 +81,7 @@ export async function takeOver(
       return
     }
     connection.write(
-      `HTTP/1.1 101 UPGRADED\r\nContent-Type: ${takeover.contentType}\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n`,
+      `HTTP/1.1 101 UPGRADED\r\nContent-Type: ${takeover.contentType}\r\nConnection: Upgrade\r\nUpgrade: ${takeover.protocol ?? 'tcp'}\r\n\r\n`,
     )
     await takeover.run(connection)
     connection.end()

@@ -1,0 +1,54 @@
+/** Lists and removes the build cache, which consists of the images of build steps (docs/builds.md). */
+import { SwarmError } from '../../../lib/errors.ts'
+import { isBuildStep } from '../../../proto/image-removal.ts'
+import type { NodeImage } from '../../../proto/node-image.ts'
+import type { LocalImages } from '../../../proto/node-stores.ts'
+
+export type CachedStep = {
+  readonly image: NodeImage
+  /** The size in bytes of the files that this build step has added. */
+  readonly sizeBytes: number
+  /** Whether a finished image also contains the files of this build step. */
+  readonly isShared: boolean
+}
+
+export function listCache(images: readonly NodeImage[]): readonly CachedStep[] {
+  const steps = images.filter((image) => isBuildStep(images, image))
+  const others = new Set(
+    images
+      .filter((image) => !steps.includes(image))
+      .flatMap(({ layers }) => layers.map(({ chainId }) => chainId)),
+  )
+  const seen = new Set<string>()
+  return steps.map((image) => {
+    const layer = image.layers.at(-1)
+    const isNew = layer !== undefined && !seen.has(layer.chainId)
+    if (layer !== undefined) seen.add(layer.chainId)
+    const isShared = layer !== undefined && others.has(layer.chainId)
+    return { image, sizeBytes: isNew ? layer.sizeBytes : 0, isShared }
+  })
+}
+
+/**
+ * Removes the old images of the build cache, except those that a container uses. Returns the steps
+ * that were removed.
+ */
+export async function pruneCache(
+  images: LocalImages,
+  isOld: (createdMs: number) => boolean,
+): Promise<readonly CachedStep[]> {
+  const steps = listCache(await images.list()).filter(
+    ({ image }) => image.users.length === 0 && isOld(image.createdMs),
+  )
+  const removed = new Set<string>()
+  for (const { image } of steps) {
+    try {
+      for (const id of (await images.remove(image.id, { force: true })).ids) removed.add(id)
+    } catch (error) {
+      // The image was already removed together with another one, or a container uses it now. In
+      // both cases it is skipped.
+      if (!(error instanceof SwarmError)) throw error
+    }
+  }
+  return steps.filter(({ image }) => removed.has(image.id))
+}

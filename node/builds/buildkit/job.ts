@@ -1,0 +1,133 @@
+/**
+ * Job: one build that buildx has begun. The client makes several calls for it at the same time. One
+ * call names the image and waits for the end, one receives the progress, and one sends the options
+ * and starts the work. `server.ts` passes these calls to the job.
+ */
+import { CODES, SwarmError } from '../../../lib/errors.ts'
+import { formatFamiliar, parseReference } from '../../../lib/image-reference.ts'
+import type {
+  BuildRequest,
+  ClientFolder,
+  LocalBuilds,
+  NamedContext,
+} from '../../../manager/api/local-builds.ts'
+import type { SolveRequest, StatusResponse } from '../../../proto/gen/buildkit/control.ts'
+import type { FrontendRequest, ReturnedError } from '../../../proto/gen/buildkit/gateway.ts'
+import type { ServerStream } from '../../../proto/rpc.ts'
+import { listWarnings, readContexts, readNames, readSettings } from './options.ts'
+import { Progress } from './progress.ts'
+import type { Rendezvous } from './rendezvous.ts'
+import type { Session } from './session.ts'
+
+/** The host in the address of a build context that the client reads from its standard input. */
+const UPLOAD_HOST = 'buildkit-session'
+
+export type JobTools = {
+  readonly build: LocalBuilds['build']
+  readonly sessions: Rendezvous<Session>
+}
+
+export class Job {
+  readonly #tools: JobTools
+  readonly #request: SolveRequest
+  /** Aborted when the call that began the job has ended. */
+  readonly #signal: AbortSignal
+  readonly #progress = Promise.withResolvers<Progress | undefined>()
+  readonly #end = Promise.withResolvers<ReturnedError | undefined>()
+  #results: ReadonlyMap<string, string> = new Map()
+
+  constructor(tools: JobTools, request: SolveRequest, signal: AbortSignal) {
+    this.#tools = tools
+    this.#request = request
+    this.#signal = signal
+    signal.addEventListener('abort', () => {
+      this.#progress.resolve(undefined)
+      this.finish({ code: CODES.indexOf('cancelled'), message: 'the client has left' })
+    })
+  }
+
+  /** Waits until the client has finished the job, and returns the description of the image. */
+  async wait(): Promise<ReadonlyMap<string, string>> {
+    // The job must still exist when the client asks for its progress.
+    const [error] = await Promise.all([this.#end.promise, this.#progress.promise])
+    if (error !== undefined) throw new SwarmError(CODES[error.code] ?? 'unknown', error.message)
+    return this.#results
+  }
+
+  /** Sends the progress to the stream until the job ends. */
+  async follow(stream: ServerStream<StatusResponse>): Promise<void> {
+    this.#progress.resolve(new Progress(this.#request.ref, stream))
+    await this.#end.promise
+  }
+
+  finish(error: ReturnedError | undefined): void {
+    this.#end.resolve(error)
+  }
+
+  /** Builds the image and returns its ID. */
+  async build(frontend: FrontendRequest, call: AbortSignal): Promise<string> {
+    const signal = AbortSignal.any([this.#signal, call])
+    const progress = await this.#progress.promise
+    try {
+      if (progress === undefined) throw this.#signal.reason
+      const request = await this.#readRequest(frontend, progress, signal)
+      await progress.begin(`[internal] load build definition from ${request.dockerfile}`)
+      for (const warning of listWarnings(this.#request, frontend)) await progress.warn(warning)
+      const id = await this.#tools.build(request, (event) => progress.report(event), signal)
+      await progress.begin('exporting to image')
+      await progress.note(`writing image ${id}`)
+      for (const name of request.names) await progress.note(`naming to ${name}`)
+      await progress.end()
+      this.#results = new Map([
+        ['containerimage.digest', id],
+        ['containerimage.config.digest', id],
+        ['image.name', request.names.map((name) => formatFamiliar(parseReference(name))).join()],
+      ])
+      return id
+    } catch (error) {
+      if (signal.aborted) throw new SwarmError('cancelled', 'the client has left', { cause: error })
+      await progress?.end(error instanceof SwarmError ? error.message : 'internal error')
+      throw error
+    }
+  }
+
+  async #readRequest(
+    frontend: FrontendRequest,
+    progress: Progress,
+    signal: AbortSignal,
+  ): Promise<BuildRequest> {
+    const { options } = frontend
+    const { sessions } = this.#tools
+    const settings = { ...readSettings(frontend), names: readNames(this.#request) }
+    const session = await sessions.get(this.#request.session, signal)
+    const count = (bytes: number): void => progress.countTransfer(bytes)
+    // If several builds use the same folder, the client offers it in a session of its own.
+    const folderOf =
+      (name: string): ClientFolder =>
+      async (wanted) => {
+        const id = options.get(`local-sessionid:${name}`)
+        const own = id === undefined ? session : await sessions.get(id, signal)
+        await own.receive(name, wanted, { signal, count })
+      }
+    const contexts = [...readContexts(frontend)].map(
+      ([key, { kind, name }]): [string, NamedContext] => [
+        key,
+        kind === 'image' ? { kind, reference: name } : { kind, folder: folderOf(name) },
+      ],
+    )
+    const url = URL.parse(options.get('context') ?? '') ?? undefined
+    const hasOwnDockerfile = url === undefined || options.has('dockerfilekey')
+    return {
+      ...settings,
+      context:
+        url?.host === UPLOAD_HOST ? session.download(url, signal) : (url ?? folderOf('context')),
+      removal: 'always',
+      findAuth: (image) => session.findAuth(image, signal),
+      buildx: {
+        dockerfileFolder: hasOwnDockerfile ? folderOf('dockerfile') : undefined,
+        contexts: new Map(contexts),
+        findSecret: (id) => session.findSecret(id, signal),
+      },
+    }
+  }
+}

@@ -1,0 +1,132 @@
+/**
+ * Receives files from a folder of a BuildKit client. The client first describes all files, parents
+ * before their contents. The node then asks for the contents of the files that it does not have yet.
+ * All files belong to root afterwards. Devices, pipes and sockets are left out.
+ */
+import { chmod, type FileHandle, lstat, lutimes, mkdir, open, symlink } from 'node:fs/promises'
+import { join, posix } from 'node:path'
+import { SwarmError } from '../../../lib/errors.ts'
+import { emptyPacket, type FileStat, type Packet } from '../../../proto/gen/buildkit/filesync.ts'
+import type { ReverseCall } from './reverse-channel.ts'
+
+/** The bits of Go's type FileMode. */
+const FOLDER = 1 << 31
+const LINK = 1 << 27
+const SPECIAL = (1 << 26) | (1 << 25) | (1 << 24) | (1 << 21) | (1 << 19)
+/** The bits for setuid, setgid and sticky: first in Go, and then in Unix. */
+const FLAGS = [
+  [1 << 23, 0o4000],
+  [1 << 22, 0o2000],
+  [1 << 20, 0o1000],
+] as const
+/** The first byte of the field with the time of the last change. */
+const TIME_TAG = 0x30
+
+type Wanted = { readonly stat: FileStat; file?: FileHandle }
+
+/**
+ * Stores the files that the call delivers in the folder `root`. `count` is called with the size of
+ * each received part of a file.
+ */
+export async function receiveFiles(
+  call: ReverseCall<Packet, Packet>,
+  root: string,
+  count: (bytes: number) => void,
+): Promise<void> {
+  const folders = new Map<string, FileStat>()
+  const wanted = new Map<number, Wanted>()
+  let described = 0
+  let isListed = false
+  let isFinished = false
+  try {
+    for await (const { type, stat, id, data } of call) {
+      if (type === 'error') throw refusal(Buffer.from(data).toString())
+      if (type === 'stat' && stat === undefined) isListed = true
+      else if (type === 'stat' && stat !== undefined) {
+        if (await addEntry(root, stat, folders)) {
+          wanted.set(described, { stat })
+          call.send({ ...emptyPacket, type: 'request', id: described })
+        }
+        described += 1
+      } else if (type === 'data') {
+        const each = wanted.get(id)
+        if (each === undefined) throw refusal(`nobody has asked for file number ${id}`)
+        await addData(root, each, data)
+        count(data.length)
+        if (data.length === 0) wanted.delete(id)
+      }
+      if (isListed && wanted.size === 0 && !isFinished) {
+        isFinished = true
+        call.send({ ...emptyPacket, type: 'finish' })
+        call.end()
+      }
+    }
+  } finally {
+    for (const { file } of wanted.values()) await file?.close()
+  }
+  if (!isFinished) throw refusal('the transfer has ended too early')
+  // New files change the time of their folder, so the times of folders are set last.
+  for (const [path, stat] of folders) await setTime(join(root, path), stat)
+}
+
+/** Creates a folder or a link. Returns true for a file whose contents are still needed. */
+async function addEntry(
+  root: string,
+  stat: FileStat,
+  folders: Map<string, FileStat>,
+): Promise<boolean> {
+  const { path, mode, linkname } = stat
+  const parent = posix.dirname(path)
+  // The parent must be a real folder of this transfer. So no path and no link leads out of `root`.
+  const isInside = (parent === '.' || folders.has(parent)) && posix.normalize(path) === path
+  if (!isInside || /(?:^|\/)\.{0,2}$|\0/.test(path)) throw refusal(`invalid path "${path}"`)
+  const target = join(root, path)
+  const known = await lstat(target).catch(() => undefined)
+  if ((mode & FOLDER) !== 0) {
+    if (known === undefined) await mkdir(target)
+    else if (!known.isDirectory()) throw refusal(`"${path}" has changed during the build`)
+    await chmod(target, toUnixMode(mode))
+    folders.set(path, stat)
+    return false
+  }
+  if (known !== undefined || (mode & SPECIAL) !== 0) return false
+  if ((mode & LINK) === 0) return true
+  await symlink(linkname, target)
+  await setTime(target, stat)
+  return false
+}
+
+/** Appends data to a file. Empty data completes the file. */
+async function addData(root: string, wanted: Wanted, data: Uint8Array): Promise<void> {
+  const { stat } = wanted
+  wanted.file ??= await open(join(root, stat.path), 'wx', 0o600)
+  const { file } = wanted
+  if (data.length > 0) return file.writeFile(data)
+  const seconds = readSeconds(stat)
+  await Promise.all([file.chmod(toUnixMode(stat.mode)), file.utimes(seconds, seconds)])
+  await file.close()
+}
+
+function setTime(path: string, stat: FileStat): Promise<void> {
+  const seconds = readSeconds(stat)
+  return lutimes(path, seconds, seconds)
+}
+
+function toUnixMode(mode: number): number {
+  return FLAGS.reduce((sum, [go, unix]) => ((mode & go) === 0 ? sum : sum | unix), mode & 0o777)
+}
+
+/** Returns the time of the last change. A time before 1970 counts as 1970. */
+function readSeconds({ $unknown: bytes }: FileStat): number {
+  if (bytes?.[0] !== TIME_TAG) return 0
+  let nanoseconds = 0n
+  for (const [at, byte] of bytes.subarray(1, 11).entries()) {
+    nanoseconds |= BigInt(byte & 0x7f) << BigInt(7 * at)
+    if (byte < 0x80) break
+  }
+  return Math.max(0, Number(BigInt.asIntN(64, nanoseconds) / 1_000n) / 1e6)
+}
+
+function refusal(reason: string): SwarmError {
+  return new SwarmError('invalid-argument', `the files of the build cannot be received: ${reason}`)
+}

@@ -1,0 +1,43 @@
+/**
+ * Rendezvous: a map in which a reader can wait for a key. A BuildKit client makes the calls of one
+ * build at the same time, so a call can arrive before the call that it refers to.
+ */
+import { EventEmitter, once } from 'node:events'
+import { SwarmError } from '../../../lib/errors.ts'
+
+const WAIT_MS = 30_000
+
+export class Rendezvous<T> {
+  /** What the values are, for error messages. */
+  readonly #noun: string
+  readonly #values = new Map<string, T>()
+  readonly #added = new EventEmitter().setMaxListeners(0)
+
+  constructor(noun: string) {
+    this.#noun = noun
+  }
+
+  /** Offers the value under its key until `work` has ended. */
+  async offer<Result>(key: string, value: T, work: () => Promise<Result>): Promise<Result> {
+    if (this.#values.has(key))
+      throw new SwarmError('already-exists', `${this.#noun} ${key} exists already`)
+    this.#values.set(key, value)
+    this.#added.emit('added')
+    try {
+      return await work()
+    } finally {
+      this.#values.delete(key)
+    }
+  }
+
+  async get(key: string, signal: AbortSignal): Promise<T> {
+    const waiting = AbortSignal.any([signal, AbortSignal.timeout(WAIT_MS)])
+    for (;;) {
+      const value = this.#values.get(key)
+      if (value !== undefined) return value
+      await once(this.#added, 'added', { signal: waiting }).catch((cause: unknown) => {
+        throw new SwarmError('not-found', `no such ${this.#noun}: ${key}`, { cause })
+      })
+    }
+  }
+}

@@ -1,0 +1,120 @@
+/**
+ * Makes gRPC calls over a connection that the other side has opened. A client of BuildKit opens
+ * such a connection and then acts as the server. The library grpc-js can only call servers to which
+ * it connects itself, so this file writes gRPC's messages to HTTP/2 streams directly.
+ */
+import { type ClientHttp2Session, connect, constants, type IncomingHttpHeaders } from 'node:http2'
+import { unescape as decodePercents } from 'node:querystring'
+import type { Duplex } from 'node:stream'
+import { CODES, SwarmError } from '../../../lib/errors.ts'
+import type { Method } from '../../../proto/wire.ts'
+
+/** Each message begins with one byte for its compression and four bytes for its length. */
+const PREFIX_BYTES = 5
+const MESSAGE_BYTES_MAX = 16 << 20
+/** How many bytes the other side may send before they are read. */
+const WINDOW_BYTES = 4 << 20
+
+export type Metadata = Readonly<Record<string, string | string[]>>
+
+/** A call. Iterating over it yields the answers, and throws a SwarmError if the call fails. */
+export type ReverseCall<Request, Response> = AsyncIterable<Response> & {
+  send(request: Request): void
+  /** Tells the other side that no more requests follow. */
+  end(): void
+}
+
+export class ReverseChannel {
+  readonly closed: Promise<void>
+  readonly #session: ClientHttp2Session
+
+  constructor(connection: Duplex) {
+    const settings = { initialWindowSize: WINDOW_BYTES }
+    const session = connect('http://session', { createConnection: () => connection, settings })
+    session.once('connect', () => session.destroyed || session.setLocalWindowSize(WINDOW_BYTES))
+    // A broken connection makes its calls fail, so this error needs no handling.
+    session.on('error', () => undefined)
+    // The HTTP server keeps a connection open when the client has only ended its own side.
+    connection.once('end', () => session.destroy())
+    this.closed = new Promise((resolve) => session.once('close', resolve))
+    this.#session = session
+  }
+
+  open<Request, Response>(
+    method: Method<Request, Response, boolean, boolean>,
+    { metadata = {}, signal }: { readonly metadata?: Metadata; readonly signal: AbortSignal },
+  ): ReverseCall<Request, Response> {
+    if (this.#session.closed || this.#session.destroyed) throw newLoss()
+    const headers = { ':method': 'POST', ':path': method.path, 'content-type': 'application/grpc' }
+    const stream = this.#session.request({ ...headers, te: 'trailers', ...metadata }, { signal })
+    // A call that fails at once has its status in the headers, and all others in the trailers.
+    let last: IncomingHttpHeaders = {}
+    for (const event of ['response', 'trailers'])
+      stream.once(event, (given: IncomingHttpHeaders) => {
+        last = given
+      })
+    stream.on('error', () => undefined)
+    return {
+      send: (request) => {
+        if (stream.writable) stream.write(frame(method.encodeRequest(request)))
+      },
+      end: () => stream.end(),
+      async *[Symbol.asyncIterator]() {
+        try {
+          for await (const bytes of splitMessages(stream)) yield method.decodeResponse(bytes)
+        } catch (error) {
+          throw error instanceof SwarmError ? error : newLoss(error)
+        } finally {
+          stream.close(constants.NGHTTP2_CANCEL)
+        }
+        checkStatus(last)
+      },
+    }
+  }
+
+  /** Calls a method that has one request and one answer. */
+  async call<Request, Response>(
+    method: Method<Request, Response, false, false>,
+    request: Request,
+    signal: AbortSignal,
+  ): Promise<Response> {
+    const call = this.open(method, { signal })
+    call.send(request)
+    call.end()
+    let response: Response | undefined
+    for await (const each of call) response = each
+    if (response === undefined) throw newLoss()
+    return response
+  }
+}
+
+function frame(message: Uint8Array): Buffer {
+  const prefix = Buffer.alloc(PREFIX_BYTES)
+  prefix.writeUInt32BE(message.length, 1)
+  return Buffer.concat([prefix, message])
+}
+
+async function* splitMessages(chunks: AsyncIterable<Buffer>): AsyncGenerator<Uint8Array, void> {
+  let rest: Buffer = Buffer.alloc(0)
+  for await (const chunk of chunks) {
+    rest = rest.length === 0 ? chunk : Buffer.concat([rest, chunk])
+    while (rest.length >= PREFIX_BYTES) {
+      const end = PREFIX_BYTES + rest.readUInt32BE(1)
+      if (end > MESSAGE_BYTES_MAX)
+        throw new SwarmError('resource-exhausted', 'the client has sent a message of over 16 MiB')
+      if (rest.length < end) break
+      yield rest.subarray(PREFIX_BYTES, end)
+      rest = rest.subarray(end)
+    }
+  }
+}
+
+function checkStatus({ 'grpc-status': status, 'grpc-message': text }: IncomingHttpHeaders): void {
+  if (status === undefined) throw newLoss()
+  if (status === '0') return
+  throw new SwarmError(CODES[Number(status)] ?? 'unknown', decodePercents(String(text ?? '')))
+}
+
+function newLoss(cause?: unknown): SwarmError {
+  return new SwarmError('cancelled', 'the connection to the client was lost', { cause })
+}

@@ -1,0 +1,145 @@
+/**
+ * BuildKitServer: answers the gRPC calls that the docker plugin buildx makes to the BuildKit of a
+ * Docker Engine. So `docker build` and `docker compose build` work with buildx's default driver. The
+ * builder of this node does the work (`../build.ts`). Only Dockerfiles can be built, and not
+ * BuildKit's own language LLB.
+ */
+import { Duplex, Readable, Writable } from 'node:stream'
+import { SwarmError } from '../../../lib/errors.ts'
+import type { Log } from '../../../lib/log.ts'
+import { type CachedStep, listCache, pruneCache } from '../../../manager/api/http/build-cache.ts'
+import { type LocalBuilds, SESSION_HEADER } from '../../../manager/api/local-builds.ts'
+import { controlService, type SessionBytes, type UsageRecord } from '../../../proto/gen/buildkit/control.ts'
+import { lLBBridgeService as gatewayService } from '../../../proto/gen/buildkit/gateway.ts'
+import { addService, newInjectedServer } from '../../../proto/grpc.ts'
+import type { ImagePlatform } from '../../../proto/node-image.ts'
+import type { LocalImages } from '../../../proto/node-stores.ts'
+import type { BidiStream, CallContext, Handlers, ServiceOptions } from '../../../proto/rpc.ts'
+import { newDefinition } from './definition.ts'
+import { Job } from './job.ts'
+import { toTimestamp } from './progress.ts'
+import { Rendezvous } from './rendezvous.ts'
+import { Session } from './session.ts'
+
+/** The features of the gateway that buildx needs. */
+const CAPABILITIES = [
+  ...['solve.base', 'return', 'returnmap', 'proto.refarray', 'reference.output', 'importcaches'],
+  ...['frontend.inputs', 'gateway.solve.evaluate', 'gateway.evaluate'],
+].map((id) => ({ id, enabled: true }))
+/** buildx reads the address for `--add-host NAME:host-gateway` from this label. */
+const GATEWAY_LABEL = 'org.mobyproject.buildkit.worker.moby.host-gateway-ip'
+
+export type BuildKitOptions = {
+  readonly build: LocalBuilds['build']
+  readonly images: LocalImages
+  readonly platform: ImagePlatform
+  /** The address at which containers reach this node. */
+  readonly gateway: string
+  readonly log: Log
+}
+
+export class BuildKitServer {
+  readonly #options: BuildKitOptions
+  readonly #jobs = new Rendezvous<Job>('build')
+  readonly #sessions = new Rendezvous<Session>('session')
+  readonly #grpc = newInjectedServer()
+
+  constructor(options: BuildKitOptions) {
+    this.#options = options
+    const serving: ServiceOptions = {
+      // The HTTP server has checked the client before it handed over the connection.
+      admit: () => undefined,
+      onError: (error, { path }) => options.log.error({ error, path }, 'a call of buildx failed'),
+    }
+    addService(this.#grpc.server, controlService, this.#newControl(), serving)
+    addService(this.#grpc.server, gatewayService, this.#newGateway(), serving)
+  }
+
+  /** Answers the calls on a connection until the client closes it. */
+  serveControl(connection: Duplex): Promise<void> {
+    return new Promise((resolve) => {
+      connection.once('close', resolve)
+      this.#grpc.inject(connection)
+    })
+  }
+
+  /** Lets builds use the client's session until the client closes the connection. */
+  serveSession(id: string, connection: Duplex): Promise<void> {
+    const session = new Session(connection)
+    return this.#sessions.offer(id, session, () => session.closed)
+  }
+
+  #newControl(): Handlers<typeof controlService> {
+    const { build, images, platform, gateway } = this.#options
+    return {
+      solve: async (request, { signal }) => {
+        const job = new Job({ build, sessions: this.#sessions }, request, signal)
+        return { exporterResponse: await this.#jobs.offer(request.ref, job, () => job.wait()) }
+      },
+      status: async ({ ref }, stream, { signal }) =>
+        (await this.#jobs.get(ref, signal)).follow(stream),
+      session: (stream, { findMetadata }) =>
+        this.serveSession(findMetadata(SESSION_HEADER) ?? '', toConnection(stream)),
+      listWorkers: async () => ({
+        record: [
+          { id: 'tsswarm', labels: new Map([[GATEWAY_LABEL, gateway]]), platforms: [platform] },
+        ],
+      }),
+      diskUsage: async ({ filter }) => {
+        refuseFilters(filter)
+        return { record: listCache(await images.list()).map(toRecord) }
+      },
+      prune: async ({ filter, keepDuration, reservedSpace }, stream) => {
+        refuseFilters(reservedSpace === 0 ? filter : ['--reserved-space'])
+        const limitMs = Date.now() - keepDuration / 1e6
+        const removed = await pruneCache(images, (createdMs) => createdMs <= limitMs)
+        for (const step of removed) await stream.send(toRecord(step))
+      },
+    }
+  }
+
+  #newGateway(): Handlers<typeof gatewayService> {
+    const getJob = ({ findMetadata, signal }: CallContext): Promise<Job> =>
+      this.#jobs.get(findMetadata('buildkit-controlapi-buildid') ?? '', signal)
+    return {
+      ping: async () => ({ capabilities: CAPABILITIES }),
+      solve: async (request, call) => {
+        const id = await (await getJob(call)).build(request, call.signal)
+        return { result: { ref: { id, definition: newDefinition(id) } } }
+      },
+      // The image is complete when `solve` returns, so there is nothing to wait for.
+      evaluate: async () => ({}),
+      return: async ({ error }, call) => {
+        const job = await getJob(call)
+        job.finish(error)
+        return {}
+      },
+    }
+  }
+}
+
+/** Returns a connection whose bytes travel in the messages of a call. */
+export function toConnection(stream: BidiStream<SessionBytes, SessionBytes>): Duplex {
+  async function* read(): AsyncGenerator<Uint8Array, void> {
+    for await (const { data } of stream) yield data
+  }
+  const readable = Readable.from(read(), { objectMode: false })
+  const writable = new Writable({
+    write: (data: Uint8Array, _, done) => void stream.send({ data }).then(() => done(), done),
+  })
+  return Duplex.from({ readable, writable })
+}
+
+function toRecord({ image, sizeBytes, isShared }: CachedStep): UsageRecord {
+  return {
+    ...{ id: image.id.replace('sha256:', '').slice(0, 12), recordType: 'regular' },
+    ...{ inUse: image.users.length > 0, size: sizeBytes, shared: isShared },
+    createdAt: toTimestamp(image.createdMs),
+  }
+}
+
+function refuseFilters(filters: readonly string[]): void {
+  const filter = filters.find((each) => each !== '')
+  if (filter !== undefined)
+    throw new SwarmError('unimplemented', `${filter} is not supported: use the filter until`)
+}

@@ -1,0 +1,84 @@
+/**
+ * Session: the connection through which a BuildKit client offers what a build needs from it. These
+ * are its folders, its standard input, its secrets and its credentials for registries.
+ */
+import type { Duplex } from 'node:stream'
+import { SwarmError } from '../../../lib/errors.ts'
+import { parseReference } from '../../../lib/image-reference.ts'
+import type { WantedFiles } from '../../../manager/api/local-builds.ts'
+import { authService, fileSyncService } from '../../../proto/gen/buildkit/filesync.ts'
+import { secretsService } from '../../../proto/gen/buildkit/secrets.ts'
+import { uploadService } from '../../../proto/gen/buildkit/upload.ts'
+import { receiveFiles } from './receive-files.ts'
+import { type Metadata, ReverseChannel } from './reverse-channel.ts'
+
+const HUB_HOST = 'registry-1.docker.io'
+
+export class Session {
+  readonly #channel: ReverseChannel
+
+  constructor(connection: Duplex) {
+    this.#channel = new ReverseChannel(connection)
+  }
+
+  get closed(): Promise<void> {
+    return this.#channel.closed
+  }
+
+  /** Receives files of the client's folder `name`. `count` is called with each received size. */
+  receive(
+    name: string,
+    { root, paths, excludes }: WantedFiles,
+    { signal, count }: { readonly signal: AbortSignal; readonly count: (bytes: number) => void },
+  ): Promise<void> {
+    const metadata = {
+      ...toMetadata('dir-name', [name]),
+      ...toMetadata('followpaths', paths.includes('') ? [] : paths),
+      ...toMetadata('exclude-patterns', excludes),
+    }
+    const call = this.#channel.open(fileSyncService.methods.diffCopy, { metadata, signal })
+    return receiveFiles(call, root, count)
+  }
+
+  /** Yields the bytes that the client offers under this address. */
+  async *download(url: URL, signal: AbortSignal): AsyncGenerator<Uint8Array, void> {
+    const metadata = { urlhost: url.host, urlpath: url.pathname }
+    for await (const { data } of this.#channel.open(uploadService.methods.pull, { metadata, signal }))
+      yield data
+  }
+
+  async findSecret(id: string, signal: AbortSignal): Promise<Uint8Array | undefined> {
+    const found = await ifOffered(this.#channel.call(secretsService.methods.getSecret, { id }, signal))
+    return found?.data
+  }
+
+  /** Returns the credentials for an image, in the format of the HTTP header X-Registry-Auth. */
+  async findAuth(image: string, signal: AbortSignal): Promise<string> {
+    const { registry } = parseReference(image)
+    const host = registry === 'docker.io' ? HUB_HOST : registry
+    const found = await ifOffered(this.#channel.call(authService.methods.credentials, { host }, signal))
+    if (found === undefined || found.secret === '') return ''
+    const { username, secret } = found
+    const auth = username === '' ? { identitytoken: secret } : { username, password: secret }
+    return Buffer.from(JSON.stringify(auth)).toString('base64url')
+  }
+}
+
+/** Returns undefined if the client has no such service or no such value. */
+async function ifOffered<T>(answer: Promise<T>): Promise<T | undefined> {
+  try {
+    return await answer
+  } catch (error) {
+    const code = error instanceof SwarmError ? error.code : undefined
+    if (code === 'not-found' || code === 'unimplemented') return undefined
+    throw error
+  }
+}
+
+/** Headers can contain only ASCII, so BuildKit encodes other values as in a URL. */
+function toMetadata(name: string, values: readonly string[]): Metadata {
+  if (values.length === 0) return {}
+  if (values.every((value) => /^[!-~]+$/.test(value))) return { [name]: [...values] }
+  const encoded = values.map((value) => encodeURIComponent(value.toWellFormed()))
+  return { [name]: encoded, [`${name}-encoded`]: '1' }
+}

@@ -1,0 +1,59 @@
+/**
+ * ClientFiles: a folder on the machine of a client that uses buildx. The node fetches only the files
+ * that the instructions of the Dockerfile use, and each of them once.
+ */
+import { readFile, stat } from 'node:fs/promises'
+import { findInRoot } from '../../agent/runtime/containerd/rootfs.ts'
+import { listIgnorePatterns } from '../../lib/dockerfile/ignore.ts'
+import { joinPath } from '../../lib/dockerfile/settings.ts'
+import { decodeText } from '../../lib/text-file.ts'
+import type { ClientFolder } from '../../manager/api/local-builds.ts'
+
+/** The files from which COPY, ADD and bind mounts take their sources. */
+export type Files = {
+  /** Returns a folder of this node that contains at least the files with these paths or patterns. */
+  fetch(paths: readonly string[]): Promise<string>
+}
+
+export class ClientFiles implements Files {
+  readonly #folder: ClientFolder
+  readonly #newFolder: () => Promise<string>
+  /** The text of a file that replaces the folder's own `.dockerignore`. */
+  readonly #ignored: string | undefined
+  #place: { readonly root: string; readonly excludes: readonly string[] } | undefined
+
+  constructor(folder: ClientFolder, newFolder: () => Promise<string>, ignored?: string) {
+    this.#folder = folder
+    this.#newFolder = newFolder
+    this.#ignored = ignored
+  }
+
+  async fetch(paths: readonly string[]): Promise<string> {
+    if (this.#place === undefined) {
+      const [text = ''] =
+        this.#ignored === undefined ? await this.findTexts(['.dockerignore']) : [this.#ignored]
+      this.#place = { root: await this.#newFolder(), excludes: listIgnorePatterns(text) }
+    }
+    if (paths.length > 0) await this.#folder({ ...this.#place, paths: paths.map(toRelative) })
+    return this.#place.root
+  }
+
+  /** Returns the texts of these files, even if `.dockerignore` excludes them. */
+  async findTexts(names: readonly string[]): Promise<readonly (string | undefined)[]> {
+    const root = await this.#newFolder()
+    await this.#folder({ root, paths: names.map(toRelative), excludes: [] })
+    return Promise.all(names.map((name) => findText(root, name)))
+  }
+}
+
+/** Returns the text of a file in the folder `root`, in any common encoding. */
+export async function findText(root: string, name: string): Promise<string | undefined> {
+  const path = await findInRoot(root, name)
+  // Reading from a device or a pipe might never end.
+  if (path === undefined || !(await stat(path)).isFile()) return undefined
+  return decodeText(await readFile(path), name)
+}
+
+function toRelative(path: string): string {
+  return joinPath('/', path).slice(1)
+}

@@ -1,0 +1,127 @@
+/** A builder for tests. Its images are in memory, and its commands do nothing and succeed. */
+import { execFile } from 'node:child_process'
+import { hash } from 'node:crypto'
+import { join } from 'node:path'
+import { newestSteps, STEP_LABEL } from '../agent/runtime/containerd/image/build-images.ts'
+import { KeyedLock } from '../agent/runtime/containerd/keyed-lock.ts'
+import type { BuildImage, BuildStep, ImageBuild, ImageBuilding } from '../agent/runtime/image-building.ts'
+import type { JsonObject } from '../lib/json.ts'
+import { silentLog } from '../lib/log.ts'
+import type { HostPrograms } from '../node/builds/context.ts'
+import { NodeBuilds } from '../node/builds/node-builds.ts'
+import type { NodeStandalone } from '../node/standalone/standalone-containers.ts'
+import type { ImagePlatform } from '../proto/node-image.ts'
+import { TestImages } from './images.ts'
+import { newTestStandalone, TestStandaloneRuntime } from './standalone-runtime.ts'
+import { TestVolumes } from './volumes.ts'
+
+const BASE = { id: idOf('base'), name: 'docker.io/library/base:latest' }
+const PLATFORM = { os: 'linux', architecture: 'amd64', variant: '' }
+const CHECK = { Test: ['CMD', 'a'], Interval: 5e9 }
+
+/** Runs programs on this machine. */
+export const host: HostPrograms = {
+  run: ([program = '', ...args]) =>
+    new Promise((resolve) => {
+      execFile(program, args, (error, stdout, stderr) =>
+        resolve({ exitCode: error === null ? 0 : 2, stdout, stderr }),
+      )
+    }),
+}
+
+function idOf(text: string): string {
+  return `sha256:${hash('sha256', text)}`
+}
+
+/** Keeps the results of steps in memory. Their files are not created. */
+export class TestBuilding implements ImageBuilding, ImageBuild {
+  readonly platform: ImagePlatform = PLATFORM
+  readonly steps: (BuildStep & BuildImage)[] = []
+  /** The IDs of images that were removed while a build was running. */
+  readonly removed: Set<string> = new Set()
+
+  /** The ID of the image for each name that a build has given. */
+  readonly names: Map<string, string> = new Map()
+  /** The folder that contains the files of every image. */
+  readonly #folder: string
+
+  constructor(folder: string) {
+    this.#folder = folder
+  }
+
+  open(): ImageBuild {
+    return this
+  }
+
+  async listSteps(): Promise<ReadonlyMap<string, BuildImage>> {
+    // The order of the images in the store is not the order in which they were created.
+    const images = this.steps.map(({ name, key, id }, at) => ({
+      name,
+      labels: new Map([[STEP_LABEL, `${key} ${id} ${at}`]]),
+    }))
+    return newestSteps(images.toReversed())
+  }
+
+  async find(name: string): Promise<BuildImage | undefined> {
+    return [BASE, ...this.steps].find((image) => image.name === name)
+  }
+
+  async keep({ id }: BuildImage): Promise<boolean> {
+    return !this.removed.has(id)
+  }
+
+  async read({ id }: BuildImage): Promise<JsonObject> {
+    const config = this.steps.find((step) => step.id === id)?.config ?? { Healthcheck: CHECK }
+    const rootfs = { type: 'layers', diff_ids: [] }
+    return { architecture: 'amd64', os: 'linux', rootfs, config }
+  }
+
+  async tag({ id }: BuildImage, name: string): Promise<void> {
+    this.names.set(name, id)
+  }
+
+  async add(step: BuildStep): Promise<BuildImage> {
+    const id = idOf(String(this.steps.length))
+    const image = { id, name: `unnamed.invalid/image@${id}` }
+    this.steps.push({ ...step, ...image })
+    return image
+  }
+
+  async look<T>(_image: BuildImage | undefined, use: (root: string) => Promise<T>): Promise<T> {
+    return use(this.#folder)
+  }
+
+  async close(): Promise<void> {}
+}
+
+export type TestBuilder = {
+  readonly builds: NodeBuilds
+  readonly building: TestBuilding
+  readonly standalone: NodeStandalone
+  readonly images: TestImages
+}
+
+/** `onRun` is called while the container of a RUN instruction runs. */
+export async function openTestBuilder(
+  folder: string,
+  onRun: (containerId: string) => void = () => undefined,
+): Promise<TestBuilder> {
+  const runtime = new TestStandaloneRuntime()
+  const standalone = newTestStandalone(runtime)
+  await standalone.open()
+  const parts = { building: new TestBuilding(folder), standalone, images: new TestImages() }
+  const builds = new NodeBuilds({
+    ...{ ...parts, host, volumes: new TestVolumes(), locks: new KeyedLock(), log: silentLog },
+    ...{ directory: join(folder, 'loading'), secretDirectory: join(folder, 'secrets') },
+    inspection: {
+      attach: async (id) => ({
+        copyOutput: async () => {
+          onRun(id)
+          runtime.end(id, 0)
+        },
+        close: async () => undefined,
+      }),
+    },
+  })
+  return { ...parts, builds }
+}
