@@ -5,7 +5,7 @@
 import { expect, test } from 'vitest'
 import type { Network } from '../proto/gen/objects.ts'
 import { emptyTask } from '../proto/gen/objects.ts'
-import { emptyIpamConfig } from '../proto/gen/specs.ts'
+import { emptyIpamConfig, type IpamConfig } from '../proto/gen/specs.ts'
 import {
   emptyStandaloneContainer,
   emptyStandaloneEndpoint,
@@ -14,7 +14,7 @@ import {
   type StandaloneState,
 } from '../proto/gen/standalone.ts'
 import { network } from '../test/build.ts'
-import { newBridgeAddress, newBridgeIpam, planBridgeTables } from './bridges.ts'
+import { newBridgeAddresses, newBridgeIpams, planBridgeTables } from './bridges.ts'
 
 const ipam = { ...emptyIpamConfig, subnet: '172.20.0.0/29', gateway: '172.20.0.1' }
 const app: Network = network({ id: 'app', ipam: [ipam] })
@@ -29,26 +29,46 @@ function container(id: string, last: number, state: StandaloneState): Standalone
   }
 }
 
-test('a network gets the first free subnet, and its first address as gateway', () => {
-  const given = newBridgeIpam(undefined, ['172.18.0.0/16', '172.19.7.0/24', '0.0.0.0/0'])
+function newIpams(wanted: readonly IpamConfig[], taken: readonly string[] = [], others = {}) {
+  const choice = { taken, routes: [], digits: '12345678ab', ...others }
+  return newBridgeIpams({ ipam: wanted, ipv6: false, ...others }, choice)
+}
 
-  expect(given).toMatchObject({ subnet: '172.20.0.0/16', gateway: '172.20.0.1' })
-  expect(() => newBridgeIpam(undefined, ['172.16.0.0/12', '192.168.0.0/16'])).toThrow('non-overlap')
-  expect(() => newBridgeIpam({ ...ipam, subnet: 'fd00::/64' }, [])).toThrow('IPv4 subnet')
-  expect(() => newBridgeIpam({ ...ipam, gateway: '10.0.0.1' }, [])).toThrow('for gateway 10.0.0.1')
-  expect(() => newBridgeIpam(ipam, ['172.20.0.0/16'])).toThrow('Pool overlaps with other one')
-  expect(newBridgeIpam(ipam, [], ['172.20.0.0/16'])).toMatchObject(ipam)
+test('a network gets the first free subnet, and its first address as gateway', () => {
+  const given = newIpams([], ['172.18.0.0/16', '172.19.7.0/24', '0.0.0.0/0'])
+
+  expect(given).toMatchObject([{ subnet: '172.20.0.0/16', gateway: '172.20.0.1' }])
+  expect(() => newIpams([], ['172.16.0.0/12', '192.168.0.0/16'])).toThrow('non-overlap')
+  expect(() => newIpams([{ ...ipam, subnet: '10.0.0.0/31' }])).toThrow('invalid subnet')
+  expect(() => newIpams([ipam, ipam])).toThrow('multiple subnets')
+  expect(() => newIpams([{ ...ipam, gateway: '10.0.0.1' }])).toThrow('for gateway 10.0.0.1')
+  expect(() => newIpams([ipam], ['172.20.0.0/16'])).toThrow('Pool overlaps with other one')
+  expect(newIpams([ipam], [], { routes: ['172.20.0.0/16'] })).toMatchObject([ipam])
   for (const range of ['172.21.0.0/30', '172.20.0.0/16', 'x'])
-    expect(() => newBridgeIpam({ ...ipam, range }, [])).toThrow(`for range ${range}`)
+    expect(() => newIpams([{ ...ipam, range }])).toThrow(`for range ${range}`)
+})
+
+test('a network with IPv6 has two subnets, and its containers have two addresses', () => {
+  const own = newIpams([{ ...emptyIpamConfig, subnet: 'FD00::1/64' }, ipam])
+  const give = (address6: string) =>
+    newBridgeAddresses({ ...app, ipam: own }, [], { address: '', address6 })
+
+  expect(newIpams([], [], { ipv6: true })[1]).toMatchObject({ subnet: 'fd12:3456:78ab::/64' })
+  expect(own).toMatchObject([ipam, { subnet: 'fd00::/64', gateway: 'fd00::1' }])
+  expect(give('')).toEqual(['172.20.0.2/29', 'fd00::2/64'])
+  expect(give('fd00:0::9')).toEqual(['172.20.0.2/29', 'fd00::9/64'])
+  expect(() => newBridgeAddresses(app, [], { address: '', address6: 'fd00::9' })).toThrow('contains')
 })
 
 test('a container gets a free address of the network', () => {
   const others = [container('a', 2, 'running'), container('b', 4, 'exited')]
-  const give = (wanted: string, among = others): string => newBridgeAddress(app, among, wanted)
+  const give = (address: string, among = others): readonly string[] =>
+    newBridgeAddresses(app, among, { address, address6: '' })
 
-  expect(give('')).toBe('172.20.0.3/29')
-  expect(give('172.20.0.6')).toBe('172.20.0.6/29')
-  expect(() => give('172.20.0.4')).toThrow('Address already in use')
+  expect(give('')).toEqual(['172.20.0.3/29'])
+  expect(give('172.20.0.6')).toEqual(['172.20.0.6/29'])
+  expect(give('172.20.0.4')).toEqual([])
+  expect(() => give('172.20.0.1')).toThrow('Address already in use')
   expect(() => give('172.20.1.4')).toThrow('no configured subnet contains')
   const all = [2, 3, 4, 5, 6].map((last) => container(`c${last}`, last, 'running'))
   expect(() => give('', all)).toThrow('are taken')

@@ -1,5 +1,5 @@
 /**
- * Local bridge networks (driver `bridge`), which users create on one node for standalone
+ * Local networks (drivers `bridge` and `macvlan`), which users create on one node for standalone
  * containers. The host configures them like networks of the swarm whose endpoints are all on this
  * node. These pure functions choose subnets and addresses, and compute the network tables.
  */
@@ -9,16 +9,16 @@ import {
   findAddress,
   findSubnet,
   formatAddress,
+  formatSubnet,
   isInSubnet,
-  isSameAddress,
   overlaps,
   type Subnet,
 } from '../lib/cidr.ts'
 import { SwarmError } from '../lib/errors.ts'
 import type { Endpoint, NetworkService } from '../proto/gen/dispatcher.ts'
-import type { Network } from '../proto/gen/objects.ts'
-import { emptyIpamConfig, type IpamConfig } from '../proto/gen/specs.ts'
-import type { StandaloneContainer } from '../proto/gen/standalone.ts'
+import { emptyTask, type Network, type NetworkAddress } from '../proto/gen/objects.ts'
+import { emptyIpamConfig, type IpamConfig, type NetworkSpec } from '../proto/gen/specs.ts'
+import type { StandaloneContainer, StandaloneEndpoint } from '../proto/gen/standalone.ts'
 import type { NetworkTable } from '../proto/network-table.ts'
 import { isAlive, statusOf } from './standalone.ts'
 
@@ -31,22 +31,41 @@ const POOLS: readonly string[] = [
   ...Array.from({ length: 16 }, (_, at) => `192.168.${16 * at}.0/20`),
 ]
 
+/** The longest prefix of an IPv4 and of an IPv6 subnet, by the number of bits of an address. */
+const PREFIX_MAX = { 32: 30, 128: 126 } as const
+
+export type SubnetChoice = {
+  /** The subnets that containers on this node already use. No new subnet may overlap with them. */
+  readonly taken: readonly string[]
+  /** The routes of the host. A subnet that the node chooses does not overlap with them either. */
+  readonly routes: readonly string[]
+  /** Ten random hexadecimal digits, from which an IPv6 subnet is chosen (RFC 4193). */
+  readonly digits: string
+}
+
 /**
- * Returns the settings of a new network. If the user gave no subnet or gateway, they are chosen
- * here. `taken` lists the subnets that containers on this node already use. The new subnet must not
- * overlap with them. A subnet that is chosen here does not overlap with the host's `routes` either.
+ * Returns the IPv4 subnet of a new network, followed by its IPv6 subnet if it has one. If the user
+ * gave no subnet or gateway, they are chosen here.
  */
-export function newBridgeIpam(
-  wanted: IpamConfig | undefined,
-  taken: readonly string[],
-  routes: readonly string[] = [],
-): IpamConfig {
-  const text = wanted?.subnet || chooseSubnet([...taken, ...routes])
+export function newBridgeIpams(
+  { ipam, ipv6 }: Pick<NetworkSpec, 'ipam' | 'ipv6'>,
+  { taken, routes, digits }: SubnetChoice,
+): readonly IpamConfig[] {
+  const [wanted, ...more] = ipam.filter(({ subnet }) => !subnet.includes(':'))
+  const [wanted6, ...more6] = ipam.filter(({ subnet }) => subnet.includes(':'))
+  if (more.length + more6.length > 0)
+    throw refusal("bridge driver doesn't support multiple subnets")
+  const first = newIpam(wanted, wanted?.subnet || chooseSubnet([...taken, ...routes]), taken)
+  if (!ipv6 && wanted6 === undefined) return [first]
+  const chosen = `fd${digits.slice(0, 2)}:${digits.slice(2, 6)}:${digits.slice(6, 10)}::/64`
+  return [first, newIpam(wanted6, wanted6?.subnet ?? chosen, taken)]
+}
+
+function newIpam(wanted: IpamConfig | undefined, text: string, taken: readonly string[]): IpamConfig {
   const subnet = findSubnet(text)
-  if (subnet === undefined || subnet.address.bits !== 32 || subnet.prefixLength > 30)
-    throw refusal(`invalid subnet ${text}: it must be an IPv4 subnet, such as 172.20.0.0/16`)
-  const isTaken = taken.map(findSubnet).some((each) => each && overlaps(each, subnet))
-  if (wanted?.subnet && isTaken)
+  if (subnet === undefined || subnet.prefixLength > PREFIX_MAX[subnet.address.bits])
+    throw refusal(`invalid subnet ${text}: write it like 172.20.0.0/16 or fd00:1::/64`)
+  if (taken.map(findSubnet).some((each) => each && overlaps(each, subnet)))
     throw new SwarmError(
       'permission-denied',
       `invalid pool request: Pool overlaps with other one on this address space: ${text}`,
@@ -55,11 +74,11 @@ export function newBridgeIpam(
   const isWithin = range !== undefined && isInSubnet(range.address, subnet)
   if (!isWithin || range.prefixLength < subnet.prefixLength)
     throw refusal(`no matching subnet for range ${wanted?.range}`)
-  const gateway = wanted?.gateway || formatAddress(addressAt(subnet, 1))
-  const found = findAddress(gateway)
-  if (found === undefined || !isInSubnet(found, subnet))
-    throw refusal(`no matching subnet for gateway ${gateway}`)
-  return { ...emptyIpamConfig, ...wanted, subnet: text, gateway }
+  const gateway = wanted?.gateway ? findAddress(wanted.gateway) : addressAt(subnet, 1)
+  if (gateway === undefined || !isInSubnet(gateway, subnet))
+    throw refusal(`no matching subnet for gateway ${wanted?.gateway}`)
+  const own = { subnet: formatSubnet(subnet), gateway: formatAddress(gateway) }
+  return { ...emptyIpamConfig, ...wanted, ...own }
 }
 
 function chooseSubnet(taken: readonly string[]): string {
@@ -75,41 +94,89 @@ function chooseSubnet(taken: readonly string[]): string {
   )
 }
 
+type WantedAddresses = Pick<StandaloneEndpoint, 'address' | 'address6'>
+
 /**
- * Returns the address of a new container on the network, with the subnet's prefix length. If
- * `wanted` is empty, any free address is chosen.
+ * Returns an address from each subnet of the network for a container, with the subnet's prefix
+ * length. An address that the user has not chosen is any free one. The list is empty if one of the
+ * `others` has a chosen address.
  */
-export function newBridgeAddress(
+export function newBridgeAddresses(
   network: Network,
-  containers: readonly StandaloneContainer[],
-  wanted: string,
-): string {
-  const ipam = defined(network.ipam[0], 'a network of the node has a subnet')
+  others: readonly StandaloneContainer[],
+  wanted: WantedAddresses,
+): readonly string[] {
+  const texts = [wanted.address, wanted.address6]
+  if (wanted.address6 !== '' && network.ipam.length < texts.length) throw newOutside(wanted.address6)
+  const used = new Set(listAddresses(network, others))
+  const addresses = network.ipam.map((ipam, at) => {
+    const text = texts[at] ?? ''
+    const address = text === '' ? chooseAddress(ipam, used) : checkAddress(ipam, text)
+    return { address, length: getSubnet(ipam.subnet).prefixLength }
+  })
+  if (addresses.some(({ address }) => used.has(address))) return []
+  return addresses.map(({ address, length }) => `${address}/${length}`)
+}
+
+/** Whether the container has one of the addresses that a user has chosen for another one. */
+export function holdsAddress(
+  container: StandaloneContainer,
+  wanted: WantedAddresses & { readonly networkId: string },
+): boolean {
+  const own = listAddresses({ id: wanted.networkId }, [container])
+  return [wanted.address, wanted.address6]
+    .map(findAddress)
+    .some((address) => address !== undefined && own.includes(formatAddress(address)))
+}
+
+/** Returns the container with these addresses on one of its networks. */
+export function withBridgeAddresses(
+  container: StandaloneContainer,
+  given: NetworkAddress,
+): StandaloneContainer {
+  const { task = emptyTask } = container
+  const networks = task.networks.map((each) => (each.networkId === given.networkId ? given : each))
+  return { ...container, task: { ...task, networks } }
+}
+
+function checkAddress(ipam: IpamConfig, text: string): string {
+  const address = findAddress(text)
+  if (address === undefined || !isInSubnet(address, getSubnet(ipam.subnet))) throw newOutside(text)
+  if (listReserved(ipam).includes(formatAddress(address))) throw newAddressConflict()
+  return formatAddress(address)
+}
+
+function chooseAddress(ipam: IpamConfig, used: ReadonlySet<string>): string {
+  const range = getSubnet(ipam.range || ipam.subnet)
+  const reserved = listReserved(ipam)
   const subnet = getSubnet(ipam.subnet)
-  const range = ipam.range === '' ? subnet : getSubnet(ipam.range)
-  const used = new Set([
-    ipam.gateway,
-    ...ipam.auxiliary.values(),
-    ...listAddresses(network, containers),
-  ])
-  if (wanted !== '') {
-    const address = findAddress(wanted)
-    if (address === undefined || !isInSubnet(address, subnet))
-      throw refusal(`invalid endpoint settings: no configured subnet contains IP address ${wanted}`)
-    if ([...used].some((each) => isSameAddress(findAddress(each) ?? address, address)))
-      throw new SwarmError('already-exists', 'Address already in use')
-    return `${formatAddress(address)}/${subnet.prefixLength}`
-  }
-  const last = 2 ** (32 - range.prefixLength) - 1
-  for (let at = 1; at < last; at++) {
+  // The first and the last address of a subnet are reserved, but not those of a smaller range.
+  const ends = [0, sizeOf(subnet) - 1].map((at) => formatAddress(addressAt(subnet, at)))
+  for (let at = 0; at < sizeOf(range); at++) {
     const address = formatAddress(addressAt(range, at))
-    if (!used.has(address)) return `${address}/${subnet.prefixLength}`
+    if (!used.has(address) && !reserved.includes(address) && !ends.includes(address)) return address
   }
   throw new SwarmError('resource-exhausted', `all addresses of ${ipam.subnet} are taken`)
 }
 
+function sizeOf({ address, prefixLength }: Subnet): number {
+  return 2 ** (address.bits - prefixLength)
+}
+
+function listReserved({ gateway, auxiliary }: IpamConfig): readonly string[] {
+  return [gateway, ...auxiliary.values()].map(findAddress).flatMap((each) => (each ? formatAddress(each) : []))
+}
+
+export function newAddressConflict(): SwarmError {
+  return new SwarmError('already-exists', 'Address already in use')
+}
+
+function newOutside(address: string): SwarmError {
+  return refusal(`invalid endpoint settings: no configured subnet contains IP address ${address}`)
+}
+
 function listAddresses(
-  { id }: Network,
+  { id }: Pick<Network, 'id'>,
   containers: readonly StandaloneContainer[],
 ): readonly string[] {
   return containers.flatMap(({ task }) =>
@@ -133,7 +200,7 @@ export function planBridgeTables(
     for (const container of containers) {
       const { id, name } = container
       const own = container.task?.networks.find(({ networkId }) => networkId === network.id)
-      if (own === undefined) continue
+      if (own === undefined || own.addresses.length === 0) continue
       const isOn = isAlive(statusOf(container))
       const addresses = own.addresses.map((address) => address.split('/')[0] ?? '')
       const path = { nodeAddr: '', path: undefined }

@@ -276,3 +276,14 @@ test('answerName() puts each address first equally often', () => {
   expect([...firsts.keys()].sort()).toEqual(['10.0.1.3', '10.0.1.5', '10.0.1.6'])
   for (const count of firsts.values()) expect(Math.abs(count - 1_000)).toBeLessThan(120)
 })
+
+test('the alias of a link exists only for the container that has the link', () => {
+  const tables = [table('app', '10.0.1.0/24', { tasks: [task('db1', 'db', '10.0.1.5')] })]
+  const linking = { ...named('a', '172.28.0.2', ['app-id']), links: ['gone:sql', 'db.1.db1:SQL'] }
+  const planned = planNames(tables, [linking, named('b', '172.28.0.3', ['app-id'])])
+  const question = { name: 'sql', type: 'A' } as const
+
+  expect(
+    planned.askers.map((asker) => answerName(newNames(planned), asker, question, newSeededRandom('a'))),
+  ).toEqual([{ kind: 'records', records: [{ type: 'A', address: '10.0.1.5' }] }, { kind: 'forward' }])
+})

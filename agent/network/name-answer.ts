@@ -115,7 +115,10 @@ function answerHost(
   name: string,
   type: Question['type'],
 ): NameAnswer | undefined {
-  const found = findOwnFirst(networks, asker, name, 'addresses')
+  const links = (asker.links ?? []).map((link) => link.toLowerCase().split(':'))
+  const [found] = [...links.filter(([, alias]) => alias === name), [name]]
+    .map(([target = '']) => findOwnFirst(networks, asker, target, 'addresses'))
+    .filter((each) => each !== undefined)
   if (found === undefined) return undefined
   const addresses = found.network.addresses.get(found.name) ?? []
   return { kind: 'records', records: addresses.filter((record) => record.type === type) }

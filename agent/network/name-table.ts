@@ -39,6 +39,8 @@ export type Asker = {
    * empty, the node's own DNS servers are used.
    */
   readonly nameServers: readonly string[]
+  /** Names that only this container knows (`docker run --link`), as `container:alias`. */
+  readonly links?: readonly string[]
 }
 
 export type NetworkNames = {
@@ -82,7 +84,7 @@ export type TaskNames = {
   readonly isStarted: boolean
 }
 
-export type NamedTask = {
+export type NamedTask = Pick<Asker, 'links'> & {
   readonly id: string
   /** The address of the task's network link to the host. */
   readonly address: string
@@ -107,7 +109,7 @@ export function planNames(tables: readonly NetworkTable[], tasks: readonly Named
   const ports = collectPorts(tables)
   return {
     networks: tables.map((table) => nameNetwork(table, ports)),
-    askers: tasks.map(({ id, address, networkIds, nameServers }) => ({
+    askers: tasks.map(({ id, address, networkIds, nameServers, links = [] }) => ({
       ...{ address, ...findService(tables, id) },
       networkIds: [
         ...networkIds.filter((id) => specs.get(id)?.ingress !== true),
@@ -115,6 +117,7 @@ export function planNames(tables: readonly NetworkTable[], tasks: readonly Named
       ],
       isInternal: networkIds.every((id) => specs.get(id)?.internal === true),
       nameServers,
+      ...(links.length === 0 ? {} : { links }),
     })),
   }
 }

@@ -164,6 +164,8 @@ export type BridgeNetworks = {
    * here use the node's DNS servers.
    */
   readonly nameServers: ReadonlyMap<string, readonly string[]>
+  /** The links of each container by its id, each in the form `container:alias`. */
+  readonly links?: ReadonlyMap<string, readonly string[]>
 }
 
 export type BridgeAddresses = { readonly subnet: string; readonly gateway: string }

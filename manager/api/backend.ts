@@ -198,6 +198,10 @@ export type WantedEndpoint = {
   readonly aliases: readonly string[]
   /** The IP address that the container should get. If empty, any free address is assigned. */
   readonly address: string
+  /** The same for IPv6. */
+  readonly address6: string
+  /** Further names by which the container finds others, each in the form `container:alias`. */
+  readonly links: readonly string[]
   /**
    * True for a network of the swarm, false for a network of this node only. A worker does not know
    * the IDs of all networks of the swarm, so on a worker, `networkId` can also be the name of the

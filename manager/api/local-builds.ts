@@ -75,6 +75,8 @@ export type BuildRequest = {
   /** The platform of the image, such as `linux/amd64`. Empty for the platform of this node. */
   readonly platform: string
   readonly usesCache: boolean
+  /** If the list is not empty, the build cache contains only the steps of these images. */
+  readonly cacheSources: readonly string[]
   /** Whether base images are pulled even if the node already has them. */
   readonly pulls: boolean
   /**

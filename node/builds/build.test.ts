@@ -12,6 +12,7 @@ import { packContext } from '../../cli/build/pack-context.ts'
 import type { JsonObject } from '../../lib/json.ts'
 import type { BuildEvent, BuildRequest } from '../../manager/api/local-builds.ts'
 import { host, openTestBuilder, type TestBuilder } from '../../test/builder.ts'
+import { newNodeImage } from '../../test/images.ts'
 import { copySources, findSources } from './copy.ts'
 import { withMounts } from './run-mounts.ts'
 
@@ -51,7 +52,7 @@ async function build(
     context: packContext(write({ ...files, Dockerfile: text }), { dockerfile: 'Dockerfile' }),
     ...{ dockerfile: 'Dockerfile', names: [], args: new Map(), labels: new Map(), target: '' },
     ...{ platform: '', usesCache: true, pulls: false, removal: 'after-success', hostConfig: {} },
-    ...{ findAuth: async () => '', buildx: undefined },
+    ...{ findAuth: async () => '', buildx: undefined, cacheSources: [] },
     ...options,
   }
   let output = ''
@@ -109,6 +110,17 @@ test('settings follow the rules of Docker', async () => {
 
   expect(builder.building.steps.at(-1)?.config).toMatchObject({ Labels: { a: 'b\\', c: 'd' } })
   expect(builder.building.steps.at(-1)?.config['Healthcheck']).toEqual({ Test: ['CMD-SHELL', 'x'] })
+})
+
+test('with --cache-from, only the steps of these images are the cache', async () => {
+  const text = 'FROM base\nLABEL a=b\nLABEL c=d'
+  await build(text)
+  const [first = '', last = ''] = builder.building.steps.map(({ id }) => id)
+  const image = newNodeImage('1', ['docker.io/library/old:latest'], { id: last, parentId: first })
+  builder.images.known = [image]
+
+  expect(await build(text, { cacheSources: ['none', 'old'] })).toMatch(/(?:Using cache.*){2}/s)
+  expect(await build(text, { cacheSources: ['none'] })).not.toContain('Using cache')
 })
 
 test('a pattern may match no file if another source exists', async () => {

@@ -99,7 +99,7 @@ export class Build {
   async run(): Promise<string> {
     const { images, request, report } = this.#parts
     this.#checkPlatform(request.platform)
-    if (request.usesCache) this.#steps = await images.listSteps()
+    if (request.usesCache) this.#steps = await this.#listSteps()
     const find = (key: string): string | undefined => this.#args.findGlobal(key)
     for (const instruction of this.#parts.plan.globals)
       for (const [name, value] of this.#listArgs(instruction, find))
@@ -128,6 +128,21 @@ export class Build {
       throw new SwarmError('invalid-argument', 'No image was generated. Is your Dockerfile empty?')
     for (const name of request.names) await images.tag(image, name)
     return image.id
+  }
+
+  /** Returns the steps of earlier builds that this build may use, by their keys. */
+  async #listSteps(): Promise<ReadonlyMap<string, BuildImage>> {
+    const { images, request } = this.#parts
+    const steps = await images.listSteps()
+    if (request.cacheSources.length === 0) return steps
+    const all = await this.#options.images.list()
+    const parents = new Map(all.map(({ id, parentId }) => [id, parentId]))
+    const allowed = new Set<string>()
+    for (const source of request.cacheSources) {
+      let id = (await this.#findImageId(source)) ?? ''
+      for (; id !== '' && !allowed.has(id); id = parents.get(id) ?? '') allowed.add(id)
+    }
+    return new Map([...steps].filter(([, { id }]) => allowed.has(id)))
   }
 
   async #runStage({ from, base, name, instructions, position }: PlannedStage): Promise<Stage> {
@@ -339,7 +354,7 @@ export class Build {
     const pulls = request.pulls && !isImageId(reference)
     const known = pulls ? undefined : await this.#findStored(reference)
     if (known !== undefined && (await this.#parts.images.keep(known))) return known
-    if (pulls || !(await this.#hasImage(reference))) {
+    if (pulls || (await this.#findImageId(reference)) === undefined) {
       const pull = { image: reference, registryAuth: await request.findAuth(reference) }
       for await (const event of images.pull(pull, signal))
         await report({ kind: 'pull', image: reference, event })
@@ -358,12 +373,11 @@ export class Build {
     return this.#parts.images.find(formatReference(parseReference(reference)))
   }
 
-  async #hasImage(reference: string): Promise<boolean> {
+  async #findImageId(reference: string): Promise<string | undefined> {
     try {
-      await this.#options.images.get(reference)
-      return true
+      return (await this.#options.images.get(reference)).image.id
     } catch (error) {
-      if (error instanceof SwarmError && error.code === 'not-found') return false
+      if (error instanceof SwarmError && error.code === 'not-found') return undefined
       throw error
     }
   }

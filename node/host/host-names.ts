@@ -67,6 +67,7 @@ export class HostNames {
     const nameServers = new Map([...(this.#told?.nameServers ?? []), ...this.#bridges.nameServers])
     const tasks = askers.map(({ taskId, address, networkIds }) => ({
       ...{ id: taskId, address, networkIds, nameServers: nameServers.get(taskId) ?? [] },
+      links: this.#bridges.links?.get(taskId) ?? [],
     }))
     const table = planNames(tables, tasks)
     const text = JSON.stringify(table)

@@ -33,7 +33,7 @@ import { listSiteRoutes } from '../../agent/network/site-routes.ts'
 import { soundTable } from '../../agent/network/sound-table.ts'
 import type { BridgeAddresses, ToldNetworks } from '../../agent/runtime/runtime.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import type { ConfigNetwork } from '../../proto/config-network.ts'
+import { type ConfigNetwork, parseMacvlanOptions } from '../../proto/config-network.ts'
 import type { Network, NetworkAddress } from '../../proto/gen/objects.ts'
 import type { LinkOptions } from '../../proto/link-options.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
@@ -569,6 +569,11 @@ export class HostNetwork {
 
   #newNetworkLink(network: Network | undefined, on: NetworkAddress, place: number): SegmentLink {
     if (network?.spec?.driver !== 'macvlan') return { ...on, place }
+    // A macvlan network of this node alone contains its settings, and has chosen the address.
+    if (network.spec.configFrom === '') {
+      const gateway = network.ipam[0]?.gateway ?? ''
+      return { ...on, place, lan: { ...parseMacvlanOptions(network.spec.options), gateway } }
+    }
     const others = listLans([...this.#links.values()])
     return this.#lans.newLink(network, place, { others, linkNames: this.#kernel.view.linkNames })
   }

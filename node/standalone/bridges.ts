@@ -1,9 +1,9 @@
 /**
  * Manages the networks that users created on this node with `docker network create`. They have the
- * driver `bridge`, and only containers of `docker run` can join them. `agent/bridges.ts` has the
- * rules for their addresses and names.
+ * driver `bridge` or `macvlan`, and only containers of `docker run` can join them.
+ * `agent/bridges.ts` has the rules for their addresses and names.
  */
-import { newBridgeIpam, planBridgeTables } from '../../agent/bridges.ts'
+import { newBridgeIpams, planBridgeTables } from '../../agent/bridges.ts'
 import type { StandaloneRuntime } from '../../agent/runtime/runtime.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { emptyMeta, emptyNetwork, type Network } from '../../proto/gen/objects.ts'
@@ -54,12 +54,6 @@ export class Bridges {
    */
   create(spec: NetworkSpec, containers: readonly StandaloneContainer[]): Network {
     const { runtime, files } = this.#options
-    const [wanted, ...others] = spec.ipam
-    if (spec.ipv6 || others.length > 0)
-      throw new SwarmError(
-        'unimplemented',
-        'EnableIPv6, IPAM: a network of one node has a single IPv4 subnet, others are not supported yet',
-      )
     const known = this.list()
     const unreadable = containers
       .flatMap(({ task }) => task?.networks ?? [])
@@ -68,9 +62,11 @@ export class Bridges {
       ...known.flatMap(({ ipam }) => ipam.map(({ subnet }) => subnet)),
       ...unreadable.flatMap(({ addresses }) => addresses),
     ]
-    const ipam = newBridgeIpam(wanted, [...taken, runtime.bridge.subnet], runtime.routes)
+    const id = newHexId(systemRandom)
+    const { bridge, routes } = runtime
+    const ipam = newBridgeIpams(spec, { taken: [...taken, bridge.subnet], routes, digits: id })
     const network: Network = {
-      ...{ ...emptyNetwork, id: newHexId(systemRandom), spec, ipam: [ipam] },
+      ...{ ...emptyNetwork, id, spec: { ...spec, ipv6: ipam.length > 1 }, ipam },
       meta: { ...emptyMeta, createdMs: Date.now() },
       mtu: Number(spec.options.get(MTU_OPTION) ?? MTU),
       vni: newVni(known),
@@ -95,7 +91,10 @@ export class Bridges {
     const nameServers = new Map(
       containers.map(({ id, task }) => [id, task?.spec?.container?.dns?.nameservers ?? []]),
     )
-    await this.#options.runtime.setNetworks({ tables, nameServers })
+    const links = new Map(
+      containers.map(({ id, endpoints }) => [id, endpoints.flatMap((each) => each.links)]),
+    )
+    await this.#options.runtime.setNetworks({ tables, nameServers, links })
   }
 }
 

@@ -13,7 +13,7 @@ import {
   emptyNetworkSpec,
   emptyTaskSpec,
 } from '../../proto/gen/specs.ts'
-import { emptyStandaloneOptions, type StandaloneOptions } from '../../proto/gen/standalone.ts'
+import { emptyStandaloneEndpoint, emptyStandaloneOptions, type StandaloneOptions } from '../../proto/gen/standalone.ts'
 import {
   newContainerFiles,
   newNetworkFiles,
@@ -155,12 +155,12 @@ test('names are unique, and volumes without a name get one', async () => {
 test('containers that are created at the same time get different addresses', async () => {
   const annotations = { ...emptyAnnotations, name: 'app' }
   const { id: networkId } = containers.createNetwork({ ...emptyNetworkSpec, annotations })
-  const endpoints = [{ networkId, aliases: ['web'], address: '', ofSwarm: false }]
+  const endpoints = [{ ...emptyStandaloneEndpoint, networkId, aliases: ['web'], ofSwarm: false }]
   const made = await Promise.all(
     ['one', 'two'].map((name) => containers.create({ ...wanted(name), endpoints })),
   )
   const { id: other } = await containers.create(wanted('late'))
-  await containers.connect(other, { networkId, aliases: [], address: '', ofSwarm: false })
+  await containers.connect(other, { ...emptyStandaloneEndpoint, networkId, ofSwarm: false })
   await containers.disconnect(made[0]?.id ?? '', networkId)
 
   expect(made.map(({ task }) => task?.networks[0]?.addresses)).toEqual([
@@ -172,9 +172,38 @@ test('containers that are created at the same time get different addresses', asy
   expect(containers.list().map(({ task }) => task?.networks.length)).toEqual([0, 0, 0])
 })
 
+test('only a running container blocks an address that a user has chosen', async () => {
+  const annotations = { ...emptyAnnotations, name: 'app' }
+  const { id: networkId } = containers.createNetwork({ ...emptyNetworkSpec, annotations })
+  const create = async (name: string, address: string): Promise<string> => {
+    const endpoints = [{ ...emptyStandaloneEndpoint, networkId, address }]
+    return (await containers.create({ ...wanted(name), endpoints })).id
+  }
+  const [old, fixed] = [await create('old', ''), await create('fixed', '172.18.0.2')]
+  await containers.start(old)
+
+  await expect(containers.start(fixed)).rejects.toThrow('Address already in use')
+  await containers.stop(old, STOP)
+  await containers.start(fixed)
+  await containers.start(old)
+  expect([fixed, old].map((id) => runtime.tasks.get(id)?.networks[0]?.addresses)).toEqual([
+    ['172.18.0.2/16'],
+    ['172.18.0.3/16'],
+  ])
+})
+
+test('a client that waits for a container hears of its end, even if it restarts', async () => {
+  const id = await run({ restart: 'always' })
+  const ended = containers.wait(id, 'not-running', forever)
+  runtime.end(id, 3)
+
+  expect(await ended).toEqual({ exitCode: 3, error: '' })
+  containers.close()
+})
+
 test('a container is on a network of the swarm while it runs', async () => {
   const address = { networkId: 'n1', addresses: ['10.0.1.2/24'] }
-  const endpoint = { networkId: 'app', aliases: ['db'], address: '', ofSwarm: true }
+  const endpoint = { ...emptyStandaloneEndpoint, networkId: 'app', aliases: ['db'], ofSwarm: true }
   const { id } = await containers.create({ ...wanted('web'), endpoints: [endpoint] })
   const starting = containers.start(id)
   await vi.waitFor(() => expect(containers.listAttachments()).toHaveLength(1))
@@ -276,7 +305,7 @@ test('a new daemon notices containers that end while it opens, and failures do n
 
 test('a container leaves the networks of the swarm when it cannot start or connect', async () => {
   const address = { networkId: 'app', addresses: ['10.0.1.2/24'] }
-  const endpoint = { networkId: 'app', aliases: [], address: '', ofSwarm: true }
+  const endpoint = { ...emptyStandaloneEndpoint, networkId: 'app', ofSwarm: true }
   const { id } = await containers.create({ ...wanted('web'), endpoints: [endpoint] })
   runtime.given.set('app', address)
   runtime.failure = new SwarmError('unavailable', 'port is taken')
@@ -298,7 +327,7 @@ test.each([
   [{ aliases: ['a\nb'] }, 'control characters'],
   [{ address: '10.0.0.300' }, 'is not an IPv4 address'],
 ])('managers do not get a description with %j, which they refuse', async (part, reason) => {
-  const endpoint = { networkId: 'app', aliases: [], address: '', ofSwarm: true, ...part }
+  const endpoint = { ...emptyStandaloneEndpoint, networkId: 'app', ofSwarm: true, ...part }
   const changes: number[] = []
   containers.watchAttachments(() => changes.push(containers.listAttachments().length))
   const { id } = await containers.create({ ...wanted('web'), endpoints: [endpoint] })
@@ -324,7 +353,7 @@ test('a new daemon knows the name servers of containers', async () => {
 test('containers continue without the networks of a swarm that the node has left', async () => {
   const address = { networkId: 'app', addresses: ['10.0.1.2/24'] }
   runtime.given.set('app', address)
-  const endpoint = { networkId: 'app', aliases: [], address: '', ofSwarm: true }
+  const endpoint = { ...emptyStandaloneEndpoint, networkId: 'app', ofSwarm: true }
   const { id } = await containers.create({ ...wanted('web'), endpoints: [endpoint] })
   await containers.start(id)
   await containers.leaveSwarm()
@@ -338,7 +367,7 @@ test('delays between failed starts grow after a long run too', async () => {
   vi.useFakeTimers()
   try {
     runtime.given.set('app', { networkId: 'app', addresses: ['10.0.1.2/24'] })
-    const endpoint = { networkId: 'app', aliases: [], address: '', ofSwarm: true }
+    const endpoint = { ...emptyStandaloneEndpoint, networkId: 'app', ofSwarm: true }
     const { id } = await containers.create({
       ...{ ...wanted('web', { restart: 'always' }), endpoints: [endpoint] },
     })
@@ -393,8 +422,8 @@ test('no other container or network gets the addresses of a container whose file
   const networkFiles = newNetworkFiles()
   const first = newTestStandalone(runtime, files, networkFiles)
   const { id: networkId, ipam } = first.createNetwork(emptyNetworkSpec)
-  const own = { networkId, aliases: [], address: '', ofSwarm: false }
-  const ofSwarm = { networkId: 'app', aliases: [], address: '', ofSwarm: true }
+  const own = { ...emptyStandaloneEndpoint, networkId, ofSwarm: false }
+  const ofSwarm = { ...emptyStandaloneEndpoint, networkId: 'app', ofSwarm: true }
   runtime.given.set('app', { networkId: 'app', addresses: ['10.0.1.2/24'] })
   const { id, task } = await first.create({ ...wanted('web'), endpoints: [own, ofSwarm] })
   await first.start(id)

@@ -5,7 +5,7 @@
  * stopped, the containers continue to run, and the next daemon finds them in the runtime.
  */
 import { withAddresses, withJoined, withoutAddresses } from '../../agent/attachments.ts'
-import { newBridgeAddress } from '../../agent/bridges.ts'
+import { holdsAddress, newAddressConflict, newBridgeAddresses, withBridgeAddresses } from '../../agent/bridges.ts'
 import { findCheck } from '../../agent/health.ts'
 import { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'
 import type {
@@ -53,6 +53,7 @@ import {
 import type { Healthcheck, NetworkSpec } from '../../proto/gen/specs.ts'
 import {
   emptyStandaloneContainer,
+  emptyStandaloneEndpoint,
   emptyStandaloneOptions,
   type StandaloneContainer,
   type StandaloneStatus,
@@ -245,6 +246,7 @@ export class NodeStandalone implements StandaloneContainers {
   async start(id: string): Promise<boolean> {
     if (this.#get(id).isBeingRemoved)
       throw conflict('container is marked for removal and cannot be started')
+    await this.#reclaim(id, this.#get(id).container.endpoints)
     return this.#lock.run(id, async () => {
       const held = this.#get(id)
       const { state } = held.status
@@ -340,6 +342,7 @@ export class NodeStandalone implements StandaloneContainers {
       const renamed = { ...held.container, name, task: { ...task, serviceAnnotations } }
       if (isOnSwarm(renamed)) this.#options.places.check(renamed)
       this.#change(held, renamed)
+      if (isAlive(held.status)) await this.#tellNames(held)
       if (isAlive(held.status)) this.#options.places.hold(held.container)
       this.#tell(held, 'rename', { oldName: `/${oldName}` })
     })
@@ -390,7 +393,7 @@ export class NodeStandalone implements StandaloneContainers {
       const isMet =
         isRemoved ||
         (condition === 'not-running' && !isAlive(status) && status.state !== 'restarting') ||
-        (condition === 'next-exit' && hasEnded)
+        (condition !== 'removed' && hasEnded)
       return isMet ? { exitCode, error } : undefined
     }, signal)
   }
@@ -438,7 +441,8 @@ export class NodeStandalone implements StandaloneContainers {
     await bridges.tell(this.#listPlanned())
   }
 
-  connect(id: string, endpoint: WantedEndpoint): Promise<void> {
+  async connect(id: string, endpoint: WantedEndpoint): Promise<void> {
+    if (isAlive(this.#get(id).status)) await this.#reclaim(id, [endpoint])
     return this.#lock.run(id, async () => {
       const held = this.#get(id)
       const { container } = held
@@ -454,7 +458,9 @@ export class NodeStandalone implements StandaloneContainers {
           'permission-denied',
           `endpoint with name ${container.name} already exists in network ${networkId}`,
         )
-      await this.#reconnect(held, this.#place(container, [endpoint]))
+      this.#refuseLiveMacvlan(held, networkId)
+      const placed = this.#place(container, [endpoint])
+      await this.#reconnect(held, isAlive(held.status) ? this.#withAllAddresses(placed) : placed)
       this.#tell(held, 'connect', { networkId, network: this.#networkName(networkId) })
     })
   }
@@ -469,6 +475,7 @@ export class NodeStandalone implements StandaloneContainers {
           'permission-denied',
           `container ${id} is not connected to network ${networkId}`,
         )
+      this.#refuseLiveMacvlan(held, networkId)
       const isOther = (each: { readonly networkId: string }): boolean =>
         each.networkId !== networkId
       await this.#reconnect(held, {
@@ -491,7 +498,44 @@ export class NodeStandalone implements StandaloneContainers {
     return network?.spec?.annotations?.name ?? id
   }
 
-  /** Chooses an address for the container on each of its networks. */
+  #refuseLiveMacvlan(held: HeldContainer, networkId: string): void {
+    const network = this.listNetworks().find(({ id }) => id === networkId)
+    if (network?.spec?.driver === 'macvlan' && isAlive(held.status))
+      throw conflict('a running container cannot join or leave a macvlan network: stop it first')
+  }
+
+  /**
+   * Takes the addresses that a user has chosen for a container away from containers that do not
+   * run. As in Docker, only a running container blocks an address. The caller must not hold a lock.
+   */
+  async #reclaim(id: string, endpoints: readonly WantedEndpoint[]): Promise<void> {
+    for (const endpoint of endpoints.filter(({ ofSwarm }) => !ofSwarm))
+      for (const held of [...this.#held.values()]) {
+        if (held.container.id === id || !holdsAddress(held.container, endpoint)) continue
+        await this.#lock.run(held.container.id, async () => {
+          if (held.isRemoved || isAlive(held.status) || held.status.state === 'restarting') return
+          const none = { networkId: endpoint.networkId, addresses: [] }
+          await this.#reconnect(held, withBridgeAddresses(held.container, none))
+        })
+      }
+  }
+
+  /** Chooses the missing addresses on networks of this node. Throws if one of them is in use. */
+  #withAllAddresses(container: StandaloneContainer): StandaloneContainer {
+    const others = this.#listPlanned().filter(({ id }) => id !== container.id)
+    return container.endpoints.reduce((known, { networkId, ofSwarm, ...wanted }) => {
+      const own = known.task?.networks.find((each) => each.networkId === networkId)
+      if (ofSwarm || own === undefined || own.addresses.length > 0) return known
+      const addresses = newBridgeAddresses(this.#options.bridges.get(networkId), others, wanted)
+      if (addresses.length === 0) throw newAddressConflict()
+      return withBridgeAddresses(known, { networkId, addresses })
+    }, container)
+  }
+
+  /**
+   * Chooses the addresses of the container on these networks. If another container has an address
+   * that the user has chosen, the container gets its addresses on that network when it starts.
+   */
   #place(
     container: StandaloneContainer,
     endpoints: readonly WantedEndpoint[],
@@ -499,12 +543,12 @@ export class NodeStandalone implements StandaloneContainers {
     const others = this.#listPlanned().filter(({ id }) => id !== container.id)
     const { task = emptyTask, options = emptyStandaloneOptions } = container
     const own = endpoints.filter(({ networkId }) => networkId !== DEFAULT_NETWORK)
-    const networks = own.map(({ networkId, address, ofSwarm }) => {
+    const networks = own.map(({ networkId, ofSwarm, ...wanted }) => {
       // If the network belongs to the swarm, the managers choose the address each time the
       // container starts. So none is chosen here.
       if (ofSwarm) return { networkId, addresses: [] }
       const network = this.#options.bridges.get(networkId)
-      return { networkId, addresses: [newBridgeAddress(network, others, address)] }
+      return { networkId, addresses: newBridgeAddresses(network, others, wanted) }
     })
     const onBridge = options.onBridge || own.length < endpoints.length
     const joined = new Set(own.map(({ networkId }) => networkId))
@@ -514,9 +558,7 @@ export class NodeStandalone implements StandaloneContainers {
       task: { ...task, networks: [...task.networks, ...networks] },
       endpoints: [
         ...container.endpoints.filter(({ networkId }) => !joined.has(networkId)),
-        ...own.map(({ networkId, aliases, ofSwarm, address }) => {
-          return { networkId, aliases, ofSwarm, address }
-        }),
+        ...own,
       ],
     }
   }
@@ -652,9 +694,15 @@ export class NodeStandalone implements StandaloneContainers {
     if (isByUser) held.delayMs = 0
     const wallMs = Date.now()
     try {
-      const container = await this.#join(held.container)
+      const before = held.container
+      const placed = this.#withAllAddresses(before)
+      if (placed !== before) {
+        this.#change(held, placed)
+        await this.#options.bridges.tell(this.#listPlanned())
+      }
+      const container = await this.#join(placed)
       const task = withJoined(withLinks(container, this.list()))
-      if (container !== held.container) {
+      if (container !== before) {
         this.#change(held, container)
         await standalone.connect(task, options)
       }
@@ -899,7 +947,7 @@ function withPrefix(prefix: string, check: () => void): void {
  */
 function newUnreadable(id: string, networks: readonly NetworkAddress[]): StandaloneContainer {
   const endpoints = networks.map(({ networkId }) => {
-    return { networkId, aliases: [], ofSwarm: !isStandaloneId(networkId), address: '' }
+    return { ...emptyStandaloneEndpoint, networkId, ofSwarm: !isStandaloneId(networkId) }
   })
   const name = id.slice(0, SHORT_ID_LENGTH)
   const task = { ...emptyTask, id, networks }

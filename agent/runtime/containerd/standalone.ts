@@ -116,7 +116,15 @@ export class ContainerdStandalone implements StandaloneRuntime {
   }
 
   async pause(id: string): Promise<void> {
-    await this.#options.client.tasks.pause({ containerId: id }, inNamespace())
+    const { client, lifecycle } = this.#options
+    try {
+      await client.tasks.pause({ containerId: id }, inNamespace())
+    } catch (cause) {
+      // The container may have ended so recently that the daemon has not noticed it yet.
+      const found = await lifecycle.findProcess(id).catch(ignoreNotFound)
+      if (found !== undefined && found.status !== 'stopped') throw cause
+      throw new SwarmError('already-exists', `container ${id} is not running`, { cause })
+    }
   }
 
   async resume(id: string): Promise<void> {

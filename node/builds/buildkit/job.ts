@@ -121,7 +121,7 @@ export class Job {
       ...settings,
       context:
         url?.host === UPLOAD_HOST ? session.download(url, signal) : (url ?? folderOf('context')),
-      removal: 'always',
+      ...{ removal: 'always', cacheSources: [] },
       findAuth: (image) => session.findAuth(image, signal),
       buildx: {
         dockerfileFolder: hasOwnDockerfile ? folderOf('dockerfile') : undefined,

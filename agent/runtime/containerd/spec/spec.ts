@@ -6,6 +6,7 @@
  * Docker's, so images behave the same.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
+import { parseDeviceRule } from '../../../../proto/device-rule.ts'
 import {
   type ContainerSpec,
   emptyResourceRequirements,
@@ -165,7 +166,8 @@ export function newSpec(input: SpecInput): OciSpec {
   return {
     ociVersion: '1.0.2',
     root: { path: 'rootfs', readonly: container.readOnly },
-    hostname: input.hostname,
+    // runc refuses a host name for a container that shares the names of the host.
+    hostname: input.standalone?.utsHost ? '' : input.hostname,
     process: {
       terminal: container.tty,
       ...newConsole(input),
@@ -198,6 +200,7 @@ export function newSpec(input: SpecInput): OciSpec {
       resources: newResources(input),
       sysctl: {
         ...(input.netnsPath === undefined ? {} : NETWORK_SYSCTLS),
+        ...(input.standalone?.domainname ? { 'kernel.domainname': input.standalone.domainname } : {}),
         ...Object.fromEntries(container.sysctls),
       },
       maskedPaths: privileged ? [] : MASKED_PATHS,
@@ -285,11 +288,12 @@ function listSystemMounts(container: ContainerSpec): readonly OciMount[] {
   })
 }
 
-function listNamespaces({ container, netnsPath }: SpecInput): OciSpec['linux']['namespaces'] {
+function listNamespaces({ container, netnsPath, standalone }: SpecInput): OciSpec['linux']['namespaces'] {
   const own = [
     ...(container.pidHost ? [] : ['pid']),
     ...(container.ipcHost ? [] : ['ipc']),
-    ...['uts', 'mount', 'cgroup'],
+    ...(standalone?.utsHost ? [] : ['uts']),
+    ...['mount', 'cgroup'],
     ...(netnsPath === '' ? ['network'] : []),
   ].map((type) => ({ type }))
   return netnsPath ? [...own, { type: 'network', path: netnsPath }] : own
@@ -322,9 +326,10 @@ function newSeccomp(
 }
 
 function newResources(input: SpecInput): OciResources {
-  const { container, deviceEdits } = input
+  const { container, deviceEdits, standalone } = input
+  const own = (standalone?.deviceRules ?? []).map((rule) => ({ allow: true, ...parseDeviceRule(rule) }))
   return {
-    devices: container.privileged ? [ALL_DEVICES] : [...DEVICE_RULES, ...deviceEdits.rules],
+    devices: container.privileged ? [ALL_DEVICES] : [...DEVICE_RULES, ...deviceEdits.rules, ...own],
     ...newLimits(input),
   }
 }

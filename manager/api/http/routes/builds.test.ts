@@ -77,7 +77,7 @@ test('all parameters reach the builder', async () => {
   const query = new URLSearchParams({
     ...{ dockerfile: 'a/B', target: 'two', nocache: '1', pull: '1', forcerm: '1', memory: '64' },
     ...{ networkmode: 'host', extrahosts: 'a:1.2.3.4', shmsize: '5', platform: 'linux/amd64' },
-    ...{ buildargs: '{"A":"1","B":null}', labels: '{"l":"2"}', cachefrom: '[]' },
+    ...{ buildargs: '{"A":"1","B":null}', labels: '{"l":"2"}', cachefrom: '["a"]' },
   })
   const config = Buffer.from('{"ghcr.io":{"username":"u"}}').toString('base64')
   await build(
@@ -93,6 +93,7 @@ test('all parameters reach the builder', async () => {
     {
       ...{ dockerfile: 'a/B', target: 'two', usesCache: false, pulls: true, removal: 'always' },
       ...{ args: new Map([['A', '1']]), labels: new Map([['l', '2']]), platform: 'linux/amd64' },
+      cacheSources: ['a'],
       hostConfig: { Memory: 64, ShmSize: 5, NetworkMode: 'host', ExtraHosts: ['a:1.2.3.4'] },
     },
   ])
@@ -105,7 +106,6 @@ test('all parameters reach the builder', async () => {
 
 test.each([
   ['squash=1', 501, 'squash'],
-  ['cachefrom=["a"]', 501, 'cachefrom'],
   ['version=2', 501, 'BuildKit'],
   ['remote=git://x/y', 501, 'remote'],
   ['memory=much', 400, 'memory'],

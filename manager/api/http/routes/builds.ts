@@ -5,7 +5,7 @@
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { formatFamiliar, parseReference } from '../../../../lib/image-reference.ts'
-import { isObject, parseJson, type JsonObject as Settings } from '../../../../lib/json.ts'
+import { isObject, parseJson, type JsonObject as Settings, textsAt } from '../../../../lib/json.ts'
 import {
   type BuildEvent,
   BuildFailure,
@@ -44,7 +44,7 @@ const TEXTS: Readonly<Record<string, string>> = {
  * Parameters of `docker build` that are refused. They need BuildKit, or Docker supports them only
  * as an experiment.
  */
-const REFUSED = ['squash', 'outputs', 'session', 'cachefrom']
+const REFUSED = ['squash', 'outputs', 'session']
 const NOTHING = ['', '0', 'false', '[]', 'null']
 const SHORT_ID_LENGTH = 12
 /** A quiet build keeps only the end of its output, which it sends if the build fails. */
@@ -291,6 +291,7 @@ function readRequest({ query, headers, body }: Ask): BuildRequest {
     target: query.get('target') ?? '',
     platform,
     usesCache: !isSet(query, 'nocache'),
+    cacheSources: textsAt({ all: parseJson(query.get('cachefrom') ?? '') }, 'all'),
     pulls: isSet(query, 'pull'),
     removal: isSet(query, 'forcerm')
       ? 'always'

@@ -44,13 +44,25 @@ async function commitContainer(api: Api, ask: Ask): Promise<Answer> {
   }
   // The API pauses a running container by default, so that its files do not change meanwhile.
   const isPaused =
-    held?.status?.state === 'running' && (!ask.query.has('pause') || isSet(ask.query, 'pause'))
-  if (isPaused) await standalone.pause(task.id)
+    held?.status?.state === 'running' &&
+    (!ask.query.has('pause') || isSet(ask.query, 'pause')) &&
+    (await pauseIfRunning(api, task.id))
   try {
     const id = await images.commit(task.id, request, new AbortController().signal)
     return json({ Id: id }, 201)
   } finally {
     if (isPaused) await standalone.resume(task.id)
+  }
+}
+
+/** Returns false if the container has just ended, or if somebody else has just paused it. */
+async function pauseIfRunning({ backend }: Api, id: string): Promise<boolean> {
+  try {
+    await backend.standalone.pause(id)
+    return true
+  } catch (error) {
+    if (error instanceof SwarmError && error.code === 'already-exists') return false
+    throw error
   }
 }
 

@@ -7,9 +7,10 @@
 
 import { SwarmError } from '../../../../lib/errors.ts'
 import { macOf } from '../../../../lib/mac.ts'
-import type { ConfigNetwork } from '../../../../proto/config-network.ts'
+import { type ConfigNetwork, parseMacvlanOptions } from '../../../../proto/config-network.ts'
 import { emptyNetwork, type Network, type Task } from '../../../../proto/gen/objects.ts'
 import { emptyNetworkSpec, type NetworkSpec } from '../../../../proto/gen/specs.ts'
+import { isStandaloneId } from '../../../../proto/standalone-id.ts'
 import { checkNetworkName, formatTaskName } from '../../../model/naming.ts'
 import {
   HOST_NETWORK,
@@ -129,8 +130,11 @@ const NO_DETAILS = { Services: {}, Peers: [] }
 
 async function createNetwork(api: Api, ask: Ask): Promise<Answer> {
   const { isConfigOnly, scope, ...spec } = wantedNetwork.read(ask.body ?? {}, '')
-  const isBridge = !isConfigOnly && (spec.driver === '' || spec.driver === 'bridge')
-  if (scope !== '' && scope !== (isBridge ? 'local' : 'swarm'))
+  // If the request names no driver, the network is created only on this node, as in Docker.
+  const driver = spec.driver || BRIDGE_DRIVER
+  const isLocal =
+    !isConfigOnly && (driver === BRIDGE_DRIVER || (driver === 'macvlan' && scope !== 'swarm'))
+  if (scope !== '' && scope !== (isLocal ? 'local' : 'swarm'))
     throw new SwarmError(
       'invalid-argument',
       `Scope: "${scope}" is not possible: networks are the swarm's, and config-only ones the node's`,
@@ -143,13 +147,7 @@ async function createNetwork(api: Api, ask: Ask): Promise<Answer> {
     const { id } = api.backend.networks.create(newConfigNetwork(spec))
     return json({ Id: id, Warning: '' }, 201)
   }
-  // If the request names no driver, the network is created only on this node, as in Docker.
-  if (spec.driver === '' || spec.driver === 'bridge') return createBridge(api, spec)
-  if (spec.driver === 'macvlan' && scope !== 'swarm')
-    throw new SwarmError(
-      'invalid-argument',
-      'macvlan networks of a single node cannot be made: add --scope swarm, and --config-from',
-    )
+  if (isLocal) return createLocal(api, { ...spec, driver })
   const { state, isManager } = api.backend.local()
   if (state === 'active' && !isManager)
     throw new SwarmError(
@@ -168,20 +166,31 @@ function listWarnings(view: View, network: Network): readonly string[] {
   return overlaps.map((overlap) => formatSiteOverlaps([overlap]))
 }
 
-function createBridge(api: Api, spec: NetworkSpec): Answer {
-  checkNetworkName(spec.annotations?.name ?? '')
+function createLocal(api: Api, spec: NetworkSpec): Answer {
+  const name = spec.annotations?.name ?? ''
+  // As in Docker, the name of a network of one node may contain spaces.
+  checkNetworkName(name.replace(/(?<=\S) (?=\S)/g, '-'))
   if (spec.ingress || spec.configFrom !== '')
     throw new SwarmError(
       'invalid-argument',
-      'Ingress, ConfigFrom: only for networks of the swarm, add --driver overlay or macvlan',
+      'Ingress, ConfigFrom: only for networks of the swarm, add --driver overlay, or --driver macvlan and --scope swarm',
     )
-  const option = [...spec.options.keys()].find((name) => name !== MTU_OPTION)
-  if (option !== undefined)
+  const option = [...spec.options.keys()].find((each) => each !== MTU_OPTION)
+  if (spec.driver === 'macvlan') checkMacvlan(spec)
+  else if (option !== undefined)
     throw new SwarmError('unimplemented', `Options.${option} is not supported yet`)
-  const { id } = api.backend.standalone.createNetwork({ ...spec, driver: BRIDGE_DRIVER })
-  const attributes = { name: spec.annotations?.name ?? '', type: BRIDGE_DRIVER }
-  tellObject(api, 'network', { action: 'create', id, attributes })
+  const { id } = api.backend.standalone.createNetwork(spec)
+  tellObject(api, 'network', { action: 'create', id, attributes: { name, type: spec.driver } })
   return json({ Id: id, Warning: '' }, 201)
+}
+
+function checkMacvlan({ options, ipam, ipv6, internal }: NetworkSpec): void {
+  parseMacvlanOptions(options)
+  if (ipam.length !== 1 || !/^[\d.]+\//.test(ipam[0]?.subnet ?? '') || ipv6 || internal)
+    throw new SwarmError(
+      'invalid-argument',
+      'a macvlan network has one IPv4 subnet, such as --subnet 192.168.100.0/24, and is not internal',
+    )
 }
 
 async function removeNetwork(api: Api, ask: Ask): Promise<Answer> {
@@ -194,7 +203,7 @@ async function removeNetwork(api: Api, ask: Ask): Promise<Answer> {
       `${id} is a pre-defined network and cannot be removed`,
     )
   if (isConfigOnly(network)) api.backend.networks.remove(id)
-  else if (isBridge(network)) await removeBridge(api, network)
+  else if (isOfNode(network)) await removeLocal(api, network)
   else {
     if (view !== undefined) await untilLeft(api.backend, view, id)
     await api.backend.write({ kind: 'networkRemove', networkRemove: { id } })
@@ -202,10 +211,10 @@ async function removeNetwork(api: Api, ask: Ask): Promise<Answer> {
   return done(204)
 }
 
-async function removeBridge(api: Api, network: Network): Promise<void> {
+async function removeLocal(api: Api, network: Network): Promise<void> {
   const { id } = network
   await api.backend.standalone.removeNetwork(id)
-  const attributes = { name: nameOf(network), type: BRIDGE_DRIVER }
+  const attributes = { name: nameOf(network), type: network.spec?.driver ?? '' }
   tellObject(api, 'network', { action: 'destroy', id, attributes })
 }
 
@@ -237,7 +246,7 @@ async function pruneNetworks(api: Api, ask: Ask): Promise<Answer> {
       )
     const isWanted = !ingress && isLabelled && isOld(network.meta?.createdMs ?? 0)
     if (!isWanted || isInUse(api, view, network)) continue
-    if (isBridge(network)) await removeBridge(api, network)
+    if (isOfNode(network)) await removeLocal(api, network)
     else await api.backend.write({ kind: 'networkRemove', networkRemove: { id: network.id } })
     removed.push(annotations?.name ?? '')
   }
@@ -291,7 +300,7 @@ function isWanted(api: Api, filters: Filters, network: Network, view: View | und
   const isDangling =
     isConfigOnly(network) ||
     (!isPredefined(network.id) &&
-      (view !== undefined || isBridge(network)) &&
+      (view !== undefined || isOfNode(network)) &&
       !isInUse(api, view, network))
   return (
     passes(filters, 'id', (value) => network.id.startsWith(value)) &&
@@ -305,27 +314,27 @@ function isWanted(api: Api, filters: Filters, network: Network, view: View | und
 }
 
 function isInUse(api: Api, view: View | undefined, network: Network): boolean {
-  if (isBridge(network)) return Object.keys(standaloneOn(api, network)).length > 0
+  if (isOfNode(network)) return Object.keys(standaloneOn(api, network)).length > 0
   return view === undefined || isUsed(view, network.id)
 }
 
 /** Returns whether a user has created this network only on this node, for standalone containers. */
-function isBridge({ id, spec }: Network): boolean {
-  return spec?.driver === BRIDGE_DRIVER && !isPredefined(id)
+function isOfNode({ id, spec }: Network): boolean {
+  return isStandaloneId(id) && spec?.driver !== CONFIG_DRIVER
 }
 
 function standaloneOn({ backend }: Api, { id }: Network): JsonObject {
   const shown = backend.standalone.list().flatMap((container) => {
     const { task, options, status } = container
     if ((status?.pid ?? 0) === 0) return []
-    const own = task?.networks.find(({ networkId }) => networkId === id)?.addresses[0]
+    const [own, own6 = ''] = task?.networks.find(({ networkId }) => networkId === id)?.addresses ?? []
     const length = backend.standalone.bridge.subnet.split('/')[1] ?? ''
     const isOn = options?.network === id && (id !== 'bridge' || options.onBridge)
     const address = own ?? (isOn && status?.address ? `${status.address}/${length}` : undefined)
     if (address === undefined && !isOn) return []
     const details = {
       ...{ Name: container.name, EndpointID: container.id, IPv4Address: address ?? '' },
-      ...{ MacAddress: macOf(address?.split('/')[0] ?? '') ?? '', IPv6Address: '' },
+      ...{ MacAddress: macOf(address?.split('/')[0] ?? '') ?? '', IPv6Address: own6 },
     }
     return [[container.id, details] as const]
   })
@@ -358,7 +367,7 @@ function nameOf({ spec }: Network): string {
 }
 
 function scopeOf(network: Network): 'local' | 'swarm' {
-  return isPredefined(network.id) || isConfigOnly(network) || isBridge(network) ? 'local' : 'swarm'
+  return isPredefined(network.id) || isConfigOnly(network) || isOfNode(network) ? 'local' : 'swarm'
 }
 
 function toJson(api: Api, network: Network): JsonObject {
@@ -366,7 +375,7 @@ function toJson(api: Api, network: Network): JsonObject {
   const config = backend.networks.list().find(({ id }) => id === network.id)
   if (config !== undefined) return configNetworkToJson(config)
   const Containers = scopeOf(network) === 'local' ? standaloneOn(api, network) : {}
-  if (isBridge(network))
+  if (isOfNode(network))
     return {
       ...{ ...networkToJson(network), Scope: 'local', Containers },
       Options: Object.fromEntries(network.spec?.options ?? []),

@@ -13,6 +13,7 @@ import {
   type StandaloneContainer,
 } from '../../../../proto/gen/standalone.ts'
 import type { NodeImage } from '../../../../proto/node-image.ts'
+import { isStandaloneId } from '../../../../proto/standalone-id.ts'
 import { listKnownNetworks } from '../container/container-facts.ts'
 import { findStandalone } from '../container/standalone-task.ts'
 import { getFilters, isSet, passesLabels } from '../query.ts'
@@ -22,11 +23,13 @@ import {
   containerRequest,
   type EndpointRequest,
   endpointRequest,
+  NO_ENDPOINT,
   updateRequest,
 } from '../shape/standalone-request.ts'
 import {
   mergeHostConfig,
   type NetworkReference,
+  newEndpoint,
   newOptions,
   newRequirements,
   newWantedStandalone,
@@ -47,7 +50,7 @@ type Connection = { readonly container: string; readonly endpoint: EndpointReque
 const ofConnection = fieldsOf<Connection>()
 /** The body of a request that connects a container to a network or disconnects it. */
 const connection: Shape<Connection> = object<Connection>(
-  { container: '', endpoint: { aliases: [], address: '', links: [] } },
+  { container: '', endpoint: NO_ENDPOINT },
   {
     Container: ofConnection.some('container', text),
     EndpointConfig: ofConnection.some('endpoint', endpointRequest),
@@ -131,7 +134,7 @@ async function updateContainer(api: Api, { params, body }: Ask): Promise<Answer>
   const container = await getStandalone(api, params)
   updateRequest.read(body ?? {}, '')
   const hostConfig = mergeHostConfig(container.hostConfig, body ?? {})
-  const request = updateRequest.read(JSON.parse(hostConfig), '')
+  const request = containerRequest.read({ HostConfig: JSON.parse(hostConfig) }, '')
   const { restart, restartsMax, resources } = newOptions({
     ...request,
     options: { ...request.options, autoRemove: container.options?.autoRemove ?? false },
@@ -193,15 +196,13 @@ async function connectContainer(api: Api, { params, body }: Ask): Promise<Answer
   // does not exist, the client gets the error about this first, as in Docker.
   const { id } = await getStandalone(api, { id: String(findMember(body, 'Container') ?? '') })
   const { endpoint } = connection.read(body ?? {}, '')
-  const { aliases, address, links } = endpoint
-  if (links.length > 0)
-    throw new SwarmError(
-      'unimplemented',
-      'EndpointConfig.Links is not supported yet: name links when the container is created',
-    )
   const network = findNetwork(api, await listKnownNetworks(api), params['id'] ?? '')
-  const { id: networkId, ofSwarm } = network
-  await api.backend.standalone.connect(id, { networkId, aliases, address, ofSwarm })
+  if (network.id === 'bridge' && endpoint.links.length > 0)
+    throw new SwarmError(
+      'invalid-argument',
+      'EndpointConfig.Links: name the links of the default network when the container is created',
+    )
+  await api.backend.standalone.connect(id, newEndpoint(network, endpoint))
   return done()
 }
 
@@ -209,7 +210,7 @@ async function disconnectContainer(api: Api, { params, body }: Ask): Promise<Ans
   // As in Docker, the client gets the error "not found" for a network that standalone containers
   // cannot use.
   const networks = (await listKnownNetworks(api)).filter(
-    ({ spec }) => spec?.driver === 'bridge' || spec?.attachable === true,
+    ({ id, spec }) => isStandaloneId(id) || spec?.attachable === true,
   )
   const { id: networkId } = findNetwork(api, networks, params['id'] ?? '')
   const { container } = connection.read(body ?? {}, '')
@@ -239,11 +240,11 @@ function findNetwork(
     throw new SwarmError('not-found', `network ${reference} not found`)
   }
   const { id, spec } = found
-  if (spec?.driver === 'bridge') return { id, ofSwarm: false }
+  if (isStandaloneId(id)) return { id, ofSwarm: false }
   if (spec?.driver === 'macvlan')
     throw new SwarmError(
       'unimplemented',
-      `network ${reference} has the driver macvlan: standalone containers cannot join it yet`,
+      `network ${reference} is a macvlan network of the swarm: for standalone containers, create one without --scope swarm`,
     )
   if (spec?.attachable !== true)
     throw new SwarmError(

@@ -167,7 +167,7 @@ const boundPorts: Shape<ReadonlyMap<string, readonly Binding[]>> = {
 
 const configFields: Fields<ContainerRequest> = {
   Hostname: into('container', ofContainer.some('hostname', text)),
-  Domainname: unsupported(),
+  Domainname: into('options', ofOptions.some('domainname', text)),
   User: into('container', ofContainer.some('user', text)),
   AttachStdin: unsupported(true),
   AttachStdout: unsupported(true),
@@ -225,7 +225,6 @@ const resourceFields: Fields<ContainerRequest> = {
   CpusetCpus: into('requirements', ofRequirements.some('cpusetCpus', text)),
   CpusetMems: into('own', ofOwn.some('cpusetMems', text)),
   Devices: into('container', ofContainer.some('devices', list(device))),
-  DeviceCgroupRules: unsupported(),
   DeviceRequests: of.some('requestedDevices', deviceRequests),
   KernelMemory: unsupported(),
   KernelMemoryTCP: unsupported(),
@@ -290,6 +289,7 @@ const hostFields: Fields<ContainerRequest> = {
         : ofContainer.some('ipcHost', either('private', 'host', ['none'])).read(value, json, path),
   }),
   Cgroup: unsupported(),
+  DeviceCgroupRules: into('options', ofOptions.some('deviceRules', list(text))),
   Links: of.some('links', list(text)),
   OomScoreAdj: into('container', ofContainer.some('oomScoreAdj', integer)),
   PidMode: into('container', ofContainer.some('pidHost', either('', 'host', []))),
@@ -305,7 +305,7 @@ const hostFields: Fields<ContainerRequest> = {
     group({ size: ofContainer.some('rootSizeBytes', size) }, { isOptions: true }),
   ),
   Tmpfs: of.some('tmpfs', labels),
-  UTSMode: unsupported(),
+  UTSMode: into('options', ofOptions.some('utsHost', either('', 'host', []))),
   UsernsMode: unsupported('host'),
   ShmSize: into('container', ofContainer.some('shmSizeBytes', count)),
   Sysctls: into('container', ofContainer.some('sysctls', labels)),
@@ -318,17 +318,17 @@ const hostFields: Fields<ContainerRequest> = {
 }
 
 /** The settings for the container's connection to one network. */
-export type EndpointRequest = Pick<WantedEndpoint, 'aliases' | 'address'> & {
-  readonly links: readonly string[]
-}
+export type EndpointRequest = Pick<WantedEndpoint, 'aliases' | 'address' | 'address6' | 'links'>
+
+export const NO_ENDPOINT: EndpointRequest = { aliases: [], address: '', address6: '', links: [] }
 
 const ofEndpoint = fieldsOf<EndpointRequest>()
 export const endpointRequest: Shape<EndpointRequest> = object<EndpointRequest>(
-  { aliases: [], address: '', links: [] },
+  NO_ENDPOINT,
   {
     IPAMConfig: group({
       IPv4Address: ofEndpoint.some('address', text),
-      IPv6Address: unsupported(),
+      IPv6Address: ofEndpoint.some('address6', text),
       LinkLocalIPs: unsupported(),
     }),
     Links: ofEndpoint.some('links', list(text)),
@@ -360,4 +360,7 @@ export const containerRequest: Shape<ContainerRequest> = object(NO_REQUEST, {
 })
 
 /** The body of a request that changes a container (`POST /containers/{id}/update`). */
-export const updateRequest: Shape<ContainerRequest> = object(NO_REQUEST, resourceFields)
+export const updateRequest: Shape<ContainerRequest> = object(NO_REQUEST, {
+  ...resourceFields,
+  DeviceCgroupRules: unsupported(),
+})

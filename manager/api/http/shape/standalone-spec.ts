@@ -12,6 +12,7 @@ import {
   type ResourceRequirements,
   type TaskSpec,
 } from '../../../../proto/gen/specs.ts'
+import { parseDeviceRule } from '../../../../proto/device-rule.ts'
 import type { StandaloneLink, StandaloneOptions } from '../../../../proto/gen/standalone.ts'
 import type { ImageDetails, NodeImage } from '../../../../proto/node-image.ts'
 import type { WantedEndpoint, WantedStandalone } from '../../backend.ts'
@@ -22,7 +23,7 @@ import type { JsonObject } from './objects.ts'
 import { findMember, isBlank } from './shape.ts'
 import { joinMounts, parseBind, parseTmpfs, parseVolumesFrom } from './standalone-mounts.ts'
 import { newPorts } from './standalone-ports.ts'
-import type { ContainerRequest, EndpointRequest } from './standalone-request.ts'
+import { type ContainerRequest, type EndpointRequest, NO_ENDPOINT } from './standalone-request.ts'
 
 export type StandaloneSources = {
   readonly name: string
@@ -107,7 +108,7 @@ export function newWantedStandalone(
     container: {
       ...request.container,
       ...{ image: imageName, labels, command: [...command.entrypoint, ...command.words] },
-      hostname: request.container.hostname || (isOnHost ? sources.hostname : ''),
+      hostname: request.container.hostname || (isOnHost || request.options.utsHost ? sources.hostname : ''),
       stopSignal: request.container.stopSignal || details.stopSignal,
       mounts: newMounts(request, sources),
       devices: [...request.container.devices, ...request.requestedDevices],
@@ -183,6 +184,9 @@ export function newOptions(request: ContainerRequest): StandaloneOptions {
   const { options, own } = request
   if (options.autoRemove && options.restart !== 'no')
     throw refusal("can't create 'AutoRemove' container with restart policy")
+  for (const rule of options.deviceRules) parseDeviceRule(rule)
+  if (options.utsHost && (request.container.hostname !== '' || options.domainname !== ''))
+    throw refusal('conflicting options: hostname and the UTS mode')
   if (options.restartsMax > 0 && options.restart !== 'on-failure')
     throw refusal(
       `invalid restart policy: maximum retry count can only be used with 'on-failure', not '${options.restart}'`,
@@ -260,14 +264,15 @@ function newNetwork(
  * chosen with `--network` comes first.
  */
 function newEndpoints(
-  { networkMode, endpoints }: ContainerRequest,
+  { networkMode, endpoints, links }: ContainerRequest,
   { findNetwork }: StandaloneSources,
 ): readonly WantedEndpoint[] {
-  const isShared = /^(?:host|none|container:.*)$/.test(networkMode)
+  const isShared = isSharedMode(networkMode)
   const wanted = new Map<string, WantedEndpoint>()
-  const add = (name: string, { aliases, address }: EndpointRequest): void => {
-    const { id: networkId, ofSwarm } = findNetwork(name)
-    wanted.set(networkId, { networkId, aliases, address, ofSwarm })
+  const add = (name: string, endpoint: EndpointRequest): void => {
+    const all = name === networkMode ? [...links, ...endpoint.links] : endpoint.links
+    const network = findNetwork(name)
+    wanted.set(network.id, newEndpoint(network, { ...endpoint, links: [...new Set(all)] }))
   }
   if (!isShared && !BRIDGE.includes(networkMode)) add(networkMode, NO_ENDPOINT)
   for (const [name, endpoint] of endpoints) {
@@ -285,20 +290,42 @@ function newEndpoints(
   return [...wanted.values()]
 }
 
-function newLinks(
-  { links, endpoints }: ContainerRequest,
-  { findContainer }: StandaloneSources,
-): readonly StandaloneLink[] {
-  const all = [...links, ...[...endpoints.values()].flatMap((endpoint) => endpoint.links)]
-  return all.map((link) => {
-    const [name = '', alias = name, ...rest] = link.split(':')
-    if (name === '' || alias === '' || rest.length > 0)
-      throw refusal(`bad format for links: ${link}`)
-    return { containerId: findContainer(name).id, alias: alias.replace(/^.*\//, '') }
-  })
+/** Returns a container's connection to a network that a user has created. */
+export function newEndpoint(
+  { id, ofSwarm }: NetworkReference,
+  endpoint: EndpointRequest,
+): WantedEndpoint {
+  if (ofSwarm && endpoint.address6 !== '')
+    throw refusal('IPAMConfig.IPv6Address: the managers choose it on a network of the swarm')
+  const links = endpoint.links.map((link) => parseLink(link).join(':'))
+  return { ...endpoint, networkId: id, ofSwarm, links }
 }
 
-const NO_ENDPOINT: EndpointRequest = { aliases: [], address: '', links: [] }
+/**
+ * Returns the links on the default network, whose containers must exist. On other networks, a link
+ * is only a further name, which belongs to the endpoint.
+ */
+function newLinks(
+  { links, endpoints, networkMode }: ContainerRequest,
+  { findContainer }: StandaloneSources,
+): readonly StandaloneLink[] {
+  const all = [
+    ...(BRIDGE.includes(networkMode) || isSharedMode(networkMode) ? links : []),
+    ...BRIDGE.flatMap((name) => endpoints.get(name)?.links ?? []),
+  ]
+  return all.map(parseLink).map(([name, alias]) => ({ containerId: findContainer(name).id, alias }))
+}
+
+function parseLink(link: string): readonly [name: string, alias: string] {
+  const [name = '', alias = name, ...rest] = link.split(':')
+  if (name === '' || alias === '' || rest.length > 0) throw refusal(`bad format for links: ${link}`)
+  return [name.replace(/^\//, ''), alias.replace(/^.*\//, '')]
+}
+
+/** Whether a container with this value of `--network` has no network links of its own. */
+function isSharedMode(networkMode: string): boolean {
+  return /^(?:host|none|container:.*)$/.test(networkMode)
+}
 
 function newMounts(
   request: ContainerRequest,
@@ -379,7 +406,7 @@ function withoutPath(check: () => void): void {
   } catch (error) {
     if (!(error instanceof SwarmError)) throw error
     const message = error.message.replace(
-      /^(?:ContainerSpec|TaskTemplate|EndpointSpec\.Ports|Resources)(?:\.|: )/,
+      /^(?:ContainerSpec|TaskTemplate|EndpointSpec\.Ports|Resources|LogDriver\.Name)(?:\.|: )/,
       '',
     )
     throw new SwarmError(error.code, message, { cause: error })

@@ -6,6 +6,7 @@ import { isObject } from '../../../../lib/json.ts'
 import { macOf } from '../../../../lib/mac.ts'
 import { emptyContainerSpec } from '../../../../proto/gen/specs.ts'
 import {
+  emptyStandaloneEndpoint,
   emptyStandaloneOptions,
   emptyStandaloneStatus,
   type StandaloneContainer,
@@ -158,20 +159,24 @@ function endpointToJson(
   { id, endpoints, status = emptyStandaloneStatus }: StandaloneContainer,
   network: ContainerNetwork,
 ): JsonObject {
-  const [address = '', length = '0'] =
-    status.pid > 0 ? (network.addresses[0]?.split('/') ?? []) : []
-  const { aliases = [], address: wanted = '' } =
-    endpoints.find(({ networkId }) => networkId === network.id) ?? {}
+  const [own = '', own6 = ''] = status.pid > 0 ? network.addresses : []
+  const [address = '', length = '0'] = own.split('/')
+  const [address6 = '', length6 = '0'] = own6.split('/')
+  const wanted = endpoints.find(({ networkId }) => networkId === network.id)
+  const { aliases, links } = wanted ?? emptyStandaloneEndpoint
   const shortId = id.slice(0, HOSTNAME_LENGTH)
   return {
-    IPAMConfig: wanted === '' ? {} : { IPv4Address: wanted },
-    ...{ Links: null, Aliases: [...new Set([...aliases, shortId])] },
+    IPAMConfig: {
+      ...(wanted?.address ? { IPv4Address: wanted.address } : {}),
+      ...(wanted?.address6 ? { IPv6Address: wanted.address6 } : {}),
+    },
+    ...{ Links: links.length === 0 ? null : links, Aliases: [...new Set([...aliases, shortId])] },
     ...{ DriverOpts: null, DNSNames: [...new Set([...aliases, shortId])] },
     MacAddress: address === '' ? '' : (macOf(address) ?? ''),
     ...{ NetworkID: network.id, EndpointID: status.pid > 0 ? id : '' },
     Gateway: address === '' ? '' : network.gateway,
     ...{ IPAddress: address, IPPrefixLen: Number(length) },
-    ...{ IPv6Gateway: '', GlobalIPv6Address: '', GlobalIPv6PrefixLen: 0 },
+    ...{ IPv6Gateway: '', GlobalIPv6Address: address6, GlobalIPv6PrefixLen: Number(length6) },
   }
 }
 
