@@ -57,7 +57,9 @@ test('a network with IPv6 has two subnets, and its containers have two addresses
   expect(own).toMatchObject([ipam, { subnet: 'fd00::/64', gateway: 'fd00::1' }])
   expect(give('')).toEqual(['172.20.0.2/29', 'fd00::2/64'])
   expect(give('fd00:0::9')).toEqual(['172.20.0.2/29', 'fd00::9/64'])
-  expect(() => newBridgeAddresses(app, [], { address: '', address6: 'fd00::9' })).toThrow('contains')
+  expect(() => newBridgeAddresses(app, [], { address: '', address6: 'fd00::9' })).toThrow(
+    'contains',
+  )
 })
 
 test('a container gets a free address of the network', () => {

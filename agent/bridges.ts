@@ -55,13 +55,19 @@ export function newBridgeIpams(
   const [wanted6, ...more6] = ipam.filter(({ subnet }) => subnet.includes(':'))
   if (more.length + more6.length > 0)
     throw refusal("bridge driver doesn't support multiple subnets")
-  const first = newIpam(wanted, wanted?.subnet || chooseSubnet([...taken, ...routes]), taken)
+  const first = wanted?.subnet
+    ? newIpam(wanted, wanted.subnet, taken)
+    : newIpam(wanted, chooseSubnet([...taken, ...routes]), [])
   if (!ipv6 && wanted6 === undefined) return [first]
   const chosen = `fd${digits.slice(0, 2)}:${digits.slice(2, 6)}:${digits.slice(6, 10)}::/64`
   return [first, newIpam(wanted6, wanted6?.subnet ?? chosen, taken)]
 }
 
-function newIpam(wanted: IpamConfig | undefined, text: string, taken: readonly string[]): IpamConfig {
+function newIpam(
+  wanted: IpamConfig | undefined,
+  text: string,
+  taken: readonly string[],
+): IpamConfig {
   const subnet = findSubnet(text)
   if (subnet === undefined || subnet.prefixLength > PREFIX_MAX[subnet.address.bits])
     throw refusal(`invalid subnet ${text}: write it like 172.20.0.0/16 or fd00:1::/64`)
@@ -107,7 +113,8 @@ export function newBridgeAddresses(
   wanted: WantedAddresses,
 ): readonly string[] {
   const texts = [wanted.address, wanted.address6]
-  if (wanted.address6 !== '' && network.ipam.length < texts.length) throw newOutside(wanted.address6)
+  if (wanted.address6 !== '' && network.ipam.length < texts.length)
+    throw newOutside(wanted.address6)
   const used = new Set(listAddresses(network, others))
   const addresses = network.ipam.map((ipam, at) => {
     const text = texts[at] ?? ''
@@ -164,7 +171,9 @@ function sizeOf({ address, prefixLength }: Subnet): number {
 }
 
 function listReserved({ gateway, auxiliary }: IpamConfig): readonly string[] {
-  return [gateway, ...auxiliary.values()].map(findAddress).flatMap((each) => (each ? formatAddress(each) : []))
+  return [gateway, ...auxiliary.values()]
+    .map(findAddress)
+    .flatMap((each) => (each ? formatAddress(each) : []))
 }
 
 export function newAddressConflict(): SwarmError {

@@ -93,6 +93,12 @@ export type ImageDetails = ImageConfig & {
   readonly author: string
   readonly comment: string
   readonly dockerVersion: string
+  /** The container from which the image was created, with the name and ID of that one's image. */
+  readonly origin?: {
+    readonly containerId: string
+    readonly image: string
+    readonly imageId: string
+  }
   readonly ports: readonly string[]
   readonly onBuild: readonly string[]
   /** The steps that created the image. The first step comes first. */

@@ -4,7 +4,12 @@ import { hash } from 'node:crypto'
 import { join } from 'node:path'
 import { newestSteps, STEP_LABEL } from '../agent/runtime/containerd/image/build-images.ts'
 import { KeyedLock } from '../agent/runtime/containerd/keyed-lock.ts'
-import type { BuildImage, BuildStep, ImageBuild, ImageBuilding } from '../agent/runtime/image-building.ts'
+import type {
+  BuildImage,
+  BuildStep,
+  ImageBuild,
+  ImageBuilding,
+} from '../agent/runtime/image-building.ts'
 import type { JsonObject } from '../lib/json.ts'
 import { silentLog } from '../lib/log.ts'
 import type { HostPrograms } from '../node/builds/context.ts'

@@ -284,6 +284,11 @@ test('the alias of a link exists only for the container that has the link', () =
   const question = { name: 'sql', type: 'A' } as const
 
   expect(
-    planned.askers.map((asker) => answerName(newNames(planned), asker, question, newSeededRandom('a'))),
-  ).toEqual([{ kind: 'records', records: [{ type: 'A', address: '10.0.1.5' }] }, { kind: 'forward' }])
+    planned.askers.map((asker) =>
+      answerName(newNames(planned), asker, question, newSeededRandom('a')),
+    ),
+  ).toEqual([
+    { kind: 'records', records: [{ type: 'A', address: '10.0.1.5' }] },
+    { kind: 'forward' },
+  ])
 })

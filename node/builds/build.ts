@@ -383,7 +383,9 @@ export class Build {
   }
 
   #findStage(reference: string): Stage | undefined {
-    return [...this.#stages.values()].find(({ name }) => name !== '' && name === reference.toLowerCase())
+    return [...this.#stages.values()].find(
+      ({ name }) => name !== '' && name === reference.toLowerCase(),
+    )
   }
 
   /** Finds the build stage, image or folder that `--from` names. The default is the context. */

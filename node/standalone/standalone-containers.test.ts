@@ -13,7 +13,11 @@ import {
   emptyNetworkSpec,
   emptyTaskSpec,
 } from '../../proto/gen/specs.ts'
-import { emptyStandaloneEndpoint, emptyStandaloneOptions, type StandaloneOptions } from '../../proto/gen/standalone.ts'
+import {
+  emptyStandaloneEndpoint,
+  emptyStandaloneOptions,
+  type StandaloneOptions,
+} from '../../proto/gen/standalone.ts'
 import {
   newContainerFiles,
   newNetworkFiles,

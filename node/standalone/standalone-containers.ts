@@ -5,7 +5,12 @@
  * stopped, the containers continue to run, and the next daemon finds them in the runtime.
  */
 import { withAddresses, withJoined, withoutAddresses } from '../../agent/attachments.ts'
-import { holdsAddress, newAddressConflict, newBridgeAddresses, withBridgeAddresses } from '../../agent/bridges.ts'
+import {
+  holdsAddress,
+  newAddressConflict,
+  newBridgeAddresses,
+  withBridgeAddresses,
+} from '../../agent/bridges.ts'
 import { findCheck } from '../../agent/health.ts'
 import { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'
 import type {
@@ -556,10 +561,7 @@ export class NodeStandalone implements StandaloneContainers {
       ...container,
       options: { ...options, onBridge },
       task: { ...task, networks: [...task.networks, ...networks] },
-      endpoints: [
-        ...container.endpoints.filter(({ networkId }) => !joined.has(networkId)),
-        ...own,
-      ],
+      endpoints: [...container.endpoints.filter(({ networkId }) => !joined.has(networkId)), ...own],
     }
   }
 

@@ -58,7 +58,10 @@ export function readSettings({ frontend, options }: FrontendRequest): Settings {
 }
 
 /** Returns the contexts of the flag `--build-context` by their names. */
-export function readContexts({ options, inputs }: FrontendRequest): ReadonlyMap<string, ContextChoice> {
+export function readContexts({
+  options,
+  inputs,
+}: FrontendRequest): ReadonlyMap<string, ContextChoice> {
   const read = (name: string, value: string): ContextChoice => {
     const [, type, rest = ''] = /^(local:|docker-image:\/\/|input:)(.*)$/s.exec(value) ?? []
     if (type === 'local:') return { kind: 'folder', name: rest }
@@ -80,7 +83,9 @@ export function readNames(request: SolveRequest): readonly string[] {
   return all.flatMap(({ type, attrs }) => {
     if (type !== 'moby') throw needsBuildKit(`--output type=${type}`)
     // buildx pushes the image itself after the build, with the request of `docker push`.
-    const unknown = [...attrs.keys()].find((key) => !['name', 'load', 'push', 'unpack'].includes(key))
+    const unknown = [...attrs.keys()].find(
+      (key) => !['name', 'load', 'push', 'unpack'].includes(key),
+    )
     if (unknown !== undefined) throw needsBuildKit(`the option ${unknown} of --output`)
     return splitList(attrs.get('name')).map(parseBuildName)
   })

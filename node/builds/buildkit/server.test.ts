@@ -118,7 +118,9 @@ test('a secret exists only while its command runs', async () => {
     seen.push(mounts, builder.standalone.list()[0]?.task?.spec?.container?.env.at(-1))
   }
   const owner = `uid=${process.getuid?.()},gid=${process.getgid?.()}`
-  const mounts = [`id=key,${owner}`, 'id=key,env=KEY', 'id=other'].map((id) => `--mount=type=secret,${id}`)
+  const mounts = [`id=key,${owner}`, 'id=key,env=KEY', 'id=other'].map(
+    (id) => `--mount=type=secret,${id}`,
+  )
   await build(`FROM base\nRUN ${mounts.join(' ')} x`, [], { secrets: { key: 'hunter2' } })
 
   expect(seen).toEqual([[['/run/secrets/key', 'hunter2']], 'KEY=hunter2'])

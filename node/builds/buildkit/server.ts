@@ -9,7 +9,11 @@ import { SwarmError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import { type CachedStep, listCache, pruneCache } from '../../../manager/api/http/build-cache.ts'
 import { type LocalBuilds, SESSION_HEADER } from '../../../manager/api/local-builds.ts'
-import { controlService, type SessionBytes, type UsageRecord } from '../../../proto/gen/buildkit/control.ts'
+import {
+  controlService,
+  type SessionBytes,
+  type UsageRecord,
+} from '../../../proto/gen/buildkit/control.ts'
 import { lLBBridgeService as gatewayService } from '../../../proto/gen/buildkit/gateway.ts'
 import { addService, newInjectedServer } from '../../../proto/grpc.ts'
 import type { ImagePlatform } from '../../../proto/node-image.ts'

@@ -43,12 +43,17 @@ export class Session {
   /** Yields the bytes that the client offers under this address. */
   async *download(url: URL, signal: AbortSignal): AsyncGenerator<Uint8Array, void> {
     const metadata = { urlhost: url.host, urlpath: url.pathname }
-    for await (const { data } of this.#channel.open(uploadService.methods.pull, { metadata, signal }))
+    for await (const { data } of this.#channel.open(uploadService.methods.pull, {
+      metadata,
+      signal,
+    }))
       yield data
   }
 
   async findSecret(id: string, signal: AbortSignal): Promise<Uint8Array | undefined> {
-    const found = await ifOffered(this.#channel.call(secretsService.methods.getSecret, { id }, signal))
+    const found = await ifOffered(
+      this.#channel.call(secretsService.methods.getSecret, { id }, signal),
+    )
     return found?.data
   }
 
@@ -56,7 +61,9 @@ export class Session {
   async findAuth(image: string, signal: AbortSignal): Promise<string> {
     const { registry } = parseReference(image)
     const host = registry === 'docker.io' ? HUB_HOST : registry
-    const found = await ifOffered(this.#channel.call(authService.methods.credentials, { host }, signal))
+    const found = await ifOffered(
+      this.#channel.call(authService.methods.credentials, { host }, signal),
+    )
     if (found === undefined || found.secret === '') return ''
     const { username, secret } = found
     const auth = username === '' ? { identitytoken: secret } : { username, password: secret }

@@ -179,6 +179,8 @@ class Build implements ImageBuild {
     const document = {
       ...{ architecture, os, ...(variant === '' ? {} : { variant }) },
       ...parent?.document,
+      // These members describe only the parent, if it was created from a container.
+      ...{ container: undefined, container_config: undefined, parent: undefined },
       ...{ created, config },
       ...(author === '' ? {} : { author }),
       rootfs: { type: 'layers', diff_ids: layer ? [...diffIds, layer.diffId] : diffIds },

@@ -6,6 +6,7 @@
  */
 import { randomUUID } from 'node:crypto'
 import { SwarmError } from '../../../../lib/errors.ts'
+import { formatFamiliar, parseReference } from '../../../../lib/image-reference.ts'
 import { type JsonObject, objectAt, parseJsonObject } from '../../../../lib/json.ts'
 import type { CommitRequest } from '../../../../proto/node-image.ts'
 import { type ContainerdClient, inNamespace } from '../client.ts'
@@ -31,6 +32,8 @@ type Store = {
 }
 
 type Base = {
+  readonly id: string
+  readonly name: string
   /** The JSON document with the settings of the image. */
   readonly document: JsonObject
   readonly diffIds: readonly string[]
@@ -61,7 +64,8 @@ export async function commitContainer(
   const { history } = base.document
   const document = {
     ...base.document,
-    ...{ created, comment, container: containerId },
+    ...{ created, comment, container: containerId, parent: base.id },
+    container_config: { Image: formatFamiliar(parseReference(base.name)) },
     ...(author === '' ? {} : { author }),
     config: applyChanges({ ...objectAt(base.document, 'config'), ...config }, changes),
     rootfs: { type: 'layers', diff_ids: layer ? [...base.diffIds, layer.diffId] : base.diffIds },
@@ -89,7 +93,8 @@ async function findBase({ client, images }: Store, name: string, chainId: string
     if (bytes === undefined) continue
     const { diffIds } = parseImageConfig(bytes, `the config of ${each}`)
     if ((listChainIds(diffIds).at(-1) ?? '') !== chainId) continue
-    return { document: parseJsonObject(bytes, `the config of ${each}`), diffIds, layers }
+    const document = parseJsonObject(bytes, `the config of ${each}`)
+    return { id: config.digest, name: each, document, diffIds, layers }
   }
   throw new SwarmError(
     'failed-precondition',

@@ -23,6 +23,9 @@ export type ParsedDetails = ImageDetails & {
 export function parseImageDetails(bytes: Uint8Array, what: string): ParsedDetails {
   const document = parseJsonObject(bytes, what)
   const config = objectAt(document, 'config')
+  const containerId = textAt(document, 'container')
+  const image = textAt(document, 'container_config', 'Image')
+  const origin = { containerId, image, imageId: textAt(document, 'parent') }
   return {
     ...parseImageConfig(bytes, what),
     createdMs: parseTime(textAt(document, 'created')),
@@ -31,6 +34,7 @@ export function parseImageDetails(bytes: Uint8Array, what: string): ParsedDetail
     author: textAt(document, 'author'),
     comment: textAt(document, 'comment'),
     dockerVersion: textAt(document, 'docker_version'),
+    ...(containerId === '' ? {} : { origin }),
     ports: Object.keys(objectAt(config, 'ExposedPorts')).sort(),
     onBuild: textsAt(config, 'OnBuild'),
     history: objectsAt(document, 'history').map((step) => ({

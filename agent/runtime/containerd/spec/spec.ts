@@ -200,7 +200,9 @@ export function newSpec(input: SpecInput): OciSpec {
       resources: newResources(input),
       sysctl: {
         ...(input.netnsPath === undefined ? {} : NETWORK_SYSCTLS),
-        ...(input.standalone?.domainname ? { 'kernel.domainname': input.standalone.domainname } : {}),
+        ...(input.standalone?.domainname
+          ? { 'kernel.domainname': input.standalone.domainname }
+          : {}),
         ...Object.fromEntries(container.sysctls),
       },
       maskedPaths: privileged ? [] : MASKED_PATHS,
@@ -288,7 +290,11 @@ function listSystemMounts(container: ContainerSpec): readonly OciMount[] {
   })
 }
 
-function listNamespaces({ container, netnsPath, standalone }: SpecInput): OciSpec['linux']['namespaces'] {
+function listNamespaces({
+  container,
+  netnsPath,
+  standalone,
+}: SpecInput): OciSpec['linux']['namespaces'] {
   const own = [
     ...(container.pidHost ? [] : ['pid']),
     ...(container.ipcHost ? [] : ['ipc']),
@@ -327,7 +333,10 @@ function newSeccomp(
 
 function newResources(input: SpecInput): OciResources {
   const { container, deviceEdits, standalone } = input
-  const own = (standalone?.deviceRules ?? []).map((rule) => ({ allow: true, ...parseDeviceRule(rule) }))
+  const own = (standalone?.deviceRules ?? []).map((rule) => ({
+    allow: true,
+    ...parseDeviceRule(rule),
+  }))
   return {
     devices: container.privileged ? [ALL_DEVICES] : [...DEVICE_RULES, ...deviceEdits.rules, ...own],
     ...newLimits(input),

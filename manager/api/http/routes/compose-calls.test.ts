@@ -23,7 +23,10 @@ const CONFIG = {
   ...fill(null, 'Env Cmd Volumes Entrypoint OnBuild'),
 }
 const HOST_CONFIG = {
-  ...fill('', 'ContainerIDFile VolumeDriver CgroupnsMode IpcMode Cgroup PidMode UTSMode UsernsMode'),
+  ...fill(
+    '',
+    'ContainerIDFile VolumeDriver CgroupnsMode IpcMode Cgroup PidMode UTSMode UsernsMode',
+  ),
   ...fill('', 'Isolation CgroupParent CpusetCpus CpusetMems'),
   ...fill(false, 'AutoRemove Privileged PublishAllPorts ReadonlyRootfs OomKillDisable'),
   ...fill(0, 'OomScoreAdj ShmSize CpuShares Memory NanoCpus BlkioWeight CpuPeriod CpuQuota'),
@@ -117,7 +120,10 @@ test('Compose starts, scales, changes and removes a project', async () => {
     NetworkSettings: { Networks: { shop_back: { IPAddress: ADDRESS } } },
   })
 
-  const job = await start('shop-web-run-1', newService('web', { AutoRemove: true }, ON_DEFAULT, 'True'))
+  const job = await start(
+    'shop-web-run-1',
+    newService('web', { AutoRemove: true }, ON_DEFAULT, 'True'),
+  )
   expect(await call('GET', `/containers/json?all=1&${ofServices}`)).toHaveLength(3)
   client.backend.standaloneRuntime.end(job, 0)
   await expect.poll(() => call('GET', `/containers/json?all=1&${ofProject}`)).toHaveLength(3)

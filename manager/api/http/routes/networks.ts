@@ -327,7 +327,8 @@ function standaloneOn({ backend }: Api, { id }: Network): JsonObject {
   const shown = backend.standalone.list().flatMap((container) => {
     const { task, options, status } = container
     if ((status?.pid ?? 0) === 0) return []
-    const [own, own6 = ''] = task?.networks.find(({ networkId }) => networkId === id)?.addresses ?? []
+    const [own, own6 = ''] =
+      task?.networks.find(({ networkId }) => networkId === id)?.addresses ?? []
     const length = backend.standalone.bridge.subnet.split('/')[1] ?? ''
     const isOn = options?.network === id && (id !== 'bridge' || options.onBridge)
     const address = own ?? (isOn && status?.address ? `${status.address}/${length}` : undefined)

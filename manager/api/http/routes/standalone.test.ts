@@ -180,7 +180,11 @@ describe('a standalone container', () => {
     [{}, 400, 'no image specified'],
     [{ Image: 'hello:1', MacAddress: 'x' }, 501, 'MacAddress is not supported yet'],
     [{ Image: 'hello:1', Hostname: 'x', HostConfig: { UTSMode: 'host' } }, 400, 'the UTS mode'],
-    [{ Image: 'hello:1', HostConfig: { DeviceCgroupRules: ['c 7'] } }, 400, 'invalid device cgroup'],
+    [
+      { Image: 'hello:1', HostConfig: { DeviceCgroupRules: ['c 7'] } },
+      400,
+      'invalid device cgroup',
+    ],
     [{ Image: 'hello:1', HostConfig: { CgroupParent: 'x' } }, 501, 'HostConfig.CgroupParent is'],
     [{ Image: 'hello:1', HostConfig: { MaskedPaths: [] } }, 501, 'HostConfig.MaskedPaths is'],
     [{ Image: 'hello:1', HostConfig: { Binds: ['a:b'] } }, 400, "mount path: 'b' mount path must"],

@@ -69,11 +69,12 @@ export function imageSummaryToJson(
 
 export function imageToJson(image: NodeImage, details: ImageDetails, version: number): JsonObject {
   const { os, architecture, variant } = details.platform
+  const { containerId = '', image: name = '', imageId = '' } = details.origin ?? {}
   return {
     Id: image.id,
     RepoTags: listTags(image),
     RepoDigests: listDigests(image),
-    Parent: image.parentId,
+    Parent: image.parentId || imageId,
     Comment: details.comment,
     Created: formatTime(image.createdMs),
     DockerVersion: details.dockerVersion,
@@ -81,7 +82,8 @@ export function imageToJson(image: NodeImage, details: ImageDetails, version: nu
     Config: configToJson(image, details),
     // Since version 1.45, Docker's API no longer has the fields `Container` and `ContainerConfig`.
     // However, docker-compose 1.29 needs them in every version.
-    ...{ Container: '', ContainerConfig: configToJson(image, details) },
+    Container: containerId,
+    ContainerConfig: { ...configToJson(image, details), ...(name === '' ? {} : { Image: name }) },
     Architecture: architecture,
     ...(variant === '' ? {} : { Variant: variant }),
     Os: os,

@@ -323,21 +323,18 @@ export type EndpointRequest = Pick<WantedEndpoint, 'aliases' | 'address' | 'addr
 export const NO_ENDPOINT: EndpointRequest = { aliases: [], address: '', address6: '', links: [] }
 
 const ofEndpoint = fieldsOf<EndpointRequest>()
-export const endpointRequest: Shape<EndpointRequest> = object<EndpointRequest>(
-  NO_ENDPOINT,
-  {
-    IPAMConfig: group({
-      IPv4Address: ofEndpoint.some('address', text),
-      IPv6Address: ofEndpoint.some('address6', text),
-      LinkLocalIPs: unsupported(),
-    }),
-    Links: ofEndpoint.some('links', list(text)),
-    MacAddress: unsupported(),
-    Aliases: ofEndpoint.some('aliases', list(text)),
-    DriverOpts: unsupported(),
-    GwPriority: unsupported(),
-  },
-)
+export const endpointRequest: Shape<EndpointRequest> = object<EndpointRequest>(NO_ENDPOINT, {
+  IPAMConfig: group({
+    IPv4Address: ofEndpoint.some('address', text),
+    IPv6Address: ofEndpoint.some('address6', text),
+    LinkLocalIPs: unsupported(),
+  }),
+  Links: ofEndpoint.some('links', list(text)),
+  MacAddress: unsupported(),
+  Aliases: ofEndpoint.some('aliases', list(text)),
+  DriverOpts: unsupported(),
+  GwPriority: unsupported(),
+})
 
 const endpoints: Shape<ReadonlyMap<string, EndpointRequest>> = {
   read: (json, path) =>

@@ -6,13 +6,13 @@
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { isObject } from '../../../../lib/json.ts'
+import { parseDeviceRule } from '../../../../proto/device-rule.ts'
 import {
   emptyTaskSpec,
   type Mount,
   type ResourceRequirements,
   type TaskSpec,
 } from '../../../../proto/gen/specs.ts'
-import { parseDeviceRule } from '../../../../proto/device-rule.ts'
 import type { StandaloneLink, StandaloneOptions } from '../../../../proto/gen/standalone.ts'
 import type { ImageDetails, NodeImage } from '../../../../proto/node-image.ts'
 import type { WantedEndpoint, WantedStandalone } from '../../backend.ts'
@@ -108,7 +108,8 @@ export function newWantedStandalone(
     container: {
       ...request.container,
       ...{ image: imageName, labels, command: [...command.entrypoint, ...command.words] },
-      hostname: request.container.hostname || (isOnHost || request.options.utsHost ? sources.hostname : ''),
+      hostname:
+        request.container.hostname || (isOnHost || request.options.utsHost ? sources.hostname : ''),
       stopSignal: request.container.stopSignal || details.stopSignal,
       mounts: newMounts(request, sources),
       devices: [...request.container.devices, ...request.requestedDevices],
