@@ -9,7 +9,7 @@ import { request } from 'node:http'
 import { createServer } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { SwarmError } from '../lib/errors.ts'
-import { SESSION_HEADER } from '../manager/api/local-builds.ts'
+import { SESSION_HEADER } from '../manager/api/http/buildkit-api.ts'
 import { toConnection } from '../node/builds/buildkit/server.ts'
 import {
   controlService,

@@ -2,11 +2,11 @@
  * LocalBuilds: the interface between the HTTP API and the builder of this node (`docker build`).
  * `node/builds` implements it.
  */
-import type { Duplex } from 'node:stream'
 import { SwarmError } from '../../lib/errors.ts'
 import { formatReference, parseReference } from '../../lib/image-reference.ts'
 import type { JsonObject } from '../../lib/json.ts'
 import type { PullEvent } from '../../proto/node-image.ts'
+import type { BuildKitApi } from './http/buildkit-api.ts'
 
 export interface LocalBuilds {
   /**
@@ -22,17 +22,6 @@ export interface LocalBuilds {
   /** Missing if the node's runtime cannot build images. */
   openBuildKit?(): Promise<BuildKitApi>
 }
-
-/** Serves the connections of the docker plugin buildx. A promise resolves when the connection closes. */
-export interface BuildKitApi {
-  /** Serves a connection on which the client requests builds. */
-  serveControl(connection: Duplex): Promise<void>
-  /** Serves a connection on which the client offers its files, secrets and credentials. */
-  serveSession(id: string, connection: Duplex): Promise<void>
-}
-
-/** The header in which buildx sends the ID of a session. */
-export const SESSION_HEADER = 'x-docker-expose-session-uuid'
 
 /** A folder on the client's machine. A call copies the wanted files to this node. */
 export type ClientFolder = (wanted: WantedFiles) => Promise<void>

@@ -5,9 +5,9 @@
  */
 import { parseDockerfile } from '../../lib/dockerfile/parse.ts'
 import type { Log } from '../../lib/log.ts'
+import type { BuildKitApi } from '../../manager/api/http/buildkit-api.ts'
 import type {
   BuildEvent,
-  BuildKitApi,
   BuildRequest,
   ClientFolder,
   LocalBuilds,

@@ -37,7 +37,7 @@ const FLAGS: Options = new Map([
 export function readSettings({ frontend, options }: FrontendRequest): Settings {
   if (frontend !== 'dockerfile.v0') throw needsBuildKit('a frontend other than Dockerfile')
   const context = options.get('context') ?? ''
-  if (context !== '' && (!/^https?:\/\//.test(context) || /\.git(?:#.*)?$/.test(context)))
+  if (context !== '' && (!/^https?:\/\//.test(context) || /\.git(?:#|$)/.test(context)))
     throw new SwarmError(
       'unimplemented',
       `"${context}" is no address of a file: clone the repository, and build from its folder`,

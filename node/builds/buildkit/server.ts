@@ -8,7 +8,8 @@ import { Duplex, Readable, Writable } from 'node:stream'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import { type CachedStep, listCache, pruneCache } from '../../../manager/api/http/build-cache.ts'
-import { type LocalBuilds, SESSION_HEADER } from '../../../manager/api/local-builds.ts'
+import { type BuildKitApi, SESSION_HEADER } from '../../../manager/api/http/buildkit-api.ts'
+import type { LocalBuilds } from '../../../manager/api/local-builds.ts'
 import {
   controlService,
   type SessionBytes,
@@ -42,7 +43,7 @@ export type BuildKitOptions = {
   readonly log: Log
 }
 
-export class BuildKitServer {
+export class BuildKitServer implements BuildKitApi {
   readonly #options: BuildKitOptions
   readonly #jobs = new Rendezvous<Job>('build')
   readonly #sessions = new Rendezvous<Session>('session')

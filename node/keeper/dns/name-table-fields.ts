@@ -32,6 +32,7 @@ function readAsker(fields: Fields): Asker {
     stack: fields.has('stack') ? fields.text('stack') : '',
     isInternal: fields.flag('isInternal'),
     nameServers: fields.texts('nameServers'),
+    ...(fields.has('links') ? { links: fields.texts('links') } : {}),
   }
 }
 

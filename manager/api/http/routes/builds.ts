@@ -9,13 +9,12 @@ import { isObject, parseJson, type JsonObject as Settings, textsAt } from '../..
 import {
   type BuildEvent,
   BuildFailure,
-  type BuildKitApi,
   type BuildRequest,
   parseBuildName,
-  SESSION_HEADER,
 } from '../../local-builds.ts'
 import { isBytes } from '../body.ts'
 import { pruneCache } from '../build-cache.ts'
+import { type BuildKitApi, SESSION_HEADER } from '../buildkit-api.ts'
 import { toHttpError } from '../errors.ts'
 import { PullReport } from '../pull-report.ts'
 import { getFilters, isSet } from '../query.ts'
