@@ -32,7 +32,7 @@ beforeEach(async () => {
     requests.push(request)
     const { context } = request
     // The reply must not end before the client has sent the whole archive.
-    if (context !== undefined && !(context instanceof URL)) await buffer(context)
+    if (context !== undefined && Symbol.asyncIterator in context) await buffer(context)
     await report({ kind: 'text', text: 'compiling\n' })
     if (result === '') throw new SwarmError('unknown', 'syntax error')
     const digest = `sha256:${result.repeat(32)}`
