@@ -239,6 +239,18 @@ describe('an update that waits', () => {
     )
   })
 
+  test('keeps waiting if a user pauses the update of its dependency', () => {
+    const world = newWorld({ db: {}, web: { dependencies: [on('db')] } })
+    for (const id of ['db', 'web']) run(world, id)
+    for (const id of ['db', 'web']) change(world, id, 'v2')
+    const db = world.getService('db')
+    const updateStatus = { ...defined(db.updateStatus, 'an update'), state: 'paused' as const }
+
+    world.write([{ kind: 'update', table: 'services', object: { ...db, updateStatus } }])
+
+    expect(messageOf(world, 'web')).toBe('update waits for db to be healthy')
+  })
+
   test('replaces tasks that have never been allowed to start', () => {
     const world = newWorld({ db: {}, web: { dependencies: [on('db')] } })
     change(world, 'web', 'v2')

@@ -60,7 +60,9 @@ function findFailure(round: Round, service: Service): string | undefined {
 }
 
 function findOwnFailure(round: Round, service: Service, name: string): string | undefined {
-  if (isPaused(findCurrentStatus(service)) && !isWaitOver(service))
+  const status = findCurrentStatus(service)
+  // An update without failed tasks may have been paused by a user, who is going to resume it.
+  if (isPaused(status) && (status?.failedTaskIds.length ?? 0) > 0)
     return `the update of service ${name} is paused`
   const isCurrent = newCurrentTest(round, service)
   for (const { tasks } of listSlots(round.view, service)) {

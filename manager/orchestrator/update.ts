@@ -7,8 +7,8 @@
  * decides whether there are too many failures. `update-stall.ts` and `update-dependencies.ts` limit
  * how long an update waits for other slots and other services.
  *
- * A paused update does nothing until the spec changes. A rollback is an update to the previous
- * spec. It uses that spec's settings for rollbacks, and a failed rollback is not rolled back again.
+ * A rollback is an update to the previous spec. It uses that spec's settings for rollbacks, and a
+ * failed rollback is not rolled back again. A paused update changes no tasks.
  */
 import { SECOND_MS } from '../../lib/clock.ts'
 import { isEqual } from '../../lib/equal.ts'
@@ -62,7 +62,7 @@ export const DEFAULT_UPDATE: UpdateConfig = {
   monitorMs: 5 * SECOND_MS,
 }
 
-/** What the reconciler keeps besides the store. A new leader computes it again in its first run. */
+/** Data that is not in the store. A new leader computes it again in its first run. */
 type Memory = {
   /** The ids of the services whose updates wait for other services. */
   readonly waiting: Set<string>
