@@ -29,7 +29,7 @@ import type { Delivery } from '../manager/store/watch.ts'
 import type { WriteReply, WriteRequest } from '../proto/gen/control.ts'
 import type { NetworkChange } from '../proto/gen/dispatcher.ts'
 import type { Health, Network, Task } from '../proto/gen/objects.ts'
-import type { LocalImages, LocalVolumes } from '../proto/node-stores.ts'
+import type { ContainerPlace, LocalImages, LocalVolumes } from '../proto/node-stores.ts'
 import { isStandaloneId } from '../proto/standalone-id.ts'
 import { parseAddress } from './address.ts'
 import { ContainerStreams } from './agent/container-streams.ts'
@@ -257,6 +257,10 @@ export class NodeBackend implements Backend {
 
   listContainers(): readonly Task[] {
     return this.#options.node.agent?.listContainers() ?? []
+  }
+
+  findPlace(containerId: string): ContainerPlace | undefined {
+    return this.#options.runtime.findPlace?.(containerId)
   }
 
   listNetworks(): readonly Network[] {

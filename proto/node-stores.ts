@@ -101,3 +101,11 @@ export interface LocalImages {
   /** Returns how many bytes a container has written to its root file system, without its mounts. */
   measure(taskId: string): Promise<number>
 }
+
+/** What only the node of a container knows about it. */
+export type ContainerPlace = {
+  /** The container's address on its network link to the host. Empty if it has no such link. */
+  readonly address: string
+  /** The paths on the host of the container's /etc/hosts, /etc/hostname and /etc/resolv.conf. */
+  readonly files: { readonly hosts: string; readonly hostname: string; readonly resolvConf: string }
+}

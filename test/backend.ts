@@ -52,6 +52,7 @@ import {
   type RootCa,
   type Task,
 } from '../proto/gen/objects.ts'
+import type { ContainerPlace } from '../proto/node-stores.ts'
 import { isTerminal } from '../proto/task-state.ts'
 import { applyTo, cluster, node, storeWith, type World } from './build.ts'
 import { TestConfigNetworks } from './config-networks.ts'
@@ -122,6 +123,7 @@ export class TestBackend implements Backend {
   readonly usageHistory: UsageHistory = new UsageHistory()
   usageNowMs = 0
   readonly volumes: TestVolumes = new TestVolumes()
+  readonly places: Map<string, ContainerPlace> = new Map()
   readonly images: TestImages = new TestImages()
   readonly networks: TestConfigNetworks = new TestConfigNetworks()
   /** Simulates the runtime for standalone containers, which belong to no service. */
@@ -156,6 +158,10 @@ export class TestBackend implements Backend {
   listContainers(): readonly Task[] {
     const tasks = [...this.store.view().tasks.by('node', this.node.nodeId)]
     return tasks.filter(({ status }) => status?.container !== undefined)
+  }
+
+  findPlace(containerId: string): ContainerPlace | undefined {
+    return this.places.get(containerId)
   }
 
   listNetworks(): readonly Network[] {

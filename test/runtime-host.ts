@@ -35,6 +35,7 @@ export function newHost(calls: Partial<Host> = {}): Host {
     setBridges: refuse,
     findAddress: () => undefined,
     listAddresses: () => [],
+    findLinkAddress: () => undefined,
     changeNetwork: refuse,
     watchNetworks: () => undefined,
     describePaths: () => ({ keys: [], warnings: [] }),

@@ -22,7 +22,7 @@ import type { StandaloneOptions } from '../../proto/gen/standalone.ts'
 import type { Platform, PortConfig, Resources } from '../../proto/gen/types.ts'
 import type { LinkOptions } from '../../proto/link-options.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
-import type { LocalImages, LocalVolumes } from '../../proto/node-stores.ts'
+import type { ContainerPlace, LocalImages, LocalVolumes } from '../../proto/node-stores.ts'
 import type { ImageBuilding } from './image-building.ts'
 import type { ImageSharing } from './image-sharing.ts'
 import type { LogPiece } from './log-file.ts'
@@ -48,6 +48,8 @@ export interface Runtime {
    * tasks.
    */
   readonly standalone?: StandaloneRuntime
+  /** Describes the container of a task. Undefined if the runtime has no containers. */
+  readonly findPlace?: (taskId: string) => ContainerPlace
   /**
    * Describes the host. `warnings` names features that the host lacks, each with advice on how to
    * get them.

@@ -19,7 +19,7 @@ import type {
 } from '../../proto/gen/specs.ts'
 import type { StandaloneContainer, StandaloneOptions } from '../../proto/gen/standalone.ts'
 import type { Availability, PortConfig } from '../../proto/gen/types.ts'
-import type { LocalImages, LocalVolumes } from '../../proto/node-stores.ts'
+import type { ContainerPlace, LocalImages, LocalVolumes } from '../../proto/node-stores.ts'
 import type { View } from '../store/view.ts'
 import type { Delivery } from '../store/watch.ts'
 import type { LocalBuilds } from './local-builds.ts'
@@ -95,6 +95,8 @@ export interface Backend {
    * works without a leader.
    */
   listContainers(): readonly Task[]
+  /** Describes a container of this node. Undefined if tasks run as plain processes. */
+  findPlace(containerId: string): ContainerPlace | undefined
   /** Returns the swarm's networks that tasks on this node use. This also works without a leader. */
   listNetworks(): readonly Network[]
   /**

@@ -237,6 +237,11 @@ export class HostNetwork {
     return networks.map(({ networkId, addresses }) => ({ networkId, addresses }))
   }
 
+  /** Returns the task's address on its network link to the host, if it has such a link. */
+  findLinkAddress(taskId: string): string | undefined {
+    return this.#links.get(taskId)?.address
+  }
+
   #describe({ taskId, address, networks }: TaskLink): Attached {
     return {
       ...{ address, namespace: namespaceName(this.#options.hash, taskId) },

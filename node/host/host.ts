@@ -208,6 +208,10 @@ export class KeeperHost implements Host {
     return findGivenAddress(this.#tables, id, network)
   }
 
+  findLinkAddress(id: string): string | undefined {
+    return this.#network.findLinkAddress(id)
+  }
+
   listAddresses(id: string): readonly NetworkAddress[] {
     return this.#network.listAddresses(id)
   }

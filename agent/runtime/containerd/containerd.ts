@@ -11,7 +11,7 @@ import { SwarmError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import { LOG_DRIVERS } from '../../../proto/log-driver.ts'
-import type { LocalImages } from '../../../proto/node-stores.ts'
+import type { ContainerPlace, LocalImages } from '../../../proto/node-stores.ts'
 import type { ImageBuilding } from '../image-building.ts'
 import type { ImageSharing } from '../image-sharing.ts'
 import type { LogPiece } from '../log-file.ts'
@@ -66,6 +66,7 @@ import { Rootfs } from './rootfs.ts'
 import { SecretFiles } from './secret-files.ts'
 import type { MountHost } from './spec/mounts.ts'
 import { ContainerdStandalone } from './standalone.ts'
+import { listTaskFiles } from './task-files.ts'
 import { readMountHost } from './volume/mount-host.ts'
 import { Subpaths } from './volume/subpaths.ts'
 import { VolumeStore } from './volume/volume-store.ts'
@@ -125,6 +126,7 @@ const READY_MS = 30_000
 const TASK_ID = /^[A-Za-z0-9]{1,64}$/
 
 export class ContainerdRuntime implements Runtime {
+  readonly findPlace: (taskId: string) => ContainerPlace
   readonly name = 'containerd'
   readonly volumes: VolumeStore
   readonly images: LocalImages
@@ -192,6 +194,10 @@ export class ContainerdRuntime implements Runtime {
     const views = join(stateDirectory, 'views')
     const rootfs = new Rootfs(client, host, { snapshotter, directory: views })
     const taskDirectory = join(stateDirectory, 'tasks')
+    this.findPlace = (taskId) => ({
+      address: host.findLinkAddress(taskId) ?? '',
+      files: listTaskFiles(join(taskDirectory, taskId)),
+    })
     const runDirectory = dirname(host.facts.runtimeRoot)
     const store = new VolumeStore(host, {
       directory: join(stateDirectory, 'volumes'),

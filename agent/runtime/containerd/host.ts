@@ -43,6 +43,8 @@ export interface Host {
    * this node.
    */
   listAddresses(id: string): readonly NetworkAddress[]
+  /** Returns the container's address on its network link to the host, if it has such a link. */
+  findLinkAddress(id: string): string | undefined
   /** Configures the networks of the standalone containers. */
   setBridges(networks: BridgeNetworks): Promise<void>
   /**

@@ -15,6 +15,15 @@ export type TaskFilePaths = {
   readonly resolvConf: string
 }
 
+/** Returns the paths of the three files in the container's own folder. */
+export function listTaskFiles(folder: string): TaskFilePaths {
+  return {
+    hosts: join(folder, 'hosts'),
+    hostname: join(folder, 'hostname'),
+    resolvConf: join(folder, 'resolv.conf'),
+  }
+}
+
 /**
  * Writes the container's /etc/hosts, /etc/hostname and /etc/resolv.conf, and returns their paths.
  * If the container uses the host's network, its /etc/hosts begins with the contents of the host's
@@ -27,11 +36,7 @@ export async function writeTaskFiles(
   spec: Pick<ContainerSpec, 'hosts' | 'dns'>,
 ): Promise<TaskFilePaths> {
   await mkdir(folder, { recursive: true, mode: 0o755 })
-  const paths = {
-    hosts: join(folder, 'hosts'),
-    hostname: join(folder, 'hostname'),
-    resolvConf: join(folder, 'resolv.conf'),
-  }
+  const paths = listTaskFiles(folder)
   const hosts =
     network.netnsPath === undefined
       ? await readFile('/etc/hosts', 'utf8').catch(() => formatHosts(hostname, undefined))

@@ -41,6 +41,7 @@ export async function readFacts(api: Api): Promise<FactsReader> {
   const mountpoints = new Map(volumes.map(({ name, mountpoint }) => [name, mountpoint]))
   const standalone = new Map(backend.standalone.list().map((each) => [each.id, each]))
   const { bridge } = backend.standalone
+  const { nodeId } = backend.local()
   return {
     images,
     factsOf: (task) => {
@@ -51,6 +52,7 @@ export async function readFacts(api: Api): Promise<FactsReader> {
         imageConfig: configs.get(image?.id ?? ''),
         imageLabels: image?.labels ?? new Map(),
         networks: listNetworks(networks, task),
+        place: own !== undefined || task.nodeId === nodeId ? backend.findPlace(task.id) : undefined,
         ...{ mountpoints, bridge, standalone: own },
       }
     },

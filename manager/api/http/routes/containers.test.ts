@@ -96,6 +96,19 @@ describe.each([{ isManager: true }, { isManager: false }])('containers with %j',
     })
   })
 
+  test('show the paths of their files, and their address if they are on no network of the swarm', async () => {
+    const files = { hosts: '/t/hosts', hostname: '/t/hostname', resolvConf: '/t/resolv.conf' }
+    client.backend.places.set('job', { address: '172.31.0.5', files })
+
+    const { body } = await checked('GET /containers/job/json', 'GET /containers/{id}/json')
+
+    const Gateway = client.backend.standalone.bridge?.gateway
+    expect(body).toMatchObject({
+      ...{ HostsPath: '/t/hosts', HostnamePath: '/t/hostname', ResolvConfPath: '/t/resolv.conf' },
+      NetworkSettings: { Networks: { bridge: { IPAddress: '172.31.0.5', Gateway } } },
+    })
+  })
+
   test('are members of their network on every node', async () => {
     for (const name of ['front', 'net1'])
       expect((await checked(`GET /networks/${name}`, 'GET /networks/{id}')).body).toMatchObject({

@@ -5,6 +5,7 @@
  */
 
 import { SwarmError } from '../../../../lib/errors.ts'
+import { LOG_DRIVERS } from '../../../../proto/log-driver.ts'
 import type { View } from '../../../store/view.ts'
 import type { LocalNode } from '../../backend.ts'
 import { API_VERSION_MAX, formatApiVersion } from '../api-version.ts'
@@ -104,7 +105,7 @@ async function showInfo(api: Api): Promise<Answer> {
       Volume: ['local'],
       Network: ['host', 'macvlan', 'overlay'],
       Authorization: null,
-      Log: ['json-file', 'local'],
+      Log: LOG_DRIVERS,
     },
     LoggingDriver: 'json-file',
     // Docker's clients use this address to find the user's credentials for images whose name

@@ -3,12 +3,14 @@
  * is on another node, some data, such as the command of its image, is not available here and stays
  * empty.
  */
+
 import { macOf } from '../../../../lib/mac.ts'
 import type { Health, Task } from '../../../../proto/gen/objects.ts'
 import { type ContainerSpec, emptyContainerSpec, type Mount } from '../../../../proto/gen/specs.ts'
 import type { StandaloneContainer } from '../../../../proto/gen/standalone.ts'
 import type { PortConfig } from '../../../../proto/gen/types.ts'
 import type { ImageDetails } from '../../../../proto/node-image.ts'
+import type { ContainerPlace } from '../../../../proto/node-stores.ts'
 import { isStandaloneId } from '../../../../proto/standalone-id.ts'
 import { isTerminal } from '../../../../proto/task-state.ts'
 import { expandContainer, type TemplateHost } from '../../../../proto/task-template.ts'
@@ -52,6 +54,8 @@ export type ContainerFacts = {
    */
   readonly standalone?: StandaloneContainer | undefined
   readonly bridge?: StandaloneContainers['bridge']
+  /** Undefined if the container is on another node. */
+  readonly place?: ContainerPlace | undefined
 }
 
 export type ContainerState = 'created' | 'running' | 'exited'
@@ -162,6 +166,7 @@ export function containerToJson(
     Args: args,
     State: stateToJson(task, health),
     Image: facts.imageId,
+    ...pathsToJson(facts),
     Name: `/${formatTaskName(task)}`,
     RestartCount: 0,
     Driver: '',
@@ -202,6 +207,15 @@ export function containerToJson(
       Networks: networksToJson(task, facts),
     },
   }
+}
+
+/**
+ * Returns the paths of the container's files on its node. `LogPath` is empty, as with Docker's log
+ * driver `local`, because other programs cannot read the log files.
+ */
+export function pathsToJson({ place }: Pick<ContainerFacts, 'place'>): JsonObject {
+  const { resolvConf = '', hostname = '', hosts = '' } = place?.files ?? {}
+  return { ResolvConfPath: resolvConf, HostnamePath: hostname, HostsPath: hosts, LogPath: '' }
 }
 
 /** Puts quotes around a word that contains spaces. Docker does the same in lists of containers. */
@@ -282,11 +296,14 @@ function bindingsToJson(ports: readonly PortConfig[]): JsonObject {
  */
 export function listShownNetworks(
   task: Task,
-  { networks }: ContainerFacts,
+  { networks, place, bridge }: ContainerFacts,
 ): readonly ContainerNetwork[] {
   if (networks.length > 0) return networks
   const name = networkMode(task) === 'host' ? 'host' : 'bridge'
-  return [{ id: name, name, gateway: '', addresses: [] }]
+  if (!place?.address || bridge === undefined)
+    return [{ id: name, name, gateway: '', addresses: [] }]
+  const [, length] = bridge.subnet.split('/')
+  return [{ id: name, name, gateway: bridge.gateway, addresses: [`${place.address}/${length}`] }]
 }
 
 function networksToJson(task: Task, facts: ContainerFacts): JsonObject {

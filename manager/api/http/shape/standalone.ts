@@ -18,6 +18,7 @@ import {
   type ContainerNetwork,
   formatAge,
   mountToJson,
+  pathsToJson,
   quote,
 } from './container.ts'
 import { healthToJson } from './healthcheck.ts'
@@ -67,7 +68,7 @@ export function standaloneToJson(
     Args: args,
     State: stateToJson(status),
     Image: imageId,
-    ...{ ResolvConfPath: '', HostnamePath: '', HostsPath: '', LogPath: '' },
+    ...pathsToJson(facts),
     Name: `/${name}`,
     RestartCount: status.restarts,
     Driver: 'overlayfs',
