@@ -24,6 +24,9 @@ beforeEach(async () => {
   folder = mkdtempSync(join(tmpdir(), 'ci-'))
   swarm = await CliSwarm.start()
   writeFile('1')
+  // These programs would post a comment. Here they print their arguments and the comment instead.
+  for (const name of ['gh', 'curl'])
+    writeFileSync(join(folder, name), `#!/bin/sh\necho ${name} "$@"; cat`, { mode: 0o755 })
 })
 
 afterEach(async () => {
@@ -43,7 +46,7 @@ async function shell(
   variables: NodeJS.ProcessEnv = {},
 ): Promise<string> {
   const env = {
-    PATH: `${CLI}${delimiter}${process.env['PATH']}`,
+    PATH: [folder, CLI, process.env['PATH']].join(delimiter),
     TSSWARM_HOST: swarm.host,
     ...variables,
   }
@@ -60,6 +63,8 @@ test('deploy.sh deploys changes, and does nothing without changes', {
 }, async () => {
   const script = `${join(EXAMPLES, 'deploy.sh')} shop`
 
+  const comment = await shell([script], { COMMENT_WITH: 'gh post' })
+  expect(comment).toMatch(/gh post\n.*\+ service shop_web/s)
   expect(await shell([script])).toContain('stack shop: revision 1')
   expect(await shell([script])).toBe('stack shop: no changes\n')
   writeFileSync(join(folder, 'compose.yaml'), 'services: { web: { imag: x } }')
@@ -71,26 +76,31 @@ test('the steps for GitHub Actions', { timeout: LIMIT_MS }, async () => {
   const env = {
     ...Object.fromEntries(Object.keys(objectAt(file, 'env')).map((name) => [name, 'text'])),
     ...{ TSSWARM_HOST: swarm.host, TSSWARM_CERT_PATH: join(folder, '.certificates') },
+    NUMBER: '7',
   }
   const outputs: string[] = []
   for (const step of listAt(file, 'jobs', 'stack', 'steps'))
     if (textAt(step, 'run') !== '') outputs.push(await shell([textAt(step, 'run')], env))
 
-  expect(outputs[1]).toContain('+ service shop_web')
+  expect(outputs[1]).toMatch(/^gh pr comment 7 .*```diff\n.*\+ service shop_web/s)
   expect(outputs[2]).toContain('stack shop: revision 1')
 })
 
 test('the jobs for GitLab CI', { timeout: LIMIT_MS }, async () => {
   const file = read('gitlab-ci.yaml')
   const env = {
-    ...{ CI_PROJECT_DIR: folder, TSSWARM_CA: join(folder, 'CA'), TSSWARM_KEY: join(folder, 'KEY') },
+    ...{ CI_PROJECT_DIR: join(folder, 'project'), CI_PROJECT_ID: '3', CI_MERGE_REQUEST_IID: '7' },
+    ...{ TSSWARM_CA: join(folder, 'CA'), TSSWARM_KEY: join(folder, 'KEY') },
     TSSWARM_CERTIFICATE: join(folder, 'CERTIFICATE'),
   }
   const job = (name: string): Promise<string> =>
     shell([...textsAt(file, 'default', 'before_script'), ...textsAt(file, name, 'script')], env)
 
-  await expect(job('plan')).rejects.toMatchObject({ code: 2 })
+  await expect(job('plan')).rejects.toMatchObject({
+    code: 2,
+    stdout: expect.stringMatching(/projects\/3\/merge_requests\/7\/notes\n.*\+ service shop_web/s),
+  })
   expect(await job('deploy')).toContain('stack shop: revision 1')
   await shell(textsAt(file, 'default', 'after_script'), env)
-  expect(await job('plan')).toBe('stack shop: no changes\n')
+  expect(await job('plan')).toContain('```diff\nstack shop: no changes\n```\n')
 })
