@@ -112,11 +112,13 @@ function firstWatch(change: Json): Watch {
 }
 
 /**
- * Combines the progress of a service into one line. It contains the number of running tasks, and
- * messages that explain the state of the service.
+ * Combines the progress of a service into one line. It contains the number of running or
+ * completed tasks, and messages that explain the state of the service.
  */
 function summaryOf(progress: ReadonlyMap<string, string>): string {
-  const overall = (progress.get('overall') ?? '').replace(/^overall progress: /, '')
+  const overall = (progress.get('overall') ?? progress.get('job') ?? '')
+    .replace(/^(?:overall|job) progress: /, '')
+    .replace(/ \[[=> ]*\]$/, '')
   const others = ['rollback', 'verify'].flatMap((key) => progress.get(key) ?? [])
   const explaining = others.filter((line) => !line.endsWith('converged'))
   return [overall, ...explaining.map((line) => line.replace(/^verify: /, ''))].join(', ')
