@@ -21,6 +21,11 @@ export class StackChecker implements StepChecker {
   readonly #prepared = new Set<string>()
   /** The images whose migration has completed. */
   readonly #migrated = new Set<string>()
+  /**
+   * The images whose migration has completed before the job was started again. A task on a lost
+   * node may report its success later, when a user has already repeated the deployment.
+   */
+  readonly #confirmed = new Set<string>()
   /** The images to which a rollback has returned. */
   readonly #restored = new Set<string>()
   /** The deployments that were stored as a revision. A rollback stores one of them again. */
@@ -37,9 +42,9 @@ export class StackChecker implements StepChecker {
       )
       .filter((task) => !this.#restored.has(imageOfTask(task)))
     for (const task of started)
-      if (partOf(task) === 'migrate' && this.#migrated.has(imageOfTask(task)))
+      if (partOf(task) === 'migrate' && this.#confirmed.has(imageOfTask(task)))
         yield `Y4: task ${task.id} repeats the migration ${imageOfTask(task)}`
-    for (const { after: task } of tasks) if (task !== undefined) this.#noteTask(task)
+    for (const { after: task } of tasks) if (task !== undefined) this.#noteTask(after, task)
     for (const view of [before, after])
       if (this.#healthy.has(imageOf(findPart(view, 'db'))))
         this.#prepared.add(imageOf(findPart(view, 'migrate')))
@@ -49,7 +54,8 @@ export class StackChecker implements StepChecker {
   /** The surviving manager may have log entries that this checker has not seen, or lack some. */
   restored(view: View): void {
     this.#migrated.clear()
-    for (const task of view.tasks.list()) this.#noteTask(task)
+    this.#confirmed.clear()
+    for (const task of view.tasks.list()) this.#noteTask(view, task)
     for (const stack of view.stacks.list()) {
       this.#noteRevision(stack)
       for (const spec of stack.services) this.#restored.add(imageOf({ spec }))
@@ -67,10 +73,13 @@ export class StackChecker implements StepChecker {
     this.#deployments.add(deployment)
   }
 
-  #noteTask(task: Task): void {
+  #noteTask(view: View, task: Task): void {
     const part = partOf(task)
     if (part === 'db' && task.runningClusterMs > 0) this.#healthy.add(imageOfTask(task))
-    if (part === 'migrate' && stateOf(task) === 'complete') this.#migrated.add(imageOfTask(task))
+    if (part !== 'migrate' || stateOf(task) !== 'complete') return
+    this.#migrated.add(imageOfTask(task))
+    if (task.jobIteration === view.services.get(task.serviceId)?.jobStatus?.iteration)
+      this.#confirmed.add(imageOfTask(task))
   }
 
   *#checkStart(task: Task): Iterable<string> {

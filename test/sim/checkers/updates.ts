@@ -104,10 +104,13 @@ function isByCompletion(before: Service, is: State): boolean {
 
 /**
  * Returns the state of the update to the service's current spec. A status that belongs to an
- * earlier version of the spec does not count.
+ * earlier version of the spec does not count. Neither does a status about the wait for other
+ * services, because the update begins only after this wait.
  */
 function stateAt({ updateStatus, specVersion }: Service): State {
-  return updateStatus?.targetSpecVersion === specVersion ? updateStatus.state : 'none'
+  if (updateStatus?.targetSpecVersion !== specVersion) return 'none'
+  const isWait = /^update (?:waits for |paused due to its dependencies)/.test(updateStatus.message)
+  return isWait ? 'none' : updateStatus.state
 }
 
 /**
