@@ -5,6 +5,7 @@
  */
 import { connect, isIP } from 'node:net'
 import type { Duplex } from 'node:stream'
+import { parseApiToken } from '../lib/api-token.ts'
 import { type Code, SwarmError } from '../lib/errors.ts'
 import { type Json, parseJson, textAt } from '../lib/json.ts'
 import { exchange, type HttpReply, type HttpRequest, upgrade, uploadTo } from './http.ts'
@@ -33,6 +34,8 @@ export type Endpoint = {
   readonly port: number
   /** Certificates and key in PEM format. Undefined for connections without TLS. */
   readonly tls: { readonly ca: string; readonly cert: string; readonly key: string } | undefined
+  /** The token in TSSWARM_TOKEN, with the fingerprint that it contains. */
+  readonly token: { readonly text: string; readonly fingerprint: string } | undefined
 }
 
 export type Query = Readonly<Record<string, string | undefined>>
@@ -245,7 +248,7 @@ export class Client {
   }
 
   #request(method: string, path: string, call: Call): HttpRequest {
-    const { hostname, port, socketPath } = this.#endpoint
+    const { hostname, port, socketPath, token } = this.#endpoint
     const isStale = method === 'GET' && this.#consistency === 'stale'
     const query = { ...call.query, ...(isStale ? { consistency: 'stale' } : {}) }
     return {
@@ -257,6 +260,7 @@ export class Client {
         // clients, the daemon keeps the fields that their version does not know.
         'User-Agent': 'tsswarm',
         Host: socketPath === undefined ? `${hostname}:${port}` : 'tsswarm',
+        ...(token === undefined ? {} : { Authorization: `Bearer ${token.text}` }),
         ...(method === 'POST' ? { 'Content-Type': 'application/json' } : {}),
         // The header `Tsswarm-Node` names the node that should handle the request. An older daemon
         // would ignore it and carry out the command on its own node. The header `Expect` prevents
@@ -269,13 +273,16 @@ export class Client {
   }
 
   async #connect(): Promise<Duplex> {
-    const { hostname, port, socketPath, tls } = this.#endpoint
+    const { hostname, port, socketPath, tls, token } = this.#endpoint
     if (socketPath !== undefined) return connect({ path: socketPath })
+    const server = { host: hostname, port, servername: isIP(hostname) ? '' : hostname }
+    if (tls === undefined && token !== undefined)
+      return (await import('./pinned-tls.ts')).connectPinned(server, token.fingerprint)
     if (tls === undefined) return connect({ host: hostname, port })
     // The TLS module of Node.js is loaded only if it is needed, because loading it takes longer
     // than loading all other modules.
     const { connect: connectTls } = await import('node:tls')
-    return connectTls({ host: hostname, port, servername: isIP(hostname) ? '' : hostname, ...tls })
+    return connectTls({ ...server, ...tls })
   }
 
   #refusalOf(status: number, text: string): SwarmError {
@@ -285,7 +292,8 @@ export class Client {
         `the daemon at ${this.host} is of an older version and cannot use other nodes: upgrade it, or name the node with --host`,
       )
     const said = textAt(parseJson(text), 'message') || text.trim() || `HTTP status ${status}`
-    let message = nameOwnCommands(said)
+    const hint = said.includes('TLS connections only') ? ': set TSSWARM_TOKEN or --tlscert' : ''
+    let message = nameOwnCommands(said) + hint
     for (const [id, name] of this.#names) message = message.replaceAll(id, name)
     return new SwarmError(
       CODES.get(status) ?? 'unknown',
@@ -308,6 +316,12 @@ export class Client {
         'unavailable',
         `cannot connect to the tsswarm daemon at ${this.host}. Is it running? Start it with ` +
           `'systemctl start tsswarm' or 'tsswarm daemon'`,
+        { cause },
+      )
+    if (code.endsWith('ALERT_HANDSHAKE_FAILURE') && this.#endpoint.token !== undefined)
+      return new SwarmError(
+        'unavailable',
+        `the daemon at ${this.host} has no certificate for tokens: use a manager that is unlocked and has a leader`,
         { cause },
       )
     const hint = code === 'EPIPE' ? ' (the daemon hangs up on a request that is too large)' : ''
@@ -354,13 +368,29 @@ export function findEndpoint(
 ): Endpoint {
   const host = [flags.host, env['TSSWARM_HOST'], env['DOCKER_HOST']].find(Boolean) ?? DEFAULT_HOST
   const socketPath = /^unix:\/\/(\/.+)$/.exec(host)?.[1]
-  if (socketPath !== undefined) return { host, socketPath, hostname: '', port: 0, tls: undefined }
+  const token = readToken(env['TSSWARM_TOKEN']?.trim() ?? '')
+  if (socketPath !== undefined)
+    return { host, socketPath, hostname: '', port: 0, tls: undefined, token }
   const match = /^(?:tcp|https):\/\/(\[[^\]]+\]|[^:/]+):(\d+)\/?$/.exec(host)
   const [, hostname, port] = match ?? []
   if (hostname === undefined || port === undefined)
     throw usageError(`--host "${host}" is neither unix:///PATH nor tcp://HOST:PORT`)
   const tls = readTls(flags, env)
-  return { host, socketPath, hostname: hostname.replace(/^\[|\]$/g, ''), port: Number(port), tls }
+  return {
+    host,
+    socketPath,
+    hostname: hostname.replace(/^\[|\]$/g, ''),
+    port: Number(port),
+    tls,
+    token,
+  }
+}
+
+function readToken(text: string): Endpoint['token'] {
+  if (text === '') return undefined
+  const { fingerprint } = parseApiToken(text) ?? {}
+  if (fingerprint !== undefined) return { text, fingerprint }
+  throw usageError('TSSWARM_TOKEN is not a whole token: "tsswarm token create" prints one')
 }
 
 /**

@@ -136,6 +136,21 @@ export const ENTRIES: readonly Entry[] = [
     inspect: 'Show the details of containers, images and other objects',
   }),
   {
+    name: 'token',
+    summary: 'Manage the tokens of people and pipelines',
+    load: async () => (await import('./command/token.ts')).tokenCommands,
+  },
+  {
+    name: 'role',
+    summary: 'Manage the roles of tokens',
+    load: async () => (await import('./command/role.ts')).roleCommands,
+  },
+  {
+    name: 'audit',
+    summary: 'Show who has changed what, on all nodes',
+    load: async () => (await import('./command/audit.ts')).auditCommand,
+  },
+  {
     name: 'completion',
     summary: 'Print the completion script of a shell',
     load: async () => (await import('./command/completion.ts')).completionCommand,

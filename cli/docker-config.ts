@@ -7,8 +7,12 @@ import { type Json, parseJson, textAt } from '../lib/json.ts'
 import { messageOf, type World } from './command.ts'
 import { readJsonText } from './text/read-text.ts'
 
+export function findDockerFolder(env: World['env']): string {
+  return env['DOCKER_CONFIG'] ?? `${env['HOME'] ?? ''}/.docker`
+}
+
 export function readDockerConfig(env: World['env']): Json {
-  const path = `${env['DOCKER_CONFIG'] ?? `${env['HOME'] ?? ''}/.docker`}/config.json`
+  const path = `${findDockerFolder(env)}/config.json`
   // Docker's config.json is missing if the user has neither logged in to a registry nor chosen a
   // format. This is not an error.
   return existsSync(path) ? parseJson(readJsonText(path, path)) : undefined

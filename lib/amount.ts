@@ -31,6 +31,8 @@ export const DURATION_UNITS: Readonly<Record<string, number>> = {
   ...{ ns: 1, us: 1e3, µs: 1e3, μs: 1e3, ms: 1e6 },
   ...{ s: 1e9, m: 60e9, h: 3600e9 },
 }
+/** Go's units, and days for durations that only tsswarm has. */
+export const DAY_UNITS: typeof DURATION_UNITS = { ...DURATION_UNITS, d: 86_400e9 }
 /**
  * The number of digits is limited, because matching a very long string of digits could otherwise
  * take too much time.

@@ -4,11 +4,19 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { silentLog } from '../lib/log.ts'
+import { TestBackend } from '../test/backend.ts'
 import { savedForms } from '../test/saved-texts.ts'
 import { listenerOf } from './api-listener.ts'
 import { type Config, parseConfig } from './config.ts'
+import { lazyApiSigner } from './io/lazy-signer.ts'
 
 const ADDRESS = 'tcp://127.0.0.1:2376'
+const ISSUER = {
+  backend: new TestBackend(),
+  signer: lazyApiSigner,
+  wallMs: Date.now,
+  log: silentLog,
+}
 let folder: string
 
 beforeEach(() => {
@@ -25,13 +33,13 @@ function configOf(file: string): Config {
 test.each(savedForms('PEM\n'))('certificates may be saved as %s', (_form, bytes) => {
   writeFileSync(join(folder, 'a.pem'), bytes)
 
-  const listener = listenerOf(ADDRESS, configOf('a.pem'), silentLog)
+  const listener = listenerOf(ADDRESS, configOf('a.pem'), ISSUER)
 
   expect(listener).toMatchObject({ tls: { ca: 'PEM\n', cert: 'PEM\n', key: 'PEM\n' } })
 })
 
 test('a missing certificate is named', () => {
-  const open = (): unknown => listenerOf(ADDRESS, configOf('none.pem'), silentLog)
+  const open = (): unknown => listenerOf(ADDRESS, configOf('none.pem'), ISSUER)
 
   expect(open).toThrow(`TLS file ${join(folder, 'none.pem')} cannot be read: no such file`)
 })

@@ -1,13 +1,14 @@
 /**
- * Opens the listeners of the HTTP API: a unix socket that a group of users may use, or TCP with
- * mutual TLS. Client certificates come from a separate CA. Certificates of nodes are refused,
- * because otherwise every worker could administer the cluster.
+ * Describes the listeners of the HTTP API: a unix socket that a group of users may use, HTTPS for
+ * clients with tokens, or mutual TLS with the user's own certificate files (docs/access.md).
  */
-import { assert } from '../lib/assert.ts'
+import type { Server } from 'node:tls'
 import type { Log } from '../lib/log.ts'
 import { decodePem } from '../lib/text-file.ts'
+import type { Issuer } from '../manager/api/http/api-ca.ts'
 import type { ApiListener } from '../manager/api/http/server/server.ts'
 import { parseAddress } from './address.ts'
+import { watchCertificate } from './api-certificate.ts'
 import type { Config } from './config.ts'
 import { readNamedFile } from './io/named-file.ts'
 import { TlsGate } from './io/tls-gate.ts'
@@ -18,17 +19,25 @@ import { TlsGate } from './io/tls-gate.ts'
  */
 const TURN_MS = 1_000
 
-export function listenerOf(address: string, config: Config, log: Log): ApiListener {
+export function listenerOf(
+  address: string,
+  config: Config,
+  issuer: Issuer & { readonly log: Log },
+): ApiListener {
   if (address.startsWith('unix://')) return { kind: 'unix', path: address.slice('unix://'.length) }
-  const { host, port } = parseAddress(address.slice('tcp://'.length), 2376)
+  const { log } = issuer
+  const { host, port } = parseAddress(address.slice(address.indexOf('://') + 3), 2376)
+  const newGate = (server: Server): TlsGate =>
+    new TlsGate({ server, names: undefined, turnMs: TURN_MS, log })
   const files = config.apiTls
-  assert(files !== undefined, 'settings with tcp:// have certificates', { address })
-  const read = (path: string): string => decodePem(readNamedFile(path, `TLS file ${path}`))
-  return {
-    kind: 'tcp',
-    host,
-    port,
-    tls: { ca: read(files.ca), cert: read(files.cert), key: read(files.key) },
-    newGate: (server) => new TlsGate({ server, names: undefined, turnMs: TURN_MS, log }),
+  if (files === undefined || address.startsWith('https://')) {
+    const names = [...config.apiNames, ...(['0.0.0.0', '::'].includes(host) ? [] : [host])]
+    return {
+      ...{ kind: 'tokens', host, port, newGate },
+      watchTls: (onTls) => watchCertificate({ ...issuer, names }, onTls),
+    }
   }
+  const read = (path: string): string => decodePem(readNamedFile(path, `TLS file ${path}`))
+  const tls = { ca: read(files.ca), cert: read(files.cert), key: read(files.key) }
+  return { kind: 'tcp', host, port, tls, newGate }
 }

@@ -18,14 +18,18 @@ import {
 import { parseGenericResources } from '../manager/model/generic-resources.ts'
 import type { GenericResource } from '../proto/gen/types.ts'
 import { formatAddress, parseAddress } from './address.ts'
+import { type AuditSettings, parseAuditSettings } from './audit/audit-settings.ts'
 import { LOG_LEVELS, type LogLevel } from './io/log.ts'
 import { readNamedFile } from './io/named-file.ts'
 
 export type Config = {
   readonly stateDirectory: string
-  /** The addresses of the HTTP API: `unix:///path` or `tcp://host:port`, at least one. */
+  /** The addresses of the HTTP API: `unix:///path`, `tcp://…` or `https://…`, at least one. */
   readonly api: readonly string[]
-  /** The certificate files for `tcp://` listeners. Either all three are set, or none. */
+  /** Further names of this node in the certificate of the listener for tokens. */
+  readonly apiNames: readonly string[]
+  readonly audit: AuditSettings
+  /** The certificate files for `tcp://` listeners. Without them, these listeners take tokens. */
   readonly apiTls: { readonly ca: string; readonly cert: string; readonly key: string } | undefined
   /** The oldest version of the Engine API that clients may use, multiplied by 100. */
   readonly apiVersionMin: number
@@ -79,6 +83,11 @@ const DEFAULTS = {
 const OPTIONS = {
   'state-dir': { type: 'string' },
   api: { type: 'string', multiple: true },
+  'api-name': { type: 'string', multiple: true },
+  'audit-max-size': { type: 'string' },
+  'audit-max-age': { type: 'string' },
+  'audit-log-driver': { type: 'string' },
+  'audit-log-opt': { type: 'string', multiple: true },
   'api-tls-ca': { type: 'string' },
   'api-tls-cert': { type: 'string' },
   'api-tls-key': { type: 'string' },
@@ -129,6 +138,13 @@ export function parseConfig(args: readonly string[]): Config {
   return {
     stateDirectory: textOf(values, 'state-dir') ?? DEFAULTS['state-dir'],
     api: listOf(values, 'api').map(checkApi),
+    apiNames: listOf(values, 'api-name').map(checkApiName),
+    audit: parseAuditSettings({
+      maxSize: textOf(values, 'audit-max-size'),
+      maxAge: textOf(values, 'audit-max-age'),
+      driver: textOf(values, 'audit-log-driver'),
+      options: listOf(values, 'audit-log-opt'),
+    }),
     apiTls: tlsOf(values),
     apiVersionMin: apiVersionOf(values),
     listen: addressOf(values, 'listen', CONTROL_PORT) ?? DEFAULTS.listen,
@@ -254,7 +270,7 @@ function choiceOf<T extends string>(
 }
 
 function checkApi(address: string): string {
-  if (/^unix:\/\/\/.|^tcp:\/\/./.test(address)) return address
+  if (/^unix:\/\/\/.|^(?:tcp|https):\/\/./.test(address)) return address
   throw new SwarmError(
     'invalid-argument',
     `--api "${address}" is neither unix:///PATH nor tcp://HOST:PORT`,
@@ -270,6 +286,11 @@ function engineSocketOf(values: Values): string | undefined {
     'invalid-argument',
     `--docker-engine "${address}" is not the socket of a Docker Engine, such as unix:///var/run/docker.sock`,
   )
+}
+
+function checkApiName(name: string): string {
+  if (isIP(name) !== 0 || /^[a-z0-9][a-z0-9.-]{0,252}$/i.test(name)) return name
+  throw new SwarmError('invalid-argument', `--api-name "${name}" is no host name or IP address`)
 }
 
 function checkMirror(address: string): string {
@@ -299,15 +320,7 @@ function tlsOf(values: Values): Config['apiTls'] {
   const ca = textOf(values, 'api-tls-ca')
   const cert = textOf(values, 'api-tls-cert')
   const key = textOf(values, 'api-tls-key')
-  const isTcp = listOf(values, 'api').some((address) => address.startsWith('tcp://'))
-  if (ca === undefined && cert === undefined && key === undefined) {
-    if (isTcp)
-      throw new SwarmError(
-        'invalid-argument',
-        '--api tcp://… needs --api-tls-ca, --api-tls-cert and --api-tls-key: whoever reaches it owns the cluster',
-      )
-    return undefined
-  }
+  if (ca === undefined && cert === undefined && key === undefined) return undefined
   if (ca === undefined || cert === undefined || key === undefined)
     throw new SwarmError(
       'invalid-argument',

@@ -7,11 +7,13 @@
 
 import { mkdirSync } from 'node:fs'
 import { createServer } from 'node:http'
+import { join } from 'node:path'
 import { SwarmError } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { newApi } from '../manager/api/http/server/server.ts'
 import { parseAddress } from './address.ts'
 import { listenerOf } from './api-listener.ts'
+import { AuditFiles } from './audit/audit-files.ts'
 import { NodeBackend } from './backend.ts'
 import { openBuilds } from './builds/open.ts'
 import { type Config, parseConfig } from './config.ts'
@@ -20,7 +22,7 @@ import type { Identity } from './identity/identity.ts'
 import { watchIdleMemory } from './idle-memory.ts'
 import { systemClock } from './io/clock.ts'
 import { isDiskFull } from './io/disk-space.ts'
-import { lazySigner } from './io/lazy-signer.ts'
+import { lazyApiSigner, lazySigner } from './io/lazy-signer.ts'
 import { newLog } from './io/log.ts'
 import { holdStateDirectory } from './io/state-lock.ts'
 import { MainLoop, ROUND_MS } from './main-loop.ts'
@@ -89,10 +91,14 @@ async function main(config: Config, log: Log): Promise<void> {
     ...{ node, config, runtime, networks, standalone, builds, log },
     loopDelayMs: () => loopDelayMs,
   })
+  const auditFolder = join(config.stateDirectory, 'audit')
+  const audit = new AuditFiles(auditFolder, config.audit, log.child({ component: 'audit' }))
+  const issuer = { backend, signer: lazyApiSigner, wallMs: Date.now, log }
   const api = newApi({
+    ...{ audit, signer: lazyApiSigner },
     ...{ backend, log: log.child({ component: 'api' }), versionMin: config.apiVersionMin },
   })
-  for (const address of config.api) await api.listen(listenerOf(address, config, log))
+  for (const address of config.api) await api.listen(listenerOf(address, config, issuer))
   const socket = findApiSocket(config)
   // Containers that mount Docker's socket get another socket instead, which belongs to the keeper,
   // the daemon's helper process. This call gives it the same owner and mode as the API's socket,
@@ -124,7 +130,7 @@ async function main(config: Config, log: Log): Promise<void> {
     standalone?.close()
     await node.stop()
     await runtime.close()
-    await logShipping.close()
+    await Promise.all([logShipping.close(), audit.close()])
     log.info({}, 'stopped')
     process.exit(0)
   }

@@ -6,6 +6,7 @@
 import { SwarmError } from '../lib/errors.ts'
 import { writeTar } from '../lib/tar.ts'
 import { formatUnlockKey } from '../manager/model/unlock-key.ts'
+import { emptyRole, emptyToken } from '../proto/gen/access.ts'
 import { emptyContainerSpec, emptyNetworkSpec, emptyTaskSpec } from '../proto/gen/specs.ts'
 import { emptyStandaloneOptions } from '../proto/gen/standalone.ts'
 import type { PullEvent, PullRequest } from '../proto/node-image.ts'
@@ -31,6 +32,8 @@ const WORLD = {
   clusters: [cluster({ rootCa: {}, spec: { autolockManagers: true }, unlockKey: UNLOCK_KEY })],
   services: [web, service({ id: 'stuck', updateStatus: { state: 'paused' } })],
   stacks: [1, 2].map((revision) => stack({ id: `r${revision}`, revision, services: deployed })),
+  tokens: [{ ...emptyToken, id: 'token1', name: 'ci', role: 'view' }],
+  roles: [{ ...emptyRole, id: 'role1', name: 'own' }],
   secrets: [secret({ id: 'key', ...named('key') })],
   configs: [config({ id: 'key', ...named('key') })],
   tasks: [
@@ -72,6 +75,7 @@ const IMAGE = { ContainerSpec: { Image: 'nginx' } }
 const JOIN = { RemoteAddrs: ['10.0.0.9:2377'], JoinToken: 'SWMTKN-1-a-b' }
 const NODE = { Role: 'worker', Availability: 'active' }
 const FILE = { Name: 'new', Data: 'eA==' }
+const ROLE = { Permissions: ['service:read'] }
 const BAD_FILTER = { query: 'filters=x' }
 const RESOLVED = {
   ...{
@@ -250,6 +254,16 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   'GET /tasks/{id}/logs': { id: 'here', query: 'stdout=1' },
   'GET /tsswarm/v1/metrics': {},
   'GET /tsswarm/v1/whoami': {},
+  'GET /tsswarm/v1/audit': { query: 'local=1', also: { 400: { query: 'tail=x' } } },
+  'GET /tsswarm/v1/api-ca': {},
+  'POST /tsswarm/v1/api-ca/rotate': {},
+  'GET /tsswarm/v1/tokens': {},
+  'POST /tsswarm/v1/tokens': { body: { Name: 'new', Role: 'view' }, also: { 400: { body: {} } } },
+  'DELETE /tsswarm/v1/tokens/{name}': { id: 'ci' },
+  'GET /tsswarm/v1/roles': {},
+  'POST /tsswarm/v1/roles': { body: { Name: 'new', ...ROLE }, also: { 400: { body: {} } } },
+  'POST /tsswarm/v1/roles/{name}': { id: 'own', body: ROLE, also: { 400: { id: 'view' } } },
+  'DELETE /tsswarm/v1/roles/{name}': { id: 'own', also: { 400: { id: 'view' } } },
   'POST /tsswarm/v1/ui/links': { also: { 400: { query: 'role=none' } } },
   'DELETE /tsswarm/v1/ui/links/{id}': { id: 'link' },
   'POST /tsswarm/v1/ui/sessions': { code: 'code', also: { 401: { code: 'wrong' } } },

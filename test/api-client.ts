@@ -7,6 +7,7 @@
 import { assert } from '../lib/assert.ts'
 import { silentLog } from '../lib/log.ts'
 import { type ApiServer, newApi } from '../manager/api/http/server/server.ts'
+import { lazyApiSigner } from '../node/io/lazy-signer.ts'
 import { TestBackend, WALL_MS } from './backend.ts'
 import { EngineDefinition } from './engine-definition.ts'
 import { OpenApiDocument } from './openapi-document.ts'
@@ -29,7 +30,8 @@ export class ApiClient {
 
   constructor(backend: TestBackend = new TestBackend(), api?: ApiServer) {
     this.backend = backend
-    this.#api = api ?? newApi({ backend, log: silentLog, wallMs: () => WALL_MS })
+    this.#api =
+      api ?? newApi({ backend, log: silentLog, signer: lazyApiSigner, wallMs: () => WALL_MS })
   }
 
   /** Sends a request such as `GET /services`. A body that is not text is sent as JSON. */
@@ -37,6 +39,22 @@ export class ApiClient {
     operation: string,
     body?: unknown,
     headers: Readonly<Record<string, string>> = {},
+  ): Promise<Reply> {
+    const reply = await this.askUnchecked(operation, body, headers)
+    const isJson = reply.headers['content-type'] === 'application/json'
+    const definition = operation.includes(' /tsswarm/')
+      ? await this.readDocument()
+      : EngineDefinition.find()
+    const bodies = isJson ? parseLines(reply.text) : [reply.text]
+    checkReply(definition, operation, { status: reply.status, headers: reply.headers, bodies })
+    return reply
+  }
+
+  /** Sends a request like `ask`, but does not compare the reply with a definition. */
+  async askUnchecked(
+    operation: string,
+    body: unknown,
+    headers: Readonly<Record<string, string>>,
   ): Promise<Reply> {
     const [method = '', url = ''] = operation.split(/ (.*)/)
     const isPlain = typeof body === 'string' || body === undefined || body instanceof Buffer
@@ -50,10 +68,6 @@ export class ApiClient {
     const isJson = reply.headers['content-type'] === 'application/json'
     const lines = isJson ? parseLines(reply.payload) : []
     const { statusCode: status, payload: text, headers: given } = reply
-    const definition = operation.includes(' /tsswarm/')
-      ? await this.readDocument()
-      : EngineDefinition.find()
-    checkReply(definition, operation, { status, headers: given, bodies: isJson ? lines : [text] })
     const only = lines.length === 1 ? lines[0] : undefined
     return { status, body: only, text, bytes: reply.rawPayload, headers: given }
   }

@@ -14,10 +14,15 @@ export const daemonCommand: CommandSpec = {
     { flags: '--state-dir <DIR>', help: 'Folder for all data (default /var/lib/tsswarm)' },
     {
       flags: '--api <ADDRESS>',
-      help: 'Serve the API here: unix:///PATH or tcp://HOST:PORT (default unix:///run/tsswarm/docker.sock)',
+      help: 'Serve the API here: unix:///PATH, or tcp://HOST:PORT for tokens (default unix:///run/tsswarm/docker.sock)',
       isList: true,
     },
-    { flags: '--api-tls-ca <FILE>', help: 'Certificates that clients of tcp:// must be signed by' },
+    {
+      flags: '--api-name <NAME>',
+      help: 'Further host name or IP address in the certificate for tokens',
+      isList: true,
+    },
+    { flags: '--api-tls-ca <FILE>', help: 'Use mutual TLS on tcp://, with clients of this CA' },
     { flags: '--api-tls-cert <FILE>', help: 'Certificate of the API on tcp://' },
     { flags: '--api-tls-key <FILE>', help: 'Key of that certificate' },
     {
@@ -62,6 +67,13 @@ export const daemonCommand: CommandSpec = {
       flags: '--docker-engine <ADDRESS>',
       help: 'Use the images and volumes of the Docker Engine at unix:///PATH (default: none)',
     },
+    { flags: '--audit-max-size <SIZE>', help: 'Disk space for the audit log (default 100m)' },
+    { flags: '--audit-max-age <DURATION>', help: 'Keep audit entries this long (default 90d)' },
+    {
+      flags: '--audit-log-driver <DRIVER>',
+      help: 'Also send the audit log with syslog, journald, gelf or fluentd',
+    },
+    { flags: '--audit-log-opt <KEY=VALUE>', help: 'Option of that driver', isList: true },
     { flags: '--log-level <LEVEL>', help: 'error, warn, info, debug or trace (default info)' },
     { flags: '--config <FILE>', help: 'JSON file with these flags by their names' },
     {

@@ -5,6 +5,7 @@
  */
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
+import { parseReference } from '../../lib/image-reference.ts'
 import type { ObjectChange, RestrictedWrite, WriteRequest } from '../../proto/gen/control.ts'
 import type { Cluster, Service, Stack } from '../../proto/gen/objects.ts'
 import type { Annotations, ServiceSpec } from '../../proto/gen/specs.ts'
@@ -33,6 +34,8 @@ import { type Change, changedId } from '../store/change.ts'
 import { Draft } from '../store/draft.ts'
 import type { Handle, Handled, HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
+import { listChanged } from './dependencies.ts'
+import { listCopies } from './registry-auth.ts'
 import { isStackInScope, labelsOf } from './scoped-view.ts'
 
 type Body = NonNullable<WriteRequest['body']>
@@ -85,6 +88,7 @@ export function handleRestricted(
   draft.apply(handled.changes)
   const write = { caller, before: view, after: draft.view }
   for (const change of handled.changes) checkChange(write, change)
+  checkCredentials(write, request.body, handled.changes)
   for (const outcome of handled.reply.objectChanges ?? []) checkUnchanged(write, outcome)
   return handled
 }
@@ -190,6 +194,31 @@ function runsTheSame(...specs: readonly [ServiceSpec, ServiceSpec]): boolean {
     return { container, networks, logDriver }
   })
   return isEqual(was, is)
+}
+
+/**
+ * A service keeps its registry credentials if an update contains none. So a caller could get the
+ * credentials of somebody else by moving the service's image to a registry of their own.
+ */
+function checkCredentials({ caller, before }: Write, body: Body, changes: readonly Change[]): void {
+  for (const { id, spec } of listChanged(changes)) {
+    const { image = '', registryAuth = '' } = spec?.task?.container ?? {}
+    if (registryAuth === '' || before.services.get(id) === undefined) continue
+    if (listGivenCredentials(body).includes(registryAuth)) continue
+    const { registry } = parseReference(image)
+    if (listCopies(before, registry).some((copy) => copy.registryAuth === registryAuth)) continue
+    throw newDenial(
+      caller,
+      `may not send the stored credentials of service ${nameOf(spec)} to registry ${registry}: log in to it and add --with-registry-auth, or create the service again`,
+    )
+  }
+}
+
+function listGivenCredentials(body: Body): readonly (string | undefined)[] {
+  if (body.kind === 'registryAuthRenew') return [body.registryAuthRenew.registryAuth]
+  if (body.kind === 'serviceUpdate') return [body.serviceUpdate.spec?.task?.container?.registryAuth]
+  const specs = body.kind === 'stackDeploy' ? body.stackDeploy.services : []
+  return specs.map(({ task }) => task?.container?.registryAuth)
 }
 
 /** Checks the verb, and that the object is in the caller's scope before and after the change. */

@@ -196,6 +196,12 @@ export function checkAdmin(caller: ApiCaller, action: string): void {
   if (!caller.isAdmin) throw newDenial(caller, `may not ${action}: this needs the role admin`)
 }
 
+/** Throws SwarmError `permission-denied` if the caller has a scope. */
+export function checkUnscoped(caller: ApiCaller, action: string): void {
+  if (isScoped(caller))
+    throw newDenial(caller, `may not ${action}, because it is limited to stacks or labels`)
+}
+
 /** Returns the labels that an object needs to be in the caller's scope, as text for an error. */
 export function formatScope({ stacks, labels }: ApiCaller): string {
   const all = [...labels].map(([name, value]) => `${name}=${value}`).join(' and ')

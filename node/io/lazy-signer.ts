@@ -3,6 +3,7 @@
  * or joins a cluster, renews its certificate, or signs certificates as a manager. If it were loaded
  * at every start, even idle nodes would need memory for it.
  */
+import type { ApiSigner } from '../../manager/api/http/api-signer.ts'
 import type { Signer } from '../../manager/ca/signer.ts'
 
 export const lazySigner: Signer = {
@@ -11,6 +12,11 @@ export const lazySigner: Signer = {
   crossSign: async (rootPem, by) => (await load()).crossSign(rootPem, by),
   createRequest: async () => (await load()).createRequest(),
   sign: async (csrPem, claims, root) => (await load()).sign(csrPem, claims, root),
+}
+
+export const lazyApiSigner: ApiSigner = {
+  createCa: async (nowMs) => (await import('./signer.ts')).newApiSigner().createCa(nowMs),
+  issue: async (wanted, ca) => (await import('./signer.ts')).newApiSigner().issue(wanted, ca),
 }
 
 let loaded: Promise<Signer> | undefined

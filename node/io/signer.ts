@@ -3,7 +3,7 @@
  * platform's WebCrypto. Names and lifetimes are the same as in Docker Swarm. The root certificate
  * has the common name (CN) swarm-ca and is valid for 20 years. A node's certificate has CN = node
  * id, OU = role and O = cluster id. These are also its DNS alternative names, so that TLS clients
- * can check the role.
+ * can check the role. `newApiSigner` creates the separate certificates of the API.
  */
 import {
   createPrivateKey,
@@ -12,9 +12,11 @@ import {
   webcrypto,
   X509Certificate,
 } from 'node:crypto'
+import { isIP } from 'node:net'
 import 'reflect-metadata'
 import * as x509 from '@peculiar/x509'
 import { SwarmError } from '../../lib/errors.ts'
+import type { ApiSigner, WantedCertificate } from '../../manager/api/http/api-signer.ts'
 import { BACKDATE_MS } from '../../manager/ca/certificate-life.ts'
 import type { CertificateClaims, KeyAndCertificate, Signer } from '../../manager/ca/signer.ts'
 import { isKeyOf, namesOf, splitCertificates, unitOf } from './certificate.ts'
@@ -32,11 +34,19 @@ export function newSigner(): Signer {
   return { createRoot, readRoot, crossSign, createRequest, sign }
 }
 
-async function createRoot(nowMs: number): Promise<KeyAndCertificate> {
+export function newApiSigner(): ApiSigner {
+  return { createCa: (nowMs) => createAuthority('CN=tsswarm-api-ca', nowMs), issue }
+}
+
+function createRoot(nowMs: number): Promise<KeyAndCertificate> {
+  return createAuthority('CN=swarm-ca', nowMs)
+}
+
+async function createAuthority(name: string, nowMs: number): Promise<KeyAndCertificate> {
   const keys = await webcrypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify'])
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
     serialNumber: newSerial(),
-    name: 'CN=swarm-ca',
+    name,
     notBefore: new Date(nowMs - BACKDATE_MS),
     notAfter: new Date(nowMs + ROOT_LIFE_MS),
     signingAlgorithm: ALGORITHM,
@@ -201,6 +211,32 @@ async function sign(
     ],
   })
   return certificate.toString('pem')
+}
+
+async function issue(
+  { usage, commonName, hosts, nowMs, notAfterMs }: WantedCertificate,
+  ca: KeyAndCertificate,
+): Promise<KeyAndCertificate> {
+  const keys = await webcrypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify'])
+  const issuer = new x509.X509Certificate(ca.certificatePem)
+  const names = hosts.map((value) => ({ type: isIP(value) === 0 ? 'dns' : 'ip', value }) as const)
+  const certificate = await x509.X509CertificateGenerator.create({
+    serialNumber: newSerial(),
+    subject: [{ CN: [commonName] }],
+    issuer: issuer.subject,
+    notBefore: new Date(nowMs - BACKDATE_MS),
+    notAfter: notAfterMs === undefined ? issuer.notAfter : new Date(notAfterMs),
+    publicKey: keys.publicKey,
+    ...(await signingBy(issuer, ca.keyPem)),
+    extensions: [
+      new x509.BasicConstraintsExtension(false, undefined, true),
+      new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
+      new x509.ExtendedKeyUsageExtension([x509.ExtendedKeyUsage[`${usage}Auth`]]),
+      ...(names.length === 0 ? [] : [new x509.SubjectAlternativeNameExtension(names)]),
+      new x509.AuthorityKeyIdentifierExtension(await keyIdOf(issuer)),
+    ],
+  })
+  return { keyPem: await exportKey(keys.privateKey), certificatePem: certificate.toString('pem') }
 }
 
 /**

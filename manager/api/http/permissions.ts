@@ -42,6 +42,7 @@ const ROUTES_BY_PERMISSION: readonly (readonly [RoutePermission, ...string[]])[]
   ['container:read', 'POST /containers/:id/wait'],
   ['container:logs', 'GET /containers/:id/logs'],
   ['container:create', 'POST /containers/create', 'POST /build'],
+  ['container:create', 'POST /grpc', 'POST /session'],
   // Both requests change what a container can reach or use, as its creation does.
   ['container:create', 'POST /networks/:id/connect', 'POST /containers/:id/update'],
   ['container:update', 'POST /containers/:id/start', 'POST /containers/:id/restart'],

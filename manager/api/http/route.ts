@@ -8,9 +8,11 @@ import { SwarmError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { ApiCaller, Permission } from '../../model/access.ts'
 import type { View } from '../../store/view.ts'
+import type { AuditLog } from '../audit-log.ts'
 import type { Backend } from '../backend.ts'
 import type { EventLog } from '../event-log.ts'
 import type { SpecHistory } from '../spec-history.ts'
+import type { ApiSigner } from './api-signer.ts'
 import type { BrowserSessions } from './browser-sessions.ts'
 import type { ExecTable } from './container/exec-table.ts'
 import type { LocalEvents } from './local-events.ts'
@@ -26,6 +28,10 @@ export type Api = {
   readonly sessions: BrowserSessions
   /** Serves the API on a connection until it closes. Each request on it needs credentials. */
   readonly serveUntrusted: (connection: Duplex) => Promise<void>
+  readonly audit: AuditLog
+  readonly signer: ApiSigner
+  /** Returns the address at which this node accepts tokens, as `tcp://HOST:PORT`. */
+  readonly findTokenAddress: () => string | undefined
   readonly wallMs: () => number
   /** The oldest API version that clients may use. 140 stands for 1.40. */
   readonly versionMin: number

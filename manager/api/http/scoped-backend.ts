@@ -4,7 +4,7 @@
  * (`../restricted-write.ts`). Operations on this node's host are checked here.
  */
 import { emptyCaller } from '../../../proto/gen/control.ts'
-import { type ApiCaller, checkMay, isScoped, may } from '../../model/access.ts'
+import { type ApiCaller, checkMay, checkUnscoped, isScoped, may } from '../../model/access.ts'
 import { checkGrants, listVolumeGrants } from '../../model/grants.ts'
 import type { Backend } from '../backend.ts'
 import { mayRead, scopeDelivery, scopeView } from '../scoped-view.ts'
@@ -27,6 +27,11 @@ export function scopeBackend(backend: Backend, caller: ApiCaller): Backend {
       ),
     listContainers: () => backend.listContainers().filter((task) => mayRead(caller, 'tasks', task)),
     listNetworks: () => backend.listNetworks().filter((each) => mayRead(caller, 'networks', each)),
+    metrics: () => {
+      // The metrics name all services.
+      checkUnscoped(caller, 'read metrics')
+      return backend.metrics()
+    },
     ...scopeHost(backend, caller),
   })
 }

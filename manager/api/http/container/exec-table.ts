@@ -69,6 +69,10 @@ export class ExecTable {
     return exec
   }
 
+  find(id: string): HeldExec | undefined {
+    return this.#execs.get(id)
+  }
+
   get(id: string): HeldExec {
     const exec = this.#execs.get(id)
     if (exec !== undefined) return exec

@@ -4,6 +4,7 @@
 import type { Route, TakeoverRoute } from '../route.ts'
 import { archiveRoutes } from './archives.ts'
 import { attachRoutes, attachTakeovers } from './attach.ts'
+import { auditRoute } from './audit.ts'
 import { browserLoginRoutes, browserLoginTakeovers } from './browser-login.ts'
 import { buildRoutes, buildTakeovers } from './builds.ts'
 import { clusterUsageRoutes } from './cluster-usage.ts'
@@ -31,6 +32,7 @@ import { standaloneRoutes } from './standalone.ts'
 import { swarmRoutes } from './swarm.ts'
 import { systemRoutes } from './system.ts'
 import { taskRoutes } from './tasks.ts'
+import { tokenRoutes } from './tokens.ts'
 import { usageRoutes } from './usage.ts'
 import { volumeRoutes } from './volumes.ts'
 import { whoamiRoute } from './whoami.ts'
@@ -38,6 +40,8 @@ import { whoamiRoute } from './whoami.ts'
 const DESCRIBED_ROUTES: readonly Route[] = [
   ...systemRoutes,
   whoamiRoute,
+  ...tokenRoutes,
+  auditRoute,
   ...swarmRoutes,
   ...nodeRoutes,
   ...serviceRoutes,

@@ -12,6 +12,7 @@ import type {
   ProbeMember,
 } from '../../../../proto/gen/container-streams.ts'
 import type { Node } from '../../../../proto/gen/objects.ts'
+import { checkUnscoped } from '../../../model/access.ts'
 import { DATA_PATH_PORT } from '../../../model/networks.ts'
 import { getDataPathAddr, hasNetworkDriver } from '../../../model/node.ts'
 import type { View } from '../../../store/view.ts'
@@ -117,11 +118,15 @@ export const examineRoutes: readonly Route[] = [
         description: 'one JSON object per line, as the nodes answer',
       },
     },
-    answer: async (api): Promise<Answer> => ({
-      kind: 'stream',
-      contentType: 'application/json',
-      open: (signal) => examine(api, signal),
-    }),
+    answer: async (api, { caller }): Promise<Answer> => {
+      // The findings name the networks and addresses of all stacks.
+      checkUnscoped(caller, 'examine the cluster')
+      return {
+        kind: 'stream',
+        contentType: 'application/json',
+        open: (signal) => examine(api, signal),
+      }
+    },
   },
 ]
 

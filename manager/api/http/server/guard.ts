@@ -1,8 +1,10 @@
 /**
  * Guard decides whether a request may call its route, before the body is read. It gives the route
  * an `Api` that is limited to the caller's rights, and ends requests that outlive these rights.
+ * It also keeps what the audit log needs to know about each request (`auditor.ts`).
  */
 import type { IncomingMessage } from 'node:http'
+import { defined } from '../../../../lib/assert.ts'
 import { isEqual } from '../../../../lib/equal.ts'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { ADMIN, type ApiCaller, checkAdmin, checkMay, NOBODY } from '../../../model/access.ts'
@@ -10,10 +12,12 @@ import { checkGrants, listNeededGrants } from '../../../model/grants.ts'
 import { findSessionSecret } from '../browser-sessions.ts'
 import { ExecTable } from '../container/exec-table.ts'
 import { findStandalone } from '../container/standalone-task.ts'
+import type { HttpError } from '../errors.ts'
 import { findPermission, type Guarded } from '../permissions.ts'
 import type { Api, Ask } from '../route.ts'
 import { findContainer } from '../routes/containers.ts'
 import { scopeBackend } from '../scoped-backend.ts'
+import { type Attempt, Auditor, newAttempt } from './auditor.ts'
 import { authenticate } from './authenticate.ts'
 
 /** How often the credentials of open requests are checked again, in milliseconds. */
@@ -29,35 +33,59 @@ export class Guard {
   readonly #api: Api
   /** The commands of each caller that is no administrator, so that nobody else can start them. */
   readonly #execs = new Map<string, ExecTable>()
+  readonly #auditor: Auditor
+  readonly #attempts = new WeakMap<IncomingMessage, Attempt>()
   readonly #held = new Map<Closable, Held>()
   #timer: NodeJS.Timeout | undefined
 
   constructor(api: Api) {
     this.#api = api
+    this.#auditor = new Auditor(api)
   }
 
   /**
    * Authenticates the request, and checks the permission of its route. Without a route, every
    * authenticated caller is admitted.
    */
-  async admit(request: IncomingMessage, route: Guarded | undefined): Promise<Admission> {
+  async admit(
+    request: IncomingMessage,
+    route: Guarded | undefined,
+    params: Ask['params'] = {},
+  ): Promise<Admission> {
+    const attempt = newAttempt(request, route, params)
+    this.#attempts.set(request, attempt)
     const permission = route === undefined ? 'authenticated' : (findPermission(route) ?? 'admin')
     const caller = await authenticate(this.#api, request).catch((error: unknown) => {
       const isAnonymous = error instanceof SwarmError && error.code === 'unauthenticated'
       if (permission === 'public' && isAnonymous) return NOBODY
       throw error
     })
+    attempt.caller = caller
     if (caller.isAdmin) return { api: this.#api, caller }
     if (permission === 'admin') checkAdmin(caller, `call ${route?.method} ${route?.path}`)
     else if (permission !== 'public' && permission !== 'authenticated') checkMay(caller, permission)
     return { api: this.#scope(caller), caller }
   }
 
+  /** Makes the checks that need the body or the object of an admitted request. */
+  async prepare(request: IncomingMessage, api: Api, ask: Ask): Promise<Ask> {
+    const attempt = defined(this.#attempts.get(request), 'the admission of the request')
+    await this.#auditor.describe(attempt, api, ask)
+    return checkEntry(api, defined(attempt.route, 'the route'), ask)
+  }
+
+  /** Passes the result of a request to the audit log. Only the first call for a request counts. */
+  record(request: IncomingMessage, result: HttpError): void {
+    const attempt = this.#attempts.get(request)
+    this.#attempts.delete(request)
+    if (attempt !== undefined) this.#auditor.record(attempt, result)
+  }
+
   /** Closes the connection as soon as the request would no longer have the rights of `caller`. */
   hold(request: IncomingMessage, connection: Closable, caller: ApiCaller): void {
+    if (caller === NOBODY || request.socket.destroyed) return
     // The administrator on the local socket has no credentials that could end.
-    const isLocal = caller === ADMIN && findSessionSecret(request.headers) === undefined
-    if (caller === NOBODY || isLocal) return
+    if (caller === ADMIN && findSessionSecret(request.headers) === undefined) return
     this.#held.set(connection, { request, caller })
     connection.once('close', () => this.#held.delete(connection))
     this.#timer ??= setInterval(() => this.#recheck(), RECHECK_MS).unref()
@@ -98,7 +126,7 @@ function rightsOf({ tokenId, isAdmin, allowed }: ApiCaller): readonly unknown[] 
  * the grants for everything that the container can use. Returns the request with the container's
  * full ID, so that the route gets the container that was checked.
  */
-export async function checkEntry(api: Api, route: Guarded, ask: Ask): Promise<Ask> {
+async function checkEntry(api: Api, route: Guarded, ask: Ask): Promise<Ask> {
   const { caller, params } = ask
   if (caller.isAdmin || findPermission(route) !== 'container:exec') return ask
   if (!route.path.includes('/containers/:id')) return ask

@@ -1,37 +1,45 @@
 /**
  * Opens the addresses at which clients reach the HTTP API. Each address is either a Unix socket
- * that only the members of a group may use, or a TCP port with TLS. Clients on TCP need a
- * certificate from a separate CA. Certificates of nodes are refused, because otherwise the owner of
- * a worker could control the cluster. If a crashed daemon has left its socket file behind, the file
- * is replaced. If another daemon still uses the socket, an error is thrown.
+ * that only the members of a group may use, or a TCP port with TLS. Clients on TCP need a token, or
+ * a certificate from a separate CA. Certificates of nodes are refused, because otherwise the owner
+ * of a worker could control the cluster. If a crashed daemon has left its socket file behind, the
+ * file is replaced. If another daemon still uses the socket, an error is thrown.
  */
 import { chmodSync, chownSync, mkdirSync, readFileSync } from 'node:fs'
 import { rm, stat } from 'node:fs/promises'
 import type { IncomingMessage, RequestListener } from 'node:http'
 import { createServer, type Server } from 'node:http'
-import { createServer as createTlsServer } from 'node:https'
+import { createServer as createTlsServer, type Server as HttpsServer } from 'node:https'
 import { connect, type Socket } from 'node:net'
 import { dirname } from 'node:path'
 import { TLSSocket, type Server as TlsServer } from 'node:tls'
 import { SwarmError } from '../../../../lib/errors.ts'
 
+/**
+ * The certificate and the key of the server in PEM format. `ca` is the certificate of the CA that
+ * issues the certificates of clients.
+ */
+export type ServerTls = { readonly ca: string; readonly cert: string; readonly key: string }
+
+type TlsPort = {
+  readonly host: string
+  readonly port: number
+  /**
+   * Creates a gate, which accepts TCP connections before the server gets them. It protects the
+   * server from clients that connect but do not begin the TLS handshake.
+   */
+  readonly newGate: (server: TlsServer) => ApiGate
+}
+
 export type ApiListener =
   | { readonly kind: 'unix'; readonly path: string }
-  | {
-      readonly kind: 'tcp'
-      readonly host: string
-      readonly port: number
-      /**
-       * The certificate and the key of the server in PEM format. `ca` is the certificate of the CA
-       * that issues the certificates of clients.
-       */
-      readonly tls: { readonly ca: string; readonly cert: string; readonly key: string }
-      /**
-       * Creates a gate, which accepts TCP connections before the server gets them. It protects the
-       * server from clients that connect but do not begin the TLS handshake.
-       */
-      readonly newGate: (server: TlsServer) => ApiGate
-    }
+  /** Mutual TLS: every client with a certificate from the CA is an administrator. */
+  | (TlsPort & { readonly kind: 'tcp'; readonly tls: ServerTls })
+  /** Every client needs a token. The server gets its certificate later, and may get new ones. */
+  | (TlsPort & {
+      readonly kind: 'tokens'
+      readonly watchTls: (onTls: (tls: ServerTls) => void) => () => void
+    })
 
 export type ApiGate = {
   listen(address: { readonly host: string; readonly port: number }): Promise<number>
@@ -105,15 +113,29 @@ export async function listen(
         onRequest,
       )
       server.prependListener('secureConnection', (socket) => trust.set(socket, true))
-      const untilUnused = watchConnections(server)
-      const gate = listener.newGate(server)
-      await gate.listen(listener)
-      const untilDone = (): Promise<void> => gate.close().then(untilUnused)
-      return { server, close: () => closeServer(server, untilDone) }
+      return listenTls(server, listener)
+    }
+    case 'tokens': {
+      // A client certificate is optional. It counts only if a token contains its hash.
+      const optional = { requestCert: true, rejectUnauthorized: false }
+      const server = createTlsServer({ ...options, ...optional }, onRequest)
+      const { close } = await listenTls(server, listener)
+      const stop = listener.watchTls((tls) =>
+        server.setSecureContext({ ...tls, minVersion: 'TLSv1.2' }),
+      )
+      return { server, close: () => close().finally(stop) }
     }
     default:
       return listener satisfies never
   }
+}
+
+async function listenTls(server: HttpsServer, listener: TlsPort): Promise<Listening> {
+  const untilUnused = watchConnections(server)
+  const gate = listener.newGate(server)
+  await gate.listen(listener)
+  const untilDone = (): Promise<void> => gate.close().then(untilUnused)
+  return { server, close: () => closeServer(server, untilDone) }
 }
 
 async function closeServer(server: Server, untilDone: () => Promise<void>): Promise<void> {
@@ -158,7 +180,7 @@ function untilClosed(server: Server): Promise<void> {
  * them.
  */
 export function findAdmissionError(socket: Socket): SwarmError | undefined {
-  if (!(socket instanceof TLSSocket)) return undefined
+  if (!(socket instanceof TLSSocket) || !isTrusted(socket)) return undefined
   const unit = socket.getPeerCertificate().subject?.OU
   const units = typeof unit === 'string' ? [unit] : (unit ?? [])
   if (!units.some((name) => NODE_UNITS.includes(name))) return undefined

@@ -5,12 +5,11 @@
  * open port. The other node enforces the rights of the caller (`forwarded-caller.ts`).
  */
 import { request as httpRequest, type IncomingMessage, type ServerResponse } from 'node:http'
-import { Duplex, Readable, Writable } from 'node:stream'
+import type { Duplex } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import { SwarmError } from '../../../../lib/errors.ts'
 import { type ApiCaller, checkAdmin } from '../../../model/access.ts'
-import type { ContainerStream } from '../../backend.ts'
 import { errorBody, toHttpError } from '../errors.ts'
+import { connectApi } from '../node-connection.ts'
 import type { Api } from '../route.ts'
 import { findNode } from '../routes/nodes.ts'
 import { CALLER_HEADER, formatForwarded } from './forwarded-caller.ts'
@@ -65,6 +64,7 @@ export async function forwardRequest(
       return
     }
     const { status, message } = toHttpError(error, api.log)
+    guard.record(request, { status, message })
     response.writeHead(status, { ...api.headers, 'Content-Type': 'application/json' })
     response.end(errorBody(message))
   }
@@ -93,7 +93,7 @@ export async function forwardConnection(
     headers = listSent(api, request, admission.caller)
     other = await connectNode(admission, node)
   } catch (error) {
-    refuse(api, upgrade, error)
+    guard.record(request, refuse(api, upgrade, error))
     return
   }
   try {
@@ -114,38 +114,6 @@ async function connectNode({ api, caller }: Admission, name: string): Promise<Du
   if ((description?.version ?? 0) < CALLER_VERSION)
     checkAdmin(caller, `use node ${name}, which has an older version`)
   return connectApi(api, id)
-}
-
-/** Opens a connection to the local socket of a node's API. */
-export async function connectApi(api: Api, id: string): Promise<Duplex> {
-  const stream = await api.backend.openContainer(id)
-  await stream.send({ body: { kind: 'connectApi', connectApi: {} } })
-  return toDuplex(stream)
-}
-
-function toDuplex(stream: ContainerStream): Duplex {
-  const read = async function* (): AsyncGenerator<Uint8Array, void> {
-    for await (const { body } of stream) {
-      if (body?.kind === 'refusal')
-        throw new SwarmError('unavailable', `the node refused the request: ${body.refusal.message}`)
-      if (body?.kind === 'output') yield body.output.data
-    }
-  }
-  const say = (data: Uint8Array, end: boolean): Promise<void> =>
-    stream.send({ body: { kind: 'input', input: { data, end } } })
-  const answer = (work: Promise<void>, done: (error?: Error) => void): void => {
-    work.then(
-      () => done(),
-      (error: unknown) => done(error instanceof Error ? error : new Error(String(error))),
-    )
-  }
-  const writable = new Writable({
-    write: (data: Buffer, _encoding, done) => answer(say(data, false), done),
-    final: (done) => answer(say(new Uint8Array(), true), done),
-  })
-  const duplex = Duplex.from({ readable: Readable.from(read(), { objectMode: false }), writable })
-  duplex.once('close', () => stream.close())
-  return duplex
 }
 
 function send(

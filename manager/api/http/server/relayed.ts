@@ -13,6 +13,8 @@ import { distrust } from './listen.ts'
 export async function serveInside(server: Server, outer: Duplex): Promise<void> {
   const [inner, bridge] = duplexPair()
   distrust(inner)
+  // With TLS, the two pipelines and the server add more than the usual ten listeners.
+  outer.setMaxListeners(20)
   // The audit log shows the address from which a request came.
   Object.assign(inner, { remoteAddress: outer instanceof Socket ? outer.remoteAddress : undefined })
   const closed = new Promise((resolve) => inner.once('close', resolve))

@@ -7,15 +7,17 @@
  */
 
 import { createServer, type Server } from 'node:http'
-import type { Duplex } from 'node:stream'
+import { type Duplex, Readable } from 'node:stream'
 import { type FastifyInstance, type FastifyReply, type FastifyRequest, fastify } from 'fastify'
 import { defined } from '../../../../lib/assert.ts'
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { Log } from '../../../../lib/log.ts'
 import type { ApiCaller } from '../../../model/access.ts'
+import type { AuditLog } from '../../audit-log.ts'
 import type { Backend } from '../../backend.ts'
 import { EventLog } from '../../event-log.ts'
 import { SpecHistory } from '../../spec-history.ts'
+import type { ApiSigner } from '../api-signer.ts'
 import {
   API_VERSION_MAX,
   API_VERSION_MIN,
@@ -32,7 +34,7 @@ import type { Answer, Api, Ask, Route } from '../route.ts'
 import { ROUTES, TAKEOVERS } from '../routes/all-routes.ts'
 import { newUnserved } from '../unserved.ts'
 import { drain } from './drain.ts'
-import { type Admission, checkEntry, Guard } from './guard.ts'
+import { type Admission, Guard } from './guard.ts'
 import { type ApiListener, type Listening, listen, type Requests } from './listen.ts'
 import {
   findForwarding,
@@ -56,6 +58,9 @@ export type ApiOptions = {
   readonly wallMs?: () => number
   /** The oldest API version that clients may use. 140 stands for 1.40. */
   readonly versionMin?: number
+  /** Without an audit log, nothing is recorded. Without a signer, no token can be created. */
+  readonly audit?: AuditLog
+  readonly signer?: ApiSigner
 }
 
 export type ApiServer = {
@@ -76,16 +81,26 @@ const PARAM_LENGTH_MAX = 500
  */
 const ANSWER_MAX_MS = 22_000
 
+const NO_AUDIT: AuditLog = { append: () => undefined, read: () => Readable.from([]) }
+const NO_SIGNER: ApiSigner = { createCa: refuseSigning, issue: refuseSigning }
+
+async function refuseSigning(): Promise<never> {
+  throw new SwarmError('unimplemented', 'this server cannot create certificates')
+}
+
 export function newApi({
   backend,
   log,
   wallMs = Date.now,
   versionMin = API_VERSION_MIN,
+  audit = NO_AUDIT,
+  signer = NO_SIGNER,
 }: ApiOptions): ApiServer {
   const events = new EventLog(backend)
   const localEvents = new LocalEvents(backend.standalone)
   const specs = new SpecHistory(backend)
   const headers = commonHeaders(backend)
+  let tokenPort: { readonly host: string; readonly port: number } | undefined
   const api: Api = {
     ...{
       backend,
@@ -100,6 +115,8 @@ export function newApi({
       headers,
       versionMin,
     },
+    ...{ audit, signer },
+    findTokenAddress: () => tokenPort && formatTokenAddress(tokenPort, backend.local().addr),
   }
   const guard = new Guard(api)
   const app = newApp(api, guard)
@@ -138,6 +155,7 @@ export function newApi({
       const listening = await listen(listener, requests)
       handleSpecialRequests(listening.server)
       servers.push(listening)
+      if (listener.kind === 'tokens') tokenPort ??= listener
     },
     close: async () => {
       events.close()
@@ -149,6 +167,15 @@ export function newApi({
     },
     inject: app.inject.bind(app),
   }
+}
+
+/** A listener on all addresses is named by the address at which other nodes reach this node. */
+function formatTokenAddress(
+  { host, port }: { readonly host: string; readonly port: number },
+  nodeAddr: string,
+): string {
+  const name = ['', '0.0.0.0', '::'].includes(host) ? nodeAddr : host
+  return `tcp://${name.includes(':') ? `[${name}]` : name}:${port}`
 }
 
 function newApp(api: Api, guard: Guard): FastifyInstance {
@@ -168,7 +195,7 @@ function newApp(api: Api, guard: Guard): FastifyInstance {
   const admissions = new WeakMap<FastifyRequest, Admission>()
   const admit = async (request: FastifyRequest, reply: FastifyReply, route?: Route) => {
     reply.headers(api.headers)
-    const admission = await guard.admit(request.raw, route)
+    const admission = await guard.admit(request.raw, route, paramsOf(request))
     admissions.set(request, admission)
     guard.hold(request.raw, reply.raw, admission.caller)
   }
@@ -180,8 +207,9 @@ function newApp(api: Api, guard: Guard): FastifyInstance {
     throw newUnserved(request.url)
   })
   app.setErrorHandler(async (error, request, reply) => {
-    await drain(request.raw)
     const { status, message } = toHttpError(error, api.log)
+    guard.record(request.raw, { status, message })
+    await drain(request.raw)
     const { backend } = admissions.get(request)?.api ?? {}
     const named = backend === undefined ? message : await withNames(backend, message)
     return sendMessage(api, reply, { status, message: named })
@@ -195,7 +223,11 @@ function newApp(api: Api, guard: Guard): FastifyInstance {
           url: prefix + route.path,
           onRequest: (request, reply) => admit(request, reply, route),
           handler: (request, reply) =>
-            serve(defined(admissions.get(request), 'the admission'), route, { request, reply }),
+            serve(defined(admissions.get(request), 'the admission'), route, {
+              guard,
+              request,
+              reply,
+            }),
         })
   }
   addRoutes(
@@ -226,18 +258,27 @@ function commonHeaders(backend: Backend): Readonly<Record<string, string>> {
 async function serve(
   { api, caller }: Admission,
   route: Route,
-  { request, reply }: { readonly request: FastifyRequest; readonly reply: FastifyReply },
+  {
+    guard,
+    request,
+    reply,
+  }: { readonly guard: Guard; readonly request: FastifyRequest; readonly reply: FastifyReply },
 ): Promise<FastifyReply> {
-  const ask = await checkEntry(api, route, newAsk(request, caller, api.versionMin))
+  const ask = await guard.prepare(request.raw, api, newAsk(request, caller, api.versionMin))
   const answering = route.answer(api, ask)
   const answer = route.isPatient ? await answering : await withinTime(answering)
+  guard.record(request.raw, { status: answer.kind === 'text' ? answer.status : 200, message: '' })
   return send(api, reply, answer)
 }
 
-function newAsk(request: FastifyRequest, caller: ApiCaller, versionMin: number): Ask {
-  const params = Object.fromEntries(
-    Object.entries(request.params ?? {}).map(([name, value]) => [name, String(value)]),
+function paramsOf({ params }: FastifyRequest): Ask['params'] {
+  return Object.fromEntries(
+    Object.entries(params ?? {}).map(([name, value]) => [name, String(value)]),
   )
+}
+
+function newAsk(request: FastifyRequest, caller: ApiCaller, versionMin: number): Ask {
+  const params = paramsOf(request)
   const at = request.url.indexOf('?')
   const query = new URLSearchParams(at < 0 ? '' : request.url.slice(at + 1))
   return {

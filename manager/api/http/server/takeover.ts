@@ -11,9 +11,9 @@ import type { Duplex } from 'node:stream'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { API_VERSION_MAX, parseApiVersion } from '../api-version.ts'
 import { parseBody } from '../body.ts'
-import { errorBody, toHttpError } from '../errors.ts'
+import { errorBody, type HttpError, toHttpError } from '../errors.ts'
 import type { Api, Takeover, TakeoverRoute } from '../route.ts'
-import { checkEntry, type Guard } from './guard.ts'
+import type { Guard } from './guard.ts'
 
 const BODY_BYTES_MAX = 65_536
 const BODY_MS = 10_000
@@ -70,9 +70,10 @@ export async function takeOver(
   try {
     takeover = await find(guard, routes, upgrade)
   } catch (error) {
-    refuse(api, upgrade, error)
+    guard.record(upgrade.request, refuse(api, upgrade, error))
     return
   }
+  guard.record(upgrade.request, { status: 101, message: '' })
   try {
     if (connection instanceof Socket) connection.setKeepAlive(true, KEEP_ALIVE_MS)
     if (upgrade.request.method === 'GET') {
@@ -112,7 +113,7 @@ async function find(
       body: parseBody(body, headers['content-type'] ?? ''),
       version: version === undefined ? API_VERSION_MAX : parseApiVersion(version, api.versionMin),
     }
-    return route.take(api, await checkEntry(api, guarded, ask))
+    return route.take(api, await guard.prepare(request, api, ask))
   }
   throw new SwarmError('unimplemented', `${method} ${path}: this connection cannot be upgraded`)
 }
@@ -186,11 +187,13 @@ async function readBody(
   return received.subarray(0, length)
 }
 
-export function refuse(api: Api, { request, connection }: Upgrade, error: unknown): void {
-  if (connection.destroyed) return
+/** Answers with an error and closes the connection. Returns the status and message of the reply. */
+export function refuse(api: Api, { request, connection }: Upgrade, error: unknown): HttpError {
   const { status, message } = toHttpError(error, api.log)
+  if (connection.destroyed) return { status, message }
   const body = errorBody(message)
   connection.end(
     `HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\nContent-Type: application/json\r\nContent-Length: ${Buffer.byteLength(body)}\r\nConnection: close\r\n\r\n${request.method === 'HEAD' ? '' : body}`,
   )
+  return { status, message }
 }

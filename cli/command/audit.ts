@@ -1,0 +1,70 @@
+/**
+ * `tsswarm audit` prints who has changed what in the cluster, and who has entered a container
+ * (docs/access.md). Entries are printed as they arrive, so the columns have fixed widths.
+ */
+import { type Json, numberAt, parseJson, textAt } from '../../lib/json.ts'
+import type { CommandSpec, Invocation } from '../command.ts'
+import { readLines } from '../frames.ts'
+import { escapeLine } from '../text/control-characters.ts'
+import { parseCount, parseMoment } from '../text/units.ts'
+
+const HEADINGS = ['TIME', 'NODE', 'USER', 'FROM', 'RESULT', 'ACTION', 'OBJECT']
+const WIDTHS = [20, 10, 10, 15, 10, 28]
+
+export const auditCommand: CommandSpec = {
+  name: 'audit',
+  summary: 'Show who has changed what, on all nodes',
+  args: '',
+  flags: [
+    { flags: '-f, --follow', help: 'Also print new entries' },
+    { flags: '--since <TIME>', help: 'Only entries from a time, or from a duration ago (10m)' },
+    { flags: '-n, --tail <N>', help: 'Number of past entries (default 1000, at most 100000)' },
+  ],
+  examples: ['tsswarm audit --since 24h', 'tsswarm audit --follow --json'],
+  run: showAudit,
+}
+
+async function showAudit({ flags, world, client }: Invocation): Promise<void> {
+  const tail = flags.text('tail')
+  const query = {
+    since: parseMoment(flags.text('since'), 'since', world.nowMs()),
+    tail: tail === undefined ? undefined : String(parseCount(tail, 'tail')),
+    follow: flags.has('follow') ? '1' : undefined,
+  }
+  const stop = new AbortController()
+  const release = world.onInterrupt(() => stop.abort())
+  const onBegin = (): void => {
+    if (!flags.has('json')) world.print(formatRow(HEADINGS))
+  }
+  try {
+    const chunks = client.stream('/tsswarm/v1/audit', { query, signal: stop.signal, onBegin })
+    for await (const { data } of readLines(chunks)) {
+      const entry = parseJson(data.toString('utf8'))
+      const warning = textAt(entry, 'Warning')
+      if (warning !== '') world.warn(`WARNING: ${warning}`)
+      else world.print(flags.has('json') ? JSON.stringify(entry) : formatEntry(entry))
+    }
+  } catch (error) {
+    if (!stop.signal.aborted) throw error
+  } finally {
+    release()
+  }
+}
+
+function formatEntry(entry: Json): string {
+  const text = (name: string): string => textAt(entry, name)
+  const skipped = numberAt(entry, 'Skipped')
+  const details = [text('Command'), text('Reason'), skipped > 0 && `${skipped} more were denied`]
+  return formatRow([
+    text('Time').replace(/\.\d{3}Z$/, 'Z'),
+    ...[text('Node'), text('User') || '-', text('From')],
+    text('Result') === 'ok' ? 'ok' : `${text('Result')} ${numberAt(entry, 'Status')}`,
+    text('Action').replace('/tsswarm/v1', ''),
+    [text('Object') || '-', ...details.filter(Boolean).map((each) => `(${each})`)].join(' '),
+  ])
+}
+
+/** Callers choose the names in an entry, so a line break in them must not start a new row. */
+function formatRow(cells: readonly string[]): string {
+  return cells.map((cell, at) => escapeLine(cell).padEnd(WIDTHS[at] ?? 0)).join('  ')
+}

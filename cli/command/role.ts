@@ -1,0 +1,109 @@
+/**
+ * `tsswarm role` lists roles, and manages those that users define. A role is a list of verbs on
+ * kinds of objects (docs/access.md).
+ */
+import { flagAt, listAt, textAt, textsAt } from '../../lib/json.ts'
+import { type CommandSpec, type FlagSpec, forEachArgument, type Invocation } from '../command.ts'
+import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing } from '../text/list.ts'
+import { usageError } from '../usage-error.ts'
+
+const ROLES = '/tsswarm/v1/roles'
+const ALLOW_FLAG: FlagSpec = {
+  flags: '--allow <KIND:VERBS>',
+  help: 'Allow these verbs, such as service:read,logs or config:* (required)',
+  isList: true,
+}
+
+export const roleCommands: readonly CommandSpec[] = [
+  {
+    name: 'create',
+    summary: 'Define a role',
+    args: '<name>',
+    flags: [ALLOW_FLAG],
+    examples: ['tsswarm role create support --allow service:read,logs --allow node:read'],
+    run: async (invocation) => {
+      const [name = ''] = invocation.args
+      const body = { Name: name, Permissions: readPermissions(invocation) }
+      await invocation.client.post(ROLES, { body })
+      printName(invocation, name)
+    },
+  },
+  {
+    name: 'update',
+    summary: 'Replace the permissions of a role, also for its existing tokens',
+    args: '<role>',
+    flags: [ALLOW_FLAG],
+    examples: ['tsswarm role update support --allow service:read,logs,update --allow node:read'],
+    run: async (invocation) => {
+      const [name = ''] = invocation.args
+      const body = { Permissions: readPermissions(invocation) }
+      await invocation.client.post(`${ROLES}/${encodeURIComponent(name)}`, { body })
+      printName(invocation, name)
+    },
+  },
+  {
+    name: 'ls',
+    aliases: ['list'],
+    summary: 'List roles with their permissions',
+    args: '',
+    flags: [FORMAT_FLAG, NO_TRUNC_FLAG, { flags: '-q, --quiet', help: 'Print only the names' }],
+    examples: ['tsswarm role ls --no-trunc'],
+    run: listRoles,
+  },
+  {
+    name: 'rm',
+    aliases: ['remove'],
+    summary: 'Remove roles that no token has',
+    args: '<role...>',
+    flags: [],
+    examples: ['tsswarm role rm support'],
+    run: (invocation) =>
+      forEachArgument(invocation.args, async (name) => {
+        await invocation.client.delete(`${ROLES}/${encodeURIComponent(name)}`)
+        printName(invocation, name)
+      }),
+  },
+]
+
+function readPermissions({ flags }: Invocation): readonly string[] {
+  if (!flags.isGiven('allow')) throw usageError('--allow is required, such as --allow service:read')
+  return flags.list('allow').flatMap((text) => {
+    const [kind, verbs] = text.split(/:(.*)/s)
+    if (verbs === undefined)
+      throw usageError(`invalid argument "${text}" for "--allow": write KIND:VERB,VERB`)
+    return verbs.split(',').map((verb) => `${kind}:${verb}`)
+  })
+}
+
+function printName({ flags, world }: Invocation, name: string): void {
+  world.print(flags.has('json') ? JSON.stringify({ Name: name }) : name)
+}
+
+async function listRoles({ flags, world, client }: Invocation): Promise<void> {
+  const roles = listAt(await client.get(ROLES))
+  printListing(world, flags, {
+    rows: roles.map((role) => ({
+      Name: textAt(role, 'Name'),
+      Type: flagAt(role, 'BuiltIn') ? 'built-in' : 'custom',
+      Permissions: formatPermissions(textsAt(role, 'Permissions')),
+    })),
+    headings: { Name: 'NAME', Type: 'TYPE', Permissions: 'PERMISSIONS' },
+    columns: [
+      { cell: '{{.Name}}', weight: 3 },
+      { cell: '{{.Type}}', weight: 1 },
+      { cell: '{{.Permissions}}', weight: 2, widthMin: 20 },
+    ],
+    quiet: '{{.Name}}',
+    raw: { name: 'Name', permissions: 'Permissions' },
+    configKey: 'rolesFormat',
+    objects: roles,
+  })
+}
+
+/** Formats permissions as `--allow` takes them, such as `service:read,logs node:read`. */
+function formatPermissions(permissions: readonly string[]): string {
+  const byKind = Map.groupBy(permissions, (permission) => permission.split(':')[0])
+  return [...byKind]
+    .map(([kind, ofKind]) => `${kind}:${ofKind.map((each) => each.split(':')[1]).join(',')}`)
+    .join(' ')
+}

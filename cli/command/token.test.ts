@@ -1,0 +1,71 @@
+/** Tests the commands for tokens, roles and the audit log against the real API. */
+import { existsSync, mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { type CliResult, runCli } from '../../test/cli-world.ts'
+import { TokenWorld } from '../../test/token-world.ts'
+
+const folder = mkdtempSync(join(tmpdir(), 'tsswarm-token-'))
+const path = join(folder, 'api.sock')
+const world = new TokenWorld()
+
+beforeAll(() => world.api.listen({ kind: 'unix', path }))
+
+afterAll(async () => {
+  await world.api.close()
+  rmSync(folder, { recursive: true })
+})
+
+function cli(line: string, env: Readonly<Record<string, string>> = {}): Promise<CliResult> {
+  return runCli(`unix://${path}`, line.split(' '), { env: { DOCKER_CONFIG: folder, ...env } })
+}
+
+test('a token with a role of the user is created, used, listed and removed', async () => {
+  expect((await cli('role create support --allow service:read,logs --allow node:read')).code).toBe(
+    0,
+  )
+  const { out } = await cli('token create ci --role support --stack shop --expires 90d')
+  const env = { TSSWARM_TOKEN: out }
+
+  expect(out).toMatch(/^TSWTKN-1-\S+\n$/)
+  expect((await cli('token whoami', env)).out).toContain('service:   read, logs')
+  expect((await cli('secret ls', env)).err).toContain('lacks the permission secret:read')
+  expect((await cli('role ls')).out).toMatch(/support +custom +service:read,logs node:read/)
+  expect((await cli('token ls')).out).toMatch(/ci +support +stack shop/)
+  expect((await cli('token ls --json')).out).not.toContain(out.trim().slice(-48))
+  expect((await cli('token rm ci')).out).toBe('ci\n')
+  expect((await cli('node ls', env)).err).toContain('the token is not valid')
+})
+
+test.each([
+  ['token create a', 125, '--role is required'],
+  ['token create a --role view --expires 0', 125, 'must be a duration like 12h or 90d'],
+  ['token create a --role view --docker-context default', 125, '"--docker-context"'],
+  ['token create a --role view --docker-context shop', 1, 'accepts no tokens over the network'],
+  ['role create a --allow service:fly', 1, 'use service:read, service:create'],
+  ['token ca --rotate', 1, 'add --force'],
+])('%s fails and leaves nothing behind', async (line, code, message) => {
+  expect(await cli(line)).toMatchObject({ code, err: expect.stringContaining(message) })
+
+  expect((await cli('token ls -q')).out).toBe('')
+  expect(existsSync(join(folder, 'contexts'))).toBe(false)
+})
+
+test('a new certificate authority ends all tokens', async () => {
+  const env = { TSSWARM_TOKEN: (await cli('token create old --role view')).out }
+  const before = (await cli('token ca')).out
+
+  const { out } = await cli('token ca --rotate --force')
+
+  expect(out).toContain('BEGIN CERTIFICATE')
+  expect(out).not.toBe(before)
+  expect((await cli('node ls', env)).code).toBe(1)
+})
+
+test('the audit log warns about a node that cannot be reached', async () => {
+  expect(await cli('audit')).toMatchObject({
+    out: expect.stringMatching(/^TIME +NODE +USER/),
+    err: 'WARNING: the entries of node beta are missing: node node2 cannot be reached\n',
+  })
+})

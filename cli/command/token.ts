@@ -1,0 +1,219 @@
+/**
+ * `tsswarm token` creates, lists and removes the tokens with which people and pipelines call the
+ * API (docs/access.md). A new token is the only output on stdout, so that scripts can store it.
+ */
+import { DAY_UNITS, findDuration } from '../../lib/amount.ts'
+import { type Json, labelsAt, listAt, objectAt, textAt, textsAt, timeAt } from '../../lib/json.ts'
+import { type CommandSpec, forEachArgument, type Invocation } from '../command.ts'
+import { confirm } from '../confirm.ts'
+import { checkContextName, writeContext } from '../docker-context.ts'
+import { parseLabels } from '../service/label.ts'
+import { formatAgo, formatElapsed } from '../text/ago.ts'
+import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing } from '../text/list.ts'
+import { compareNatural } from '../text/table.ts'
+import { usageError } from '../usage-error.ts'
+
+const TOKENS = '/tsswarm/v1/tokens'
+const CA = '/tsswarm/v1/api-ca'
+
+export const tokenCommands: readonly CommandSpec[] = [
+  {
+    name: 'create',
+    summary: 'Create a token, and print it once',
+    args: '<name>',
+    flags: [
+      { flags: '--role <ROLE>', help: 'admin, operator, deploy, view or your own role (required)' },
+      { flags: '--stack <STACK>', help: 'Limit the token to this stack', isList: true },
+      {
+        flags: '-l, --label <KEY=VALUE>',
+        help: 'Limit the token to objects with all of these labels',
+        isList: true,
+      },
+      {
+        flags: '--grant <GRANT>',
+        help: 'Let services use more, such as host-path=/srv/data or network=proxy',
+        isList: true,
+      },
+      { flags: '--expires <DURATION>', help: 'Lifetime, such as 12h or 90d (default: unlimited)' },
+      {
+        flags: '--docker-context <NAME>',
+        help: 'Also write a Docker context with the same rights',
+      },
+      {
+        flags: '--docker-host <ADDRESS>',
+        help: 'Address in the Docker context, as tcp://HOST:PORT (default: that of this manager)',
+      },
+    ],
+    examples: [
+      'tsswarm token create ci --role deploy --stack shop --expires 90d',
+      'tsswarm token create ada --role deploy --stack shop --docker-context shop',
+    ],
+    run: createToken,
+  },
+  {
+    name: 'ls',
+    aliases: ['list'],
+    summary: 'List tokens',
+    args: '',
+    flags: [FORMAT_FLAG, NO_TRUNC_FLAG, { flags: '-q, --quiet', help: 'Print only the names' }],
+    examples: ['tsswarm token ls'],
+    run: listTokens,
+  },
+  {
+    name: 'rm',
+    aliases: ['remove'],
+    summary: 'Remove tokens, and end their open requests',
+    args: '<token...>',
+    flags: [],
+    examples: ['tsswarm token rm ci'],
+    run: ({ args, flags, world, client }) =>
+      forEachArgument(args, async (name) => {
+        await client.delete(`${TOKENS}/${encodeURIComponent(name)}`)
+        world.print(flags.has('json') ? JSON.stringify({ Name: name }) : name)
+      }),
+  },
+  {
+    name: 'whoami',
+    summary: 'Show what the token in TSSWARM_TOKEN may do',
+    args: '',
+    flags: [],
+    examples: ['tsswarm token whoami'],
+    run: showCaller,
+  },
+  {
+    name: 'ca',
+    summary: 'Print or replace the certificate authority of the API',
+    args: '',
+    flags: [
+      { flags: '--rotate', help: 'Replace the authority. This removes all tokens' },
+      { flags: '-f, --force', help: 'Do not ask' },
+    ],
+    examples: ['tsswarm token ca > ca.pem', 'tsswarm token ca --rotate'],
+    run: showCa,
+  },
+]
+
+async function createToken(invocation: Invocation): Promise<void> {
+  const { args, flags, world, client } = invocation
+  const [name = ''] = args
+  const role = flags.text('role')
+  if (role === undefined) throw usageError('--role is required: see "tsswarm role ls"')
+  const wanted = {
+    ...{ Name: name, Role: role, Stacks: flags.list('stack'), Grants: flags.list('grant') },
+    Labels: parseLabels(flags.list('label'), 'label'),
+    LifetimeSeconds: parseLifetime(flags.text('expires')),
+  }
+  const context = await planContext(invocation)
+  const body = { ...wanted, ClientCertificate: context !== undefined }
+  const created = await client.post(TOKENS, { body })
+  world.print(flags.has('json') ? JSON.stringify(created, undefined, 2) : textAt(created, 'Token'))
+  if (context !== undefined) {
+    const [ca, cert] = [textAt(created, 'CACertificate'), textAt(created, 'Certificate')]
+    const tls = { ca, cert, key: textAt(created, 'Key') }
+    writeContext(world.env, { ...context, description: `tsswarm token ${name}`, tls })
+  }
+  if (flags.has('json')) return
+  const address = textAt(created, 'Address')
+  world.warn(
+    address === ''
+      ? 'The token is shown only once. This manager accepts no tokens over the network yet: start it with --api tcp://0.0.0.0:2376.'
+      : `The token is shown only once. Use it with TSSWARM_HOST=${address} TSSWARM_TOKEN=<token>.`,
+  )
+  if (context !== undefined) world.warn(`Use the context with "docker --context ${context.name}".`)
+}
+
+/** Checks the flags for a Docker context first, so that a mistake leaves no token behind. */
+async function planContext({
+  flags,
+  world,
+  client,
+}: Invocation): Promise<{ readonly name: string; readonly host: string } | undefined> {
+  const [name, given] = [flags.text('docker-context'), flags.text('docker-host')]
+  if (name === undefined && given !== undefined)
+    throw usageError('--docker-host needs --docker-context')
+  if (name === undefined) return undefined
+  if (given !== undefined && !/^tcp:\/\/[^/]+:\d+$/.test(given))
+    throw usageError(`invalid argument "${given}" for "--docker-host": write tcp://HOST:PORT`)
+  checkContextName(world.env, name)
+  const host = given ?? textAt(await client.get(CA), 'Address')
+  if (host !== '') return { name, host }
+  throw new Error(
+    'this manager accepts no tokens over the network: start it with --api tcp://0.0.0.0:2376, or name another manager with --docker-host',
+  )
+}
+
+function parseLifetime(text: string | undefined): number {
+  if (text === undefined) return 0
+  const seconds = Math.ceil((findDuration(text, DAY_UNITS) ?? 0) / 1e9)
+  if (seconds > 0) return seconds
+  throw usageError(`invalid argument "${text}" for "--expires": must be a duration like 12h or 90d`)
+}
+
+async function listTokens({ flags, world, client }: Invocation): Promise<void> {
+  const tokens = listAt(await client.get(TOKENS)).toSorted((a, b) =>
+    compareNatural(textAt(a, 'Name'), textAt(b, 'Name')),
+  )
+  const nowMs = world.nowMs()
+  printListing(world, flags, {
+    rows: tokens.map((token) => ({
+      ...{ ID: textAt(token, 'ID'), Name: textAt(token, 'Name'), Role: textAt(token, 'Role') },
+      Scope: formatScope(token),
+      Grants: textsAt(token, 'Grants').join(','),
+      CreatedAt: formatAgo(timeAt(token, 'CreatedAt'), nowMs),
+      Expires: formatExpiry(timeAt(token, 'ExpiresAt'), nowMs),
+    })),
+    headings: {
+      ...{ ID: 'ID', Name: 'NAME', Role: 'ROLE', Scope: 'SCOPE', Grants: 'GRANTS' },
+      ...{ CreatedAt: 'CREATED', Expires: 'EXPIRES' },
+    },
+    columns: [
+      { cell: '{{.Name}}', weight: 6, widthMin: 12, cut: 'middle' },
+      { cell: '{{.Role}}', weight: 5 },
+      { cell: '{{.Scope}}', weight: 3, widthMin: 12 },
+      { cell: '{{.Grants}}', weight: 2, widthMin: 12 },
+      { cell: '{{.CreatedAt}}', weight: 1 },
+      { cell: '{{.Expires}}', weight: 4 },
+    ],
+    quiet: '{{.Name}}',
+    raw: { name: 'Name', role: 'Role', scope: 'Scope', expires: 'Expires' },
+    configKey: 'tokensFormat',
+    objects: tokens,
+  })
+}
+
+function formatScope(token: Json): string {
+  const stacks = textsAt(token, 'Stacks').map((stack) => `stack ${stack}`)
+  const labels = [...labelsAt(token, 'Labels')].map(([key, value]) => `${key}=${value}`)
+  return [...stacks, ...(labels.length > 0 ? [labels.join(' and ')] : [])].join(', ') || 'all'
+}
+
+function formatExpiry(expiresMs: number | undefined, nowMs: number): string {
+  if (expiresMs === undefined) return 'never'
+  return expiresMs <= nowMs ? 'expired' : `in ${formatElapsed(expiresMs - nowMs).toLowerCase()}`
+}
+
+async function showCaller({ flags, world, client }: Invocation): Promise<void> {
+  const caller = await client.get('/tsswarm/v1/whoami')
+  if (flags.has('json')) return world.print(JSON.stringify(caller, undefined, 2))
+  world.print(`Name:    ${textAt(caller, 'Name')}`)
+  world.print(`Role:    ${textAt(caller, 'Role')}`)
+  world.print(`Scope:   ${formatScope(caller)}`)
+  world.print(`Grants:  ${textsAt(caller, 'Grants').join(', ') || 'none'}`)
+  world.print('Allowed:')
+  for (const kind of Object.keys(objectAt(caller, 'Allowed'))) {
+    const verbs = textsAt(caller, 'Allowed', kind)
+    if (verbs.length > 0) world.print(`  ${`${kind}:`.padEnd(11)}${verbs.join(', ')}`)
+  }
+}
+
+async function showCa({ flags, world, client }: Invocation): Promise<void> {
+  if (flags.has('rotate'))
+    await confirm(world, flags, {
+      command: 'token ca --rotate',
+      warning: 'This will remove all tokens, and their Docker contexts will stop working.',
+    })
+  const ca = await (flags.has('rotate') ? client.post(`${CA}/rotate`, {}) : client.get(CA))
+  world.print(
+    flags.has('json') ? JSON.stringify(ca, undefined, 2) : textAt(ca, 'Certificate').trim(),
+  )
+}

@@ -1,0 +1,41 @@
+/**
+ * Opens a TLS connection to a manager for a client with a token. The client has no certificate
+ * files, but its token contains the fingerprint of the cluster's API CA. The server is checked
+ * against this fingerprint before anything is sent to it.
+ */
+import { hash, type X509Certificate } from 'node:crypto'
+import { once } from 'node:events'
+import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls'
+import { SwarmError } from '../lib/errors.ts'
+
+/** The object identifier of the key usage "TLS server" (RFC 5280). */
+const SERVER_USAGE = '1.3.6.1.5.5.7.3.1'
+
+export async function connectPinned(
+  options: Pick<ConnectionOptions, 'host' | 'port' | 'servername'>,
+  fingerprint: string,
+): Promise<TLSSocket> {
+  const socket = connect({ ...options, rejectUnauthorized: false })
+  await once(socket, 'secureConnect')
+  if (isServerOf(socket.getPeerX509Certificate(), fingerprint)) return socket
+  socket.destroy()
+  throw new SwarmError(
+    'unauthenticated',
+    `the server at ${options.host}:${options.port} is not a manager of the cluster that issued TSSWARM_TOKEN, so the token was not sent: check the address and the token`,
+  )
+}
+
+/**
+ * The host name does not matter, because only managers can get a server's certificate from the CA.
+ * The usage does, because users have client certificates from the same CA.
+ */
+function isServerOf(certificate: X509Certificate | undefined, fingerprint: string): boolean {
+  const ca = certificate?.issuerCertificate
+  if (certificate === undefined || ca === undefined) return false
+  return (
+    hash('sha256', ca.raw) === fingerprint &&
+    certificate.verify(ca.publicKey) &&
+    certificate.keyUsage?.includes(SERVER_USAGE) === true &&
+    certificate.validToDate.getTime() > Date.now()
+  )
+}

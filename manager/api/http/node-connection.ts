@@ -1,0 +1,39 @@
+/**
+ * Connects to the API of another node. The bytes are sent over a connection that this node has
+ * opened to a manager, and arrive on its local socket.
+ */
+import { Duplex, Readable, Writable } from 'node:stream'
+import { SwarmError } from '../../../lib/errors.ts'
+import type { ContainerStream } from '../backend.ts'
+import type { Api } from './route.ts'
+
+export async function connectApi(api: Api, id: string): Promise<Duplex> {
+  const stream = await api.backend.openContainer(id)
+  await stream.send({ body: { kind: 'connectApi', connectApi: {} } })
+  return toDuplex(stream)
+}
+
+function toDuplex(stream: ContainerStream): Duplex {
+  const read = async function* (): AsyncGenerator<Uint8Array, void> {
+    for await (const { body } of stream) {
+      if (body?.kind === 'refusal')
+        throw new SwarmError('unavailable', `the node refused the request: ${body.refusal.message}`)
+      if (body?.kind === 'output') yield body.output.data
+    }
+  }
+  const say = (data: Uint8Array, end: boolean): Promise<void> =>
+    stream.send({ body: { kind: 'input', input: { data, end } } })
+  const answer = (work: Promise<void>, done: (error?: Error) => void): void => {
+    work.then(
+      () => done(),
+      (error: unknown) => done(error instanceof Error ? error : new Error(String(error))),
+    )
+  }
+  const writable = new Writable({
+    write: (data: Buffer, _encoding, done) => answer(say(data, false), done),
+    final: (done) => answer(say(new Uint8Array(), true), done),
+  })
+  const duplex = Duplex.from({ readable: Readable.from(read(), { objectMode: false }), writable })
+  duplex.once('close', () => stream.close())
+  return duplex
+}

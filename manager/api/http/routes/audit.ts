@@ -1,0 +1,177 @@
+/**
+ * `GET /tsswarm/v1/audit` returns the audit log as lines of JSON (docs/access.md). Each node keeps
+ * the entries of its own API, so a manager asks all nodes and sorts their entries by time. If the
+ * entries of a node are missing, a line with the field `Warning` says so.
+ */
+import { once, setMaxListeners } from 'node:events'
+import { request as httpRequest, type IncomingMessage } from 'node:http'
+import { createInterface } from 'node:readline'
+import { PassThrough, Readable } from 'node:stream'
+import { setTimeout as delay } from 'node:timers/promises'
+import { SwarmError } from '../../../../lib/errors.ts'
+import { parseJson, timeAt } from '../../../../lib/json.ts'
+import type { Node } from '../../../../proto/gen/objects.ts'
+import { checkMay } from '../../../model/access.ts'
+import { nameOfNode } from '../../../model/node.ts'
+import type { AuditQuery } from '../../audit-log.ts'
+import { connectApi } from '../node-connection.ts'
+import { isSet } from '../query.ts'
+import type { Answer, Api, Ask, Route } from '../route.ts'
+import { parseTime } from '../time.ts'
+
+const PATH = '/tsswarm/v1/audit'
+const TAIL_DEFAULT = 1_000
+const TAIL_MAX = 100_000
+/** The number of nodes that are asked at the same time. It limits the entries in memory. */
+const ASKED_MAX = 8
+const ANSWER_MS = 10_000
+/** How often new nodes, and nodes whose connection was lost, are asked for their entries. */
+const RECONNECT_MS = 2_000
+
+export const auditRoute: Route = {
+  ...{ method: 'GET', path: PATH, permission: 'audit:read', answer: showAudit },
+  operation: {
+    id: 'showAudit',
+    summary: 'The audit log of all nodes, one entry a line',
+    query: {
+      since: { description: 'seconds since 1970', schema: { type: 'string' } },
+      tail: {
+        description: `number of past entries: ${TAIL_DEFAULT} by default, at most ${TAIL_MAX}`,
+        schema: { type: 'integer' },
+      },
+      follow: { description: 'also send new entries', schema: { type: 'boolean' } },
+      local: { description: 'only the entries of this node', schema: { type: 'boolean' } },
+    },
+    success: {
+      ...{ status: 200, description: 'the entries', contentType: 'application/json' },
+      schema: { type: 'object', additionalProperties: true },
+    },
+    refusals: { 400: 'a parameter is invalid' },
+  },
+}
+
+type Line = { readonly timeMs: number; readonly text: string }
+/** The time of the newest entry that a node has sent, and its entries with exactly this time. */
+type Position = { timeMs: number; seen: string[] }
+
+async function showAudit(api: Api, { query, caller }: Ask): Promise<Answer> {
+  const tail = query.get('tail') ?? String(TAIL_DEFAULT)
+  if (!/^\d{1,6}$/.test(tail) || Number(tail) > TAIL_MAX)
+    throw new SwarmError('invalid-argument', `tail: "${tail}" is not from 0 to ${TAIL_MAX}`)
+  const sinceMs = parseTime(query.get('since') ?? '', 'since') ?? 0
+  const wanted = { sinceMs, tail: Number(tail), follow: isSet(query, 'follow') }
+  const isLocal = isSet(query, 'local') || !api.backend.local().isManager
+  if (!isLocal) checkMay(caller, 'node:read')
+  return {
+    kind: 'stream',
+    contentType: 'application/json',
+    open: (signal) =>
+      isLocal ? api.audit.read({ ...wanted, signal }) : readCluster(api, { ...wanted, signal }),
+  }
+}
+
+async function* readCluster(api: Api, query: AuditQuery): AsyncGenerator<Uint8Array> {
+  const nodes = [...(await api.backend.read('stale')).nodes.list()]
+  const positions = new Map<string, Position>()
+  const warnings: string[] = []
+  let newest: readonly Line[] = []
+  const readPast = async (node: Node): Promise<void> => {
+    const position = { timeMs: query.sinceMs, seen: [] }
+    const signal = AbortSignal.any([query.signal, AbortSignal.timeout(ANSWER_MS)])
+    // At least one entry is read, because it tells where to continue.
+    const past = { ...query, tail: Math.max(1, query.tail), follow: false, signal }
+    try {
+      const lines: Line[] = []
+      for await (const line of readNode(api, node, past, position)) lines.push(line)
+      positions.set(node.id, position)
+      const sorted = [...newest, ...lines].sort((a, b) => a.timeMs - b.timeMs)
+      newest = sorted.slice(Math.max(0, sorted.length - query.tail))
+    } catch (error) {
+      const reason = error instanceof SwarmError ? error.message : 'the node did not answer'
+      const Warning = `the entries of node ${nameOfNode(node)} are missing: ${reason}`
+      warnings.push(JSON.stringify({ Warning }))
+    }
+  }
+  const startMs = api.wallMs()
+  const waiting = nodes.values()
+  const work = async (): Promise<void> => {
+    for (const node of waiting) await readPast(node)
+  }
+  await Promise.all(Array.from({ length: ASKED_MAX }, work))
+  const texts = [...newest.map(({ text }) => text), ...warnings]
+  if (texts.length > 0) yield Buffer.from(`${texts.join('\n')}\n`)
+  if (query.follow) yield* followCluster(api, { positions, startMs, signal: query.signal })
+}
+
+function followCluster(
+  api: Api,
+  from: { positions: Map<string, Position>; startMs: number; signal: AbortSignal },
+): AsyncIterable<Uint8Array> {
+  const { positions, startMs, signal } = from
+  const output = new PassThrough({ signal })
+  // The reader of each node listens to both.
+  setMaxListeners(0, output, signal)
+  const followed = new Set<string>()
+  const follow = async (node: Node): Promise<void> => {
+    const position = positions.get(node.id) ?? { timeMs: startMs, seen: [] }
+    positions.set(node.id, position)
+    const query = { sinceMs: position.timeMs, tail: TAIL_MAX, follow: true, signal }
+    for await (const { text } of readNode(api, node, query, position))
+      if (!output.write(`${text}\n`)) await once(output, 'drain')
+  }
+  const connect = async (): Promise<void> => {
+    for (;;) {
+      for (const node of (await api.backend.read('stale')).nodes.list()) {
+        if (followed.has(node.id)) continue
+        followed.add(node.id)
+        // After a failure, the next round continues at the node's last entry.
+        const forget = (): boolean => followed.delete(node.id)
+        follow(node).then(forget, forget)
+      }
+      await delay(RECONNECT_MS, undefined, { signal })
+    }
+  }
+  connect().catch(() => output.end())
+  return output
+}
+
+/** Returns the entries of a node that come after `position`, and advances the position. */
+async function* readNode(
+  api: Api,
+  node: Node,
+  query: AuditQuery,
+  position: Position,
+): AsyncGenerator<Line> {
+  const isHere = node.id === api.backend.local().nodeId
+  const input = isHere ? Readable.from(api.audit.read(query)) : await askNode(api, node, query)
+  const [startMs, repeated] = [position.timeMs, [...position.seen]]
+  for await (const text of createInterface({ input })) {
+    const timeMs = timeAt(parseJson(text), 'Time')
+    if (timeMs === undefined || timeMs < startMs) continue
+    const at = repeated.indexOf(text)
+    if (at >= 0) {
+      repeated.splice(at, 1)
+      continue
+    }
+    if (timeMs !== position.timeMs) Object.assign(position, { timeMs, seen: [] })
+    position.seen.push(text)
+    yield { timeMs, text }
+  }
+}
+
+async function askNode(api: Api, node: Node, query: AuditQuery): Promise<IncomingMessage> {
+  if (node.status?.state === 'down') throw new SwarmError('unavailable', 'the node is down')
+  const { sinceMs, tail, follow, signal } = query
+  const connection = await connectApi(api, node.id)
+  const path = `${PATH}?local=1&since=${(sinceMs / 1_000).toFixed(3)}&tail=${tail}&follow=${follow}`
+  const reply = await new Promise<IncomingMessage>((resolve, reject) => {
+    const request = httpRequest({ path, signal, createConnection: () => connection }, resolve)
+    request
+      .on('error', reject)
+      .on('close', () => connection.destroy())
+      .end()
+  })
+  if (reply.statusCode === 200) return reply
+  reply.destroy()
+  throw new SwarmError('unimplemented', 'the node has an older version without an audit log')
+}

@@ -1,0 +1,145 @@
+/**
+ * Auditor decides which requests are recorded in the audit log, and what an entry contains
+ * (docs/access.md). An entry has the route and the name of its object. It never has a body, a query
+ * or the message of a failure, because each of them can contain secret data.
+ */
+import type { IncomingMessage } from 'node:http'
+import { isObject } from '../../../../lib/json.ts'
+import { type ApiCaller, NOBODY } from '../../../model/access.ts'
+import { formatTaskName } from '../../../model/naming.ts'
+import { nameOfNode } from '../../../model/node.ts'
+import type { View } from '../../../store/view.ts'
+import type { AuditEntry } from '../../audit-log.ts'
+import type { HttpError } from '../errors.ts'
+import { findPermission, type Guarded } from '../permissions.ts'
+import type { Api, Ask } from '../route.ts'
+import { findMember } from '../shape/shape.ts'
+import { findForwarded } from './forwarded-caller.ts'
+import { isTrusted } from './listen.ts'
+
+const TEXT_LENGTH_MAX = 300
+/**
+ * How many denials of a caller are recorded in each period. Without a limit, anybody could push the
+ * older entries out of the log by sending wrong tokens.
+ */
+const DENIALS_MAX = 10
+const DENIALS_PERIOD_MS = 60_000
+/** These parameters name the object of some requests. */
+const NAME_PARAMETERS = ['name', 'fromImage', 'repo', 't']
+/** These requests are part of a command that was already recorded, or change nothing. */
+const UNRECORDED = /\/(?:resize|plan|connection)$|^\/exec\/:id\/json$/
+
+type Denials = { startMs: number; count: number; skipped: number }
+
+/** A request whose result is not known yet. Its fields are filled in while it is handled. */
+export type Attempt = {
+  readonly request: IncomingMessage
+  readonly route: Guarded | undefined
+  caller: ApiCaller
+  subject: Pick<AuditEntry, 'Object' | 'Command'>
+}
+
+export function newAttempt(
+  request: IncomingMessage,
+  route: Guarded | undefined,
+  params: Ask['params'] = {},
+): Attempt {
+  return { request, route, caller: NOBODY, subject: { Object: referenceOf(params) } }
+}
+
+export class Auditor {
+  readonly #api: Api
+  readonly #denials = new Map<string, Denials>()
+
+  constructor(api: Api) {
+    this.#api = api
+  }
+
+  /** Notes the name of the request's object, before the request can remove the object. */
+  async describe(attempt: Attempt, api: Api, ask: Ask): Promise<void> {
+    if (!isRecorded(attempt)) return
+    const path = attempt.route?.path ?? ''
+    const given = referenceOf(ask.params)
+    const reference = path.includes('/exec/:id') ? (api.execs.find(given)?.taskId ?? given) : given
+    const view =
+      reference === '' ? undefined : await api.backend.read('stale').catch(() => undefined)
+    const command = path.endsWith('/exec') ? readMember(ask.body, 'Cmd') : undefined
+    const [program] = Array.isArray(command) ? command : []
+    attempt.subject = {
+      Object: (view && findName(view, reference)) || reference || findNewName(ask),
+      ...(typeof program === 'string' && {
+        Command: program.split(/\s/)[0]?.slice(0, TEXT_LENGTH_MAX) ?? '',
+      }),
+    }
+  }
+
+  /** Records the result of a request, if the request is a write or was denied. */
+  record(attempt: Attempt, { status, message }: HttpError): void {
+    const { request, route, caller, subject } = attempt
+    const isDenied = status === 401 || status === 403
+    if (!isDenied && !isRecorded(attempt)) return
+    const isLimited = isDenied || (caller === NOBODY && status >= 400)
+    const skipped = isLimited ? this.#countDenial(caller) : 0
+    if (skipped === undefined) return
+    this.#api.audit.append({
+      Time: new Date(this.#api.wallMs()).toISOString(),
+      Node: this.#api.backend.local().hostname,
+      ...{ User: caller.name, Role: caller.role, TokenID: caller === NOBODY ? '' : caller.tokenId },
+      From: findOrigin(request),
+      Action: route === undefined ? `${request.method}` : `${route.method} ${route.path}`,
+      ...{ ...subject, Object: subject.Object.slice(0, TEXT_LENGTH_MAX) },
+      Result: isDenied ? 'denied' : status < 400 ? 'ok' : 'failed',
+      Status: status,
+      ...(isDenied && { Reason: message.slice(0, TEXT_LENGTH_MAX) }),
+      ...(skipped > 0 && { Skipped: skipped }),
+    })
+  }
+
+  /** Returns how many denials were skipped before this one, or undefined if it is skipped too. */
+  #countDenial({ tokenId }: ApiCaller): number | undefined {
+    const nowMs = this.#api.wallMs()
+    const denials = this.#denials.get(tokenId) ?? { startMs: nowMs, count: 0, skipped: 0 }
+    this.#denials.set(tokenId, denials)
+    if (Math.abs(nowMs - denials.startMs) >= DENIALS_PERIOD_MS)
+      Object.assign(denials, { startMs: nowMs, count: 0 })
+    denials.count += 1
+    const { skipped } = denials
+    denials.skipped = denials.count > DENIALS_MAX ? skipped + 1 : 0
+    return denials.count > DENIALS_MAX ? undefined : skipped
+  }
+}
+
+/** Writes are recorded, and so are reads that enter a container or return the unlock key. */
+function isRecorded({ route }: Attempt): boolean {
+  if (route === undefined || UNRECORDED.test(route.path)) return false
+  const permission = findPermission(route) ?? 'admin'
+  if (permission === 'container:exec' || route.path === '/swarm/unlockkey') return true
+  return route.method !== 'GET' && route.method !== 'HEAD' && !permission.endsWith(':read')
+}
+
+function findOrigin(request: IncomingMessage): string {
+  const { socket } = request
+  return (isTrusted(socket) && findForwarded(request)?.from) || (socket.remoteAddress ?? 'socket')
+}
+
+function referenceOf(params: Ask['params']): string {
+  return params['id'] ?? params['name'] ?? params['*'] ?? ''
+}
+
+function findNewName({ body, query }: Ask): string {
+  const names = [readMember(body, 'Name'), ...NAME_PARAMETERS.map((name) => query.get(name))]
+  return names.find((name) => typeof name === 'string') ?? ''
+}
+
+function readMember(body: unknown, name: string): unknown {
+  return isObject(body) ? findMember(body, name) : undefined
+}
+
+function findName(view: View, id: string): string | undefined {
+  const [node, task] = [view.nodes.get(id), view.tasks.get(id)]
+  if (node !== undefined) return nameOfNode(node)
+  if (task !== undefined) return formatTaskName(task)
+  const named = [view.services, view.secrets, view.configs, view.networks]
+  const object = named.map((table) => table.get(id)).find((each) => each !== undefined)
+  return object?.spec?.annotations?.name ?? view.tokens.get(id)?.name
+}

@@ -1,0 +1,73 @@
+/**
+ * Provides the certificate of the HTTPS listener for tokens (docs/access.md). Each manager issues
+ * its own one with the cluster's API CA, and keeps it only in memory. A new one is issued when the
+ * CA or the node's address changes, and long before the present one expires.
+ */
+import { hostname, networkInterfaces } from 'node:os'
+import type { Log } from '../lib/log.ts'
+import { getApiCa, type Issuer } from '../manager/api/http/api-ca.ts'
+import type { ServerTls } from '../manager/api/http/server/listen.ts'
+
+const CHECK_MS = 1_000
+const DAY_MS = 86_400_000
+const LIFETIME_MS = 90 * DAY_MS
+const ACCESS_VERSION = 3
+
+export type CertificateOptions = Issuer & {
+  /** Host names and addresses that the certificate contains in addition to those of the host. */
+  readonly names: readonly string[]
+  readonly log: Log
+}
+
+/** Calls `onTls` with each new certificate. Returns a function that ends the subscription. */
+export function watchCertificate(
+  { names, log, ...issuer }: CertificateOptions,
+  onTls: (tls: ServerTls) => void,
+): () => void {
+  const { backend, signer, wallMs } = issuer
+  let issuedFor = ''
+  let lastError = ''
+  let isBusy = false
+  const renew = async (): Promise<void> => {
+    const { isManager, addr } = backend.local()
+    if (!isManager) return
+    const view = await backend.read('stale')
+    if (([...view.clusters.list()][0]?.clusterVersion ?? 0) < ACCESS_VERSION) return
+    const nowMs = wallMs()
+    const ca = [...view.apiCas.list()][0] ?? (await getApiCa(issuer))
+    const purpose = [ca.certificatePem, addr, Math.floor(nowMs / DAY_MS)].join()
+    if (purpose === issuedFor) return
+    const all = [...names, addr, hostname(), 'localhost', ...listAddresses()]
+    const hosts = [...new Set(all)].filter((host) => host !== '')
+    const { certificatePem, keyPem } = await signer.issue(
+      { usage: 'server', commonName: hostname(), hosts, nowMs, notAfterMs: nowMs + LIFETIME_MS },
+      ca,
+    )
+    // The chain includes the CA, because a client with a token knows only its fingerprint.
+    onTls({ ca: ca.certificatePem, cert: `${certificatePem}\n${ca.certificatePem}`, key: keyPem })
+    issuedFor = purpose
+  }
+  const check = (): void => {
+    if (isBusy) return
+    isBusy = true
+    renew()
+      .catch((error: unknown) => {
+        if (String(error) !== lastError)
+          log.warn({ error: String(error) }, 'API has no certificate')
+        lastError = String(error)
+      })
+      .finally(() => {
+        isBusy = false
+      })
+  }
+  const timer = setInterval(check, CHECK_MS).unref()
+  check()
+  return () => clearInterval(timer)
+}
+
+function listAddresses(): readonly string[] {
+  return Object.values(networkInterfaces())
+    .flatMap((addresses) => addresses ?? [])
+    .map(({ address }) => address)
+    .filter((address) => !address.startsWith('fe80:'))
+}

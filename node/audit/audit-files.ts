@@ -1,0 +1,133 @@
+/**
+ * Stores this node's audit log in files, and deletes old entries (docs/access.md). The files have
+ * the format of a container's log, so the code that reads and ships those logs also works for them.
+ */
+import { closeSync, mkdirSync, openSync, readdirSync, rmSync, statSync, writeSync } from 'node:fs'
+import { hostname } from 'node:os'
+import { join } from 'node:path'
+import { readLogs } from '../../agent/runtime/containerd/logs.ts'
+import { encodeLogPiece, logFileName, parseLogFileName } from '../../agent/runtime/log-file.ts'
+import type { Log } from '../../lib/log.ts'
+import type { AuditEntry, AuditLog, AuditQuery } from '../../manager/api/audit-log.ts'
+import { emptyTask } from '../../proto/gen/objects.ts'
+import type { LogDriver } from '../../proto/gen/specs.ts'
+import { DRIVER_FILE } from '../log-shipping/driver-file.ts'
+import { NodeLogShipping } from '../log-shipping/log-shipping.ts'
+import type { AuditSettings } from './audit-settings.ts'
+
+/** The name under which log servers see the entries, in place of a container's name. */
+const NAME = 'audit'
+/** Whole files are deleted, so a file gets at most this share of the size and of the age. */
+const FILE_SHARE = 1 / 10
+const PRUNE_MS = 600_000
+
+type OpenFile = { readonly descriptor: number; readonly openedMs: number; bytes: number }
+
+export class AuditFiles implements AuditLog {
+  readonly #folder: string
+  readonly #settings: AuditSettings
+  readonly #log: Log
+  readonly #shipping: NodeLogShipping | undefined
+  readonly #timer: NodeJS.Timeout
+  #file: OpenFile | undefined
+  #isFailing = false
+
+  constructor(directory: string, settings: AuditSettings, log: Log) {
+    this.#folder = join(directory, NAME)
+    this.#settings = settings
+    this.#log = log
+    mkdirSync(this.#folder, { recursive: true, mode: 0o700 })
+    // The file describes the log server of the last start, and the settings may have changed.
+    rmSync(join(this.#folder, DRIVER_FILE), { force: true })
+    this.#shipping = settings.driver && startShipping(directory, settings.driver, log)
+    this.#tryWrite(() => this.#prune())
+    this.#timer = setInterval(() => this.#tryWrite(() => this.#prune()), PRUNE_MS).unref()
+  }
+
+  append(entry: AuditEntry): void {
+    const text = Buffer.from(`${JSON.stringify(entry)}\n`)
+    const timestampMs = Date.parse(entry.Time)
+    const bytes = encodeLogPiece({ stream: 'stdout', timestampMs, timestampNs: 0, text })
+    this.#tryWrite(() => {
+      const file = this.#open()
+      if (writeSync(file.descriptor, bytes) < bytes.length) throw new Error('the disk is full')
+      file.bytes += bytes.length
+      this.#isFailing = false
+    })
+  }
+
+  async *read({ sinceMs, ...query }: AuditQuery): AsyncGenerator<Uint8Array> {
+    const oldestMs = Math.max(sinceMs, Date.now() - this.#settings.ageMaxMs)
+    const options = { ...query, sinceMs: oldestMs, untilMs: 0, stdout: true, stderr: true }
+    const source = { folder: this.#folder, isOver: async () => false }
+    // The reader reports deleted files on the other stream, in lines that are not entries.
+    for await (const { stream, text } of readLogs(source, options))
+      if (stream === 'stdout') yield text
+  }
+
+  async close(): Promise<void> {
+    clearInterval(this.#timer)
+    this.#closeFile()
+    await this.#shipping?.close()
+  }
+
+  #tryWrite(write: () => void): void {
+    try {
+      write()
+    } catch (error) {
+      if (!this.#isFailing) this.#log.error({ error: String(error) }, 'audit log not written')
+      this.#isFailing = true
+      // The file may end with a partial entry, after which readers would find no further entries.
+      this.#closeFile()
+    }
+  }
+
+  #open(): OpenFile {
+    const { sizeMaxBytes, ageMaxMs } = this.#settings
+    const file = this.#file
+    const isOld = file !== undefined && Date.now() - file.openedMs > ageMaxMs * FILE_SHARE
+    if (file !== undefined && !isOld && file.bytes < sizeMaxBytes * FILE_SHARE) return file
+    this.#closeFile()
+    const name = logFileName((this.#listIndexes().at(-1) ?? 0) + 1)
+    const descriptor = openSync(join(this.#folder, name), 'ax', 0o600)
+    this.#file = { descriptor, openedMs: Date.now(), bytes: 0 }
+    this.#prune()
+    return this.#file
+  }
+
+  #closeFile(): void {
+    const file = this.#file
+    this.#file = undefined
+    if (file !== undefined) closeSync(file.descriptor)
+  }
+
+  /** Deletes the oldest files. The newest one stays, because the next one gets a higher number. */
+  #prune(): void {
+    const { sizeMaxBytes, ageMaxMs } = this.#settings
+    let bytes = sizeMaxBytes * FILE_SHARE
+    for (const index of this.#listIndexes().slice(0, -1).reverse()) {
+      const path = join(this.#folder, logFileName(index))
+      const { size, mtimeMs } = statSync(path)
+      bytes += size
+      if (size === 0 || bytes > sizeMaxBytes || mtimeMs < Date.now() - ageMaxMs) rmSync(path)
+    }
+  }
+
+  #listIndexes(): readonly number[] {
+    return readdirSync(this.#folder)
+      .flatMap((name) => parseLogFileName(name) ?? [])
+      .sort((a, b) => a - b)
+  }
+}
+
+function startShipping(directory: string, logDriver: LogDriver, log: Log): NodeLogShipping {
+  const shipping = new NodeLogShipping(directory, log)
+  shipping.begin(
+    { ...emptyTask, id: NAME, logDriver },
+    {
+      ...{ containerId: NAME, containerName: NAME, imageId: '', imageName: '', command: '' },
+      ...{ createdMs: Date.now(), hostname: hostname(), env: [], labels: new Map() },
+    },
+  )
+  return shipping
+}
