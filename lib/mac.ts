@@ -8,7 +8,16 @@
  * undefined if the string is not an IPv4 address.
  */
 export function macOf(address: string): string | undefined {
+  return withPrefix('02:42', address)
+}
+
+/** Like `macOf`, but for a container's network link to its host, which users see as `bridge`. */
+export function bridgeMacOf(address: string): string | undefined {
+  return withPrefix('02:54', address)
+}
+
+function withPrefix(prefix: string, address: string): string | undefined {
   const bytes = address.split('.')
   if (bytes.length !== 4) return undefined
-  return `02:42:${bytes.map((byte) => Number(byte).toString(16).padStart(2, '0')).join(':')}`
+  return `${prefix}:${bytes.map((byte) => Number(byte).toString(16).padStart(2, '0')).join(':')}`
 }

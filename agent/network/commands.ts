@@ -8,6 +8,7 @@
  * fixed entry for each other's MAC, so ARP is not needed. MACs are set when a link is created,
  * because udev would replace them otherwise. IPv6 is off, because it would bypass the rules.
  */
+import { bridgeMacOf } from '../../lib/mac.ts'
 import { isStandaloneId } from '../../proto/standalone-id.ts'
 import {
   formatTaskEnd,
@@ -26,7 +27,6 @@ import { addLanLink, findLanMark, formatLanMark, removeVlan } from './lan-comman
 import { taskLinkName } from './names.ts'
 import { formatFirewallRules } from './other-firewalls.ts'
 import type { TaskLink } from './plan.ts'
-import { addressDigits } from './pool.ts'
 import { RESOLVER_ADDRESS } from './resolver.ts'
 import { formatSegmentChange } from './segment-commands.ts'
 
@@ -215,6 +215,6 @@ export function parseMark(alias: string): Pick<TaskLink, 'taskId' | 'isConfined'
  * assigned the MAC. The last four bytes are the task's address.
  */
 function macsOf(address: string): { readonly taskMac: string; readonly hostMac: string } {
-  const digits = (addressDigits(address).match(/../g) ?? []).join(':')
-  return { taskMac: `02:54:${digits}`, hostMac: `06:54:${digits}` }
+  const taskMac = bridgeMacOf(address) ?? ''
+  return { taskMac, hostMac: taskMac.replace(/^02/, '06') }
 }

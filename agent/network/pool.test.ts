@@ -2,15 +2,7 @@
  * Tests how a host chooses its /20 address pool and the addresses for its tasks.
  */
 import { expect, test } from 'vitest'
-import {
-  addressDigits,
-  choosePool,
-  findFreeAddress,
-  gatewayOf,
-  indexIn,
-  POOL_SIZE,
-  poolOf,
-} from './pool.ts'
+import { choosePool, findFreeAddress, gatewayOf, indexIn, POOL_SIZE, poolOf } from './pool.ts'
 
 test.each([
   ['no routes but the default one', ['0.0.0.0/0', '192.0.2.0/24'], '172.28.0.0/20'],
@@ -54,8 +46,7 @@ test('findFreeAddress() gives every address but three of the pool, then none', (
     expect(taken.has(reserved)).toBe(false)
 })
 
-test('an address tells its pool, its place and its digits', () => {
+test('an address tells its pool and its place', () => {
   expect(poolOf('172.28.17.9')).toBe('172.28.16.0/20')
   expect(indexIn('172.28.16.0/20', '172.28.17.9')).toBe(265)
-  expect(addressDigits('10.128.0.255')).toBe('0a8000ff')
 })

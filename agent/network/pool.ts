@@ -102,14 +102,6 @@ export function indexIn(pool: string, address: string): number {
   return index
 }
 
-/**
- * Returns the low 32 bits of an address as eight hexadecimal digits. They are used in the name and
- * in the MAC of the network link with this address.
- */
-export function addressDigits(address: string): string {
-  return getSubnet(`${address}/32`).address.value.toString(16).padStart(8, '0')
-}
-
 function atIndex(pool: string, index: number): string {
   return formatAddress(addressAt(getSubnet(pool), index))
 }

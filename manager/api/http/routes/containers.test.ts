@@ -105,7 +105,9 @@ describe.each([{ isManager: true }, { isManager: false }])('containers with %j',
     const Gateway = client.backend.standalone.bridge?.gateway
     expect(body).toMatchObject({
       ...{ HostsPath: '/t/hosts', HostnamePath: '/t/hostname', ResolvConfPath: '/t/resolv.conf' },
-      NetworkSettings: { Networks: { bridge: { IPAddress: '172.31.0.5', Gateway } } },
+      NetworkSettings: {
+        Networks: { bridge: { IPAddress: '172.31.0.5', Gateway, MacAddress: '02:54:ac:1f:00:05' } },
+      },
     })
   })
 

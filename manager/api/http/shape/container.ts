@@ -4,7 +4,7 @@
  * empty.
  */
 
-import { macOf } from '../../../../lib/mac.ts'
+import { bridgeMacOf, macOf } from '../../../../lib/mac.ts'
 import type { Health, Task } from '../../../../proto/gen/objects.ts'
 import { type ContainerSpec, emptyContainerSpec, type Mount } from '../../../../proto/gen/specs.ts'
 import type { StandaloneContainer } from '../../../../proto/gen/standalone.ts'
@@ -312,10 +312,11 @@ function networksToJson(task: Task, facts: ContainerFacts): JsonObject {
       addresses.find((each) => !each.includes(':'))?.split('/') ?? []
     const [address6 = '', length6 = '0'] =
       addresses.find((each) => each.includes(':'))?.split('/') ?? []
+    const mac = id === 'bridge' ? bridgeMacOf(address) : macOf(address)
     const settings = {
       IPAMConfig: address === '' ? {} : { IPv4Address: address },
       ...{ Links: null, Aliases: null, DriverOpts: null },
-      ...{ NetworkID: id, EndpointID: task.id, MacAddress: macOf(address) ?? '' },
+      ...{ NetworkID: id, EndpointID: task.id, MacAddress: mac ?? '' },
       ...{ Gateway: gateway, IPAddress: address, IPPrefixLen: Number(length) },
       ...{ IPv6Gateway: '', GlobalIPv6Address: address6, GlobalIPv6PrefixLen: Number(length6) },
     }

@@ -3,7 +3,7 @@
  * one container. `container.ts` does the same for the containers of services.
  */
 import { isObject } from '../../../../lib/json.ts'
-import { macOf } from '../../../../lib/mac.ts'
+import { bridgeMacOf, macOf } from '../../../../lib/mac.ts'
 import { emptyContainerSpec } from '../../../../proto/gen/specs.ts'
 import {
   emptyStandaloneEndpoint,
@@ -147,7 +147,7 @@ function networksToJson(
   const [, length = '0'] = (bridge?.subnet ?? '').split('/')
   const settings = {
     ...{ IPAMConfig: null, Links: null, Aliases: null, DriverOpts: null, DNSNames: null },
-    MacAddress: address === '' ? '' : (macOf(address) ?? ''),
+    MacAddress: bridgeMacOf(address) ?? '',
     ...{ NetworkID: options.network, EndpointID: status.pid > 0 ? id : '' },
     Gateway: address === '' ? '' : (bridge?.gateway ?? ''),
     ...{ IPAddress: address, IPPrefixLen: address === '' ? 0 : Number(length) },
