@@ -173,15 +173,17 @@ async function readBody(
   let received = head
   const timer = setTimeout(() => connection.destroy(), BODY_MS)
   try {
-    while (received.length < length) {
-      const { value, done } = await connection.iterator({ destroyOnReturn: false }).next()
-      if (done === true || !(value instanceof Buffer))
-        throw new SwarmError('invalid-argument', 'the body is shorter than its length')
-      received = Buffer.concat([received, value])
-    }
+    // The loop also ends the iterator, whose listener would keep later pipes from flowing.
+    if (received.length < length)
+      for await (const chunk of connection.iterator({ destroyOnReturn: false })) {
+        received = Buffer.concat([received, chunk])
+        if (received.length >= length) break
+      }
   } finally {
     clearTimeout(timer)
   }
+  if (received.length < length)
+    throw new SwarmError('invalid-argument', 'the body is shorter than its length')
   const rest = received.subarray(length)
   if (rest.length > 0) connection.unshift(rest)
   return received.subarray(0, length)
