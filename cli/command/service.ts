@@ -30,6 +30,7 @@ import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing } from '../text/list.ts'
 import { compareNatural, shortId } from '../text/table.ts'
 import type { TemplateObject, TemplateValue } from '../text/template.ts'
 import { usageError } from '../usage-error.ts'
+import { pauseCommand, resumeCommand } from './service-pause.ts'
 
 const createCommand: CommandSpec = {
   name: 'create',
@@ -388,7 +389,9 @@ export const serviceCommands: readonly CommandSpec[] = [
   inspectCommand,
   logsCommand,
   lsCommand,
+  pauseCommand,
   psCommand,
+  resumeCommand,
   rmCommand,
   rollbackCommand,
   scaleCommand,

@@ -1,0 +1,23 @@
+/** `tsswarm service pause` and `resume`, which stop and continue an update or a rollback. */
+import { type CommandSpec, forEachArgument } from '../command.ts'
+
+export const pauseCommand: CommandSpec = newCommand('pause', 'Pause the update of services')
+export const resumeCommand: CommandSpec = newCommand(
+  'resume',
+  'Continue the paused update of services',
+)
+
+function newCommand(name: 'pause' | 'resume', summary: string): CommandSpec {
+  return {
+    name,
+    summary,
+    args: '<service...>',
+    flags: [],
+    examples: [`tsswarm service ${name} web`],
+    run: ({ args, flags, world, client }) =>
+      forEachArgument(args, async (ref) => {
+        await client.post(`/tsswarm/v1/services/${encodeURIComponent(ref)}/${name}`, {})
+        world.print(flags.has('json') ? JSON.stringify({ ID: ref }) : ref)
+      }),
+  }
+}
