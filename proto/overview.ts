@@ -96,6 +96,9 @@ export type TaskRow = {
   readonly Desired?: string
   readonly Err?: string
   readonly Health?: string
+  /** The CPU cores and the bytes of memory that the task reserves on its node. */
+  readonly Cpus?: number
+  readonly Memory?: number
   /** Set if the task does not have the current spec of its service. */
   readonly IsOld?: true
   /** Only the tasks of the service in the parameter `history` have this field. */

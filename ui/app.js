@@ -66,7 +66,7 @@ function Screen({ screen, name, tab }) {
   const [error] = useErrorBoundary()
   if (error) return html`<${ErrorBox} error=${`This screen failed: ${error}`} />`
   if (screen === undefined) return html`<${Empty} title="There is no such page" />`
-  if (cluster.value === undefined) return outage.value ? undefined : html`<${Loading} />`
+  if (!cluster.value || !caller.value) return outage.value ? undefined : html`<${Loading} />`
   return html`<${screen} state=${cluster.value} name=${name} tab=${tab} />`
 }
 

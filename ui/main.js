@@ -8,7 +8,7 @@ import { followUsage } from './data/usage.js'
 import { html } from './html.js'
 import { signIn } from './session.js'
 
-isSignedOut.value = !(await signIn())
+isSignedOut.value = !(await signIn().catch(() => false))
 followCluster()
 followCaller()
 followUsage()

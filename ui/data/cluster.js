@@ -21,7 +21,7 @@ export const outage = signal(
 /** The time by the manager's clock, which may differ from that of the browser. */
 export const nowMs = signal(Date.now())
 export const problems = computed(() =>
-  cluster.value ? listProblems(cluster.value, findings.value) : [],
+  cluster.value ? listProblems(cluster.value, findings.value, nowMs.peek()) : [],
 )
 
 let offsetMs = 0

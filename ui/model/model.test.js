@@ -33,6 +33,7 @@ const SERVICE = {
 }
 const Err = { Text: 'exit 3', Since: 5 }
 const ROLLOUT = { State: 'updating', Message: '', Started: 1, Completed: 0, UpToDate: 0 }
+const ROLLED_BACK = { ...ROLLOUT, State: 'rollback-completed', Completed: 2 }
 
 /** @param {Partial<OverviewLine>} rows */
 function stateWith(rows) {
@@ -63,6 +64,8 @@ describe('problems', () => {
     [{ Running: 1, Err, Rollout: ROLLOUT }, 'updating', []],
     [{ Running: 0, Err, Rollout: ROLLOUT }, 'updating', ['web: 0 of 2 running']],
     [{ Rollout: { ...ROLLOUT, State: 'paused' } }, 'update paused', ['web: update paused']],
+    [{ Rollout: ROLLED_BACK }, 'running', ['web: an update failed and was rolled back']],
+    [{ Rollout: ROLLED_BACK, PreviousImage: 'web:2' }, 'running', []],
     [{ Mode: 'replicated job', Running: 0, Completed: 2, Err }, 'completed', []],
     [{ Mode: 'replicated job', Running: 0, Active: 0, Err }, 'failed', ['web: 0 of 2 completed']],
   ]
@@ -71,7 +74,7 @@ describe('problems', () => {
 
     expect(statusOfService(service).word).toBe(word)
     expect(
-      listProblems(stateWith({ Services: { s: service } }), []).map(({ title }) => title),
+      listProblems(stateWith({ Services: { s: service } }), [], 10).map(({ title }) => title),
     ).toEqual(titles)
   })
 
@@ -85,7 +88,7 @@ describe('problems', () => {
     const finding = { Node: 'n2', Check: 'clock', Result: 'problem', Message: 'late', Advice: '' }
     const findings = [finding, { ...finding, Message: 'old kernel' }, { ...finding, Result: 'ok' }]
 
-    expect(listProblems(stateWith({ Nodes }), findings).map(({ title }) => title)).toEqual([
+    expect(listProblems(stateWith({ Nodes }), findings, 0).map(({ title }) => title)).toEqual([
       'The cluster has no leader',
       'Node h3 is down',
       'h2: late',

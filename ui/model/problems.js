@@ -15,17 +15,23 @@ import { countOfService, statusOfService } from './status.js'
  * @property {number} [sinceMs]
  */
 
+/** An update that was rolled back automatically counts as a problem for this time. */
+const ROLLBACK_MS = 86_400_000
+
 /**
  * Returns the problems, the serious ones first.
  * @param {ClusterState} state
  * @param {readonly Finding[]} findings
+ * @param {number} nowMs
  */
-export function listProblems(state, findings) {
+export function listProblems(state, findings, nowMs) {
   const nodes = sortByName(state.nodes)
+  const services = sortByName(state.services)
   const all = [
     ...judgeLeader(nodes),
     ...nodes.flatMap(judgeNode),
-    ...sortByName(state.services).flatMap(judgeService),
+    ...services.flatMap(judgeService),
+    ...services.flatMap((service) => judgeRollback(service, nowMs)),
     ...judgeNetworks(state),
     ...judgeWarnings(nodes),
     ...findings.flatMap((finding) => judgeFinding(state, finding)),
@@ -96,6 +102,24 @@ function judgeService(service) {
       detail: Err?.Text ?? 'Its tasks have ended, and its restart policy starts no new ones.',
       path,
       sinceMs: Err?.Since ?? Updated,
+    },
+  ]
+}
+
+/** @param {Service} service @param {number} nowMs @returns {Problem[]} */
+function judgeRollback(service, nowMs) {
+  const { Name, Rollout, PreviousImage, Err } = service
+  // Only an automatic rollback leaves the service without a previous spec.
+  const isAutomatic = Rollout?.State === 'rollback-completed' && PreviousImage === ''
+  if (!isAutomatic || nowMs - Rollout.Completed > ROLLBACK_MS) return []
+  const title = `${Name}: an update failed and was rolled back`
+  return [
+    {
+      tone: 'waiting',
+      title,
+      detail: Err?.Text ?? '',
+      path: pathOf(service),
+      sinceMs: Rollout.Started,
     },
   ]
 }

@@ -25,12 +25,15 @@ export function NodeScreen({ state, name: id }) {
     return html`<${Empty} title="There is no such node">It was removed, or you may not see it.<//>`
   const tasks = [...state.tasks.values()].filter((task) => task.Node === id && isPresent(task))
   const live = tasks.filter((task) => !hasEnded(task))
+  /** @param {'Cpus' | 'Memory'} kind */
+  const reserved = (kind) => live.reduce((sum, task) => sum + (task[kind] ?? 0), 0)
   const facts = [
     ['Address', html`<code>${node.Address}</code>`],
     ['Version', node.Version],
     ['Platform', node.Platform],
     ['Runtime', node.Runtime],
     ['Capacity', `${plural(node.Cpus, 'core')}, ${formatBytes(node.Memory)}`],
+    ['Reserved', `${plural(reserved('Cpus'), 'core')}, ${formatBytes(reserved('Memory'))}`],
     ['ID', html`<code>${id}</code>`],
     ['Labels', labelTags(node.Labels)],
   ]

@@ -32,7 +32,7 @@ export function ResourcesScreen({ state, name }) {
   const { kind, title, list } = current
   return html`
     <${Heading} title=${title}>
-      ${list === Files && may(`${kind}:create`) && html`<${DialogButton} label=${`New ${kind}`} look="primary" dialog=${CreateDialog} kind=${kind} />`}
+      ${list === Files && may(`${kind}:create`, {}) && html`<${DialogButton} label=${`New ${kind}`} look="primary" dialog=${CreateDialog} kind=${kind} />`}
     <//>
     <${Tabs} path=${['resources']} current=${`${kind}s`} tabs=${readable.map((each) => [`${each.kind}s`, each.title])} />
     <${list} state=${state} kind=${kind} />`

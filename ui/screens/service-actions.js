@@ -1,6 +1,6 @@
 /** The buttons that change a service. Each dialog shows the plan of its change before it runs. */
 import { useState } from 'preact/hooks'
-import { ask, send } from '../data/api.js'
+import { send } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { pinImage, readService, writeService } from '../data/services.js'
 import { html } from '../html.js'
@@ -8,20 +8,14 @@ import { isJob, pathOf } from '../model/cluster-state.js'
 import { plural, shortImage } from '../model/format.js'
 import { editEnv } from '../model/settings.js'
 import { href } from '../router.js'
-import { ErrorBox, Loading } from '../widgets/basics.js'
 import { ActionDialog, DialogButton } from '../widgets/dialog.js'
 import { Field } from '../widgets/fields.js'
-import { useLoaded } from '../widgets/loading.js'
 import { notify } from '../widgets/notices.js'
-import { Plan } from '../widgets/plan.js'
+import { ServicePlan } from '../widgets/plan.js'
 
 /** @import { Spec, Stored } from '../data/services.js' */
 /** @import { Service } from '../model/cluster-state.js' */
-/** @import { Change } from '../widgets/plan.js' */
 /** @typedef {{ service: Service, onClose: () => void }} DialogProps */
-
-/** The plan is requested when the user has stopped typing for this time. */
-const TYPING_MS = 250
 
 /** @param {{ service: Service }} props */
 export function ServiceActions({ service }) {
@@ -56,17 +50,10 @@ export function ServiceActions({ service }) {
  */
 function SpecDialog({ service, verb, words, edit, onClose, children }) {
   const [reading] = useState(() => readService(service.ID))
-  const plan = useLoaded(
-    async (signal) => {
-      const stored = await reading
-      await new Promise((resolve) => setTimeout(resolve, TYPING_MS))
-      const body = { ID: service.ID, Spec: edit(stored) ?? stored.PreviousSpec }
-      /** @type {{ Changes: Change[] }} */
-      const { Changes } = await ask('POST /tsswarm/v1/services/plan', { body, signal })
-      return Changes
-    },
-    [JSON.stringify(words)],
-  )
+  const toPlan = async () => {
+    const stored = await reading
+    return { ID: service.ID, Spec: edit(stored) ?? stored.PreviousSpec }
+  }
   const run = async () => {
     const stored = await reading
     const edited = edit(stored)
@@ -82,9 +69,7 @@ function SpecDialog({ service, verb, words, edit, onClose, children }) {
   return html`
     <${ActionDialog} title=${`${verb} ${service.Name}`} ...${{ verb, words, run, onClose }}>
       ${children}
-      <div class="preview">
-        ${plan.value ? html`<${Plan} changes=${plan.value} />` : plan.error ? html`<${ErrorBox} error=${plan.error} />` : html`<${Loading} />`}
-      </div>
+      <${ServicePlan} words=${words} request=${toPlan} />
     <//>`
 }
 

@@ -33,6 +33,9 @@ export function ServiceScreen({ state, name, tab }) {
   const [section = ''] = pathOf(service)
   const stack = stackOf(service)
   const above = html`<a href=${href(section)}>${isJob(service) ? 'Jobs' : 'Services'}</a>${stack && html` · stack <a href=${href('stacks', stack)}>${stack}</a>`}`
+  const audit =
+    may('audit:read') &&
+    html` · <a href=${`${href('events', 'audit')}?find=${encodeURIComponent(stack || name)}`}>who changed it</a>`
   const tabs = [
     ['', 'Overview'],
     may('service:logs', service.Labels) && ['logs', 'Logs'],
@@ -41,7 +44,7 @@ export function ServiceScreen({ state, name, tab }) {
   ]
   return html`
     <${Heading} title=${name} above=${above} status=${statusOfService(service)}
-      summary=${html`${countOfService(service)}, updated <${Ago} ms=${service.Updated} />`}>
+      summary=${html`${countOfService(service)}, updated <${Ago} ms=${service.Updated} />${audit}`}>
       <${ServiceActions} service=${service} />
     <//>
     <${Tabs} path=${pathOf(service)} current=${tab} tabs=${tabs} />

@@ -1,4 +1,5 @@
 /** The lists of services and of jobs. */
+import { may } from '../data/caller.js'
 import { usage } from '../data/usage.js'
 import { html } from '../html.js'
 import { isJob, sortByName, stackOf } from '../model/cluster-state.js'
@@ -7,7 +8,9 @@ import { statusOfService } from '../model/status.js'
 import { href } from '../router.js'
 import { Ago, Badge, Empty, Heading } from '../widgets/basics.js'
 import { portLinks, serviceLink } from '../widgets/details.js'
+import { DialogButton } from '../widgets/dialog.js'
 import { table } from '../widgets/table.js'
+import { NewServiceDialog } from './new-service.js'
 
 /** @import { ClusterState, Service } from '../model/cluster-state.js' */
 /** @import { Column } from '../widgets/table.js' */
@@ -39,8 +42,12 @@ const UPDATED = {
 /** @param {{ state: ClusterState }} props */
 export function ServicesScreen({ state }) {
   const services = sortByName(state.services).filter((service) => !isJob(service))
+  // The dialog sets no labels, so it is of no use to a token for certain stacks or labels.
+  const mayCreate = may('service:create', {})
   return html`
-    <${Heading} title="Services" summary=${plural(services.length, 'service')} />
+    <${Heading} title="Services" summary=${plural(services.length, 'service')}>
+      ${mayCreate && html`<${DialogButton} label="New service" look="primary" dialog=${NewServiceDialog} />`}
+    <//>
     ${
       services.length > 0
         ? serviceTable(state, services)

@@ -35,6 +35,8 @@ export function lazy(load) {
     const { error } = useLoaded(async () => {
       component = await load()
     }, [])
-    return component ? html`<${component} ...${props} />` : html`<${ErrorBox} error=${error} />`
+    return component
+      ? html`<${component} ...${props} />`
+      : html`<${ErrorBox} error=${error && `${error}. Reload the page.`} />`
   }
 }

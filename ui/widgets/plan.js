@@ -1,8 +1,10 @@
 /** Shows what a deployment or the update of a service would change. */
+import { ask } from '../data/api.js'
 import { html } from '../html.js'
 import { plural } from '../model/format.js'
 import { formatSetting } from '../model/settings.js'
-import { Badge } from './basics.js'
+import { Badge, ErrorBox, Loading } from './basics.js'
+import { useLoaded } from './loading.js'
 
 /**
  * @typedef {object} Change
@@ -17,6 +19,32 @@ import { Badge } from './basics.js'
 
 const TONES = { create: 'running', update: 'starting', remove: 'failed', none: 'stopped' }
 const NODES_SHOWN = 12
+/** A plan is requested when the user has stopped typing for this time. */
+const TYPING_MS = 250
+
+/**
+ * Asks for the plan of a service whenever the equivalent command changes.
+ * @param {{ words: string[], request: () => Promise<{ ID?: string, Spec: unknown }> }} props
+ */
+export function ServicePlan({ words, request }) {
+  const { value, error } = useLoaded(
+    async (signal) => {
+      const [body] = await Promise.all([
+        request(),
+        new Promise((resolve) => setTimeout(resolve, TYPING_MS)),
+      ])
+      /** @type {{ Changes: Change[] }} */
+      const { Changes } = await ask('POST /tsswarm/v1/services/plan', { body, signal })
+      return Changes
+    },
+    [JSON.stringify(words)],
+  )
+  return html`
+    <div class="preview">
+      <${ErrorBox} error=${error} />
+      ${value ? html`<${Plan} changes=${value} />` : !error && html`<${Loading} />`}
+    </div>`
+}
 
 /** @param {{ changes: readonly Change[] }} props */
 export function Plan({ changes }) {

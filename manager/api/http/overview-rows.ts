@@ -18,6 +18,7 @@ import { newDirtyTest } from '../../model/dirty.ts'
 import { listAttachments, listPorts } from '../../model/networks.ts'
 import { nameOfNode } from '../../model/node.ts'
 import { listReferences } from '../../model/references.ts'
+import { getReservations } from '../../model/resources.ts'
 import { getState, isOfOldIteration } from '../../model/task.ts'
 import { findCurrentStatus } from '../../model/update-status.ts'
 import type { View } from '../../store/view.ts'
@@ -158,6 +159,7 @@ export function taskToRow(
   { isOld, hasDetails }: { readonly isOld: boolean; readonly hasDetails: boolean },
 ): TaskRow {
   const { status, desiredState } = task
+  const { nanoCpus, memoryBytes } = getReservations(task)
   return {
     Service: task.serviceId,
     Node: task.nodeId,
@@ -167,6 +169,8 @@ export function taskToRow(
     ...(desiredState !== 'running' && { Desired: desiredState }),
     ...(status !== undefined && status.error !== '' && { Err: status.error }),
     ...(status?.health !== undefined && { Health: status.health.state }),
+    ...(nanoCpus > 0 && { Cpus: nanoCpus / NANO }),
+    ...(memoryBytes > 0 && { Memory: memoryBytes }),
     ...(isOld && { IsOld: true }),
     ...(hasDetails && { Details: detailsOf(task) }),
   }

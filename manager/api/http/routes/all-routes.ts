@@ -21,9 +21,11 @@ import { logRoutes } from './logs.ts'
 import { networkRoutes } from './networks.ts'
 import { nodeRoutes } from './nodes.ts'
 import { newOpenApiRoute } from './openapi.ts'
+import { overviewRoutes } from './overview.ts'
 import { registryRoutes } from './registries.ts'
 import { reservationRoutes } from './reservations.ts'
 import { secretRoutes } from './secrets.ts'
+import { servicePauseRoutes } from './service-pauses.ts'
 import { servicePlanRoutes } from './service-plans.ts'
 import { serviceRoutes } from './services.ts'
 import { signalRoutes } from './signals.ts'
@@ -70,7 +72,9 @@ const DESCRIBED_ROUTES: readonly Route[] = [
   ...reservationRoutes,
   ...stackRoutes,
   ...servicePlanRoutes,
+  ...servicePauseRoutes,
   ...dashboardRoutes,
+  ...overviewRoutes,
 ]
 
 export const ROUTES: readonly Route[] = [...DESCRIBED_ROUTES, newOpenApiRoute(DESCRIBED_ROUTES)]

@@ -8,8 +8,6 @@ import { SwarmError } from '../../../../lib/errors.ts'
 import { findDashboardFile, readDashboardPage } from '../dashboard-files.ts'
 import { acceptsGzip } from '../gzip.ts'
 import type { Answer, Api, Ask, Route } from '../route.ts'
-import { overviewRoutes } from './overview.ts'
-import { servicePauseRoutes } from './service-pauses.ts'
 
 const NONCE_BYTES = 18
 const HEADERS = {
@@ -21,8 +19,6 @@ const HEADERS = {
 export const dashboardRoutes: readonly Route[] = [
   { method: 'GET', path: '/ui', permission: 'public', answer: redirectToPage },
   { method: 'GET', path: '/ui/*', permission: 'public', answer: showFile },
-  ...overviewRoutes,
-  ...servicePauseRoutes,
 ]
 
 async function redirectToPage(_api: Api, { query }: Ask): Promise<Answer> {

@@ -8,6 +8,7 @@ import type { OverviewLine } from '../../../../proto/overview.ts'
 import { ApiClient, member } from '../../../../test/api-client.ts'
 import { SMALL_WORLD, TestBackend } from '../../../../test/backend.ts'
 import { secret, service, task } from '../../../../test/build.ts'
+import { TokenWorld } from '../../../../test/token-world.ts'
 import { OverviewFeed } from '../overview-feed.ts'
 import { newApi } from '../server/server.ts'
 import { newTaskErrors } from './tasks.ts'
@@ -58,6 +59,16 @@ describe('the first line', () => {
     })
     expect(Object.keys(member(body, 'Tasks') ?? {})).toEqual(['now'])
     expect(text).not.toMatch(/hunter2|aHVudGVyMg|SWMTKN/)
+  })
+
+  test('has only the objects that the caller may read', async () => {
+    const world = await new TokenWorld().deploy()
+    const ask = await world.asNew({ Role: 'deploy', Stacks: ['shop'] })
+
+    const { text } = await ask('GET /tsswarm/v1/overview?history=blog_web')
+
+    expect(text).toContain('shop_web')
+    expect(text).not.toMatch(/blog|Details/)
   })
 
   test('has the ended tasks of the service in `history`', async () => {

@@ -1,0 +1,41 @@
+/** Follows a stream with one JSON value per line, such as the events, and keeps the newest rows. */
+import { useEffect, useRef, useState } from 'preact/hooks'
+import { isActive } from './activity.js'
+import { keepFollowing, readJsonLines, send } from './api.js'
+
+const ROWS_MAX = 2_000
+const SHOW_MS = 250
+
+/**
+ * Returns the rows, the newest first. They are undefined until the manager has answered.
+ * @template Line, Row
+ * @param {string} key another key starts a new list
+ * @param {(newest: Row | undefined) => string} request asks for the lines after this row
+ * @param {(line: Line) => Row | []} toRow
+ */
+export function useNewestRows(key, request, toRow) {
+  const [rows, setRows] = useState(/** @type {Row[] | undefined} */ (undefined))
+  const [error, setError] = useState('')
+  const known = useRef({ key, rows })
+  useEffect(() => {
+    if (!isActive.value) return undefined
+    if (known.current.key !== key) known.current = { key, rows: undefined }
+    const own = known.current
+    const stop = new AbortController()
+    const follow = async () => {
+      /** @type {AsyncGenerator<Line[]>} */
+      const stream = readJsonLines(await send(request(own.rows?.[0]), { signal: stop.signal }))
+      setError('')
+      own.rows ??= []
+      for await (const lines of stream)
+        own.rows = [...lines.flatMap(toRow).reverse(), ...own.rows].slice(0, ROWS_MAX)
+    }
+    void keepFollowing(stop.signal, follow, (reason) => setError(`${reason}. Reconnecting…`))
+    const timer = setInterval(() => setRows(own.rows), SHOW_MS)
+    return () => {
+      stop.abort()
+      clearInterval(timer)
+    }
+  }, [key, isActive.value])
+  return { rows, error }
+}

@@ -1,0 +1,73 @@
+/** Shows the audit log: who did what to which object, and with which result. */
+import { useNewestRows } from '../data/newest-rows.js'
+import { html } from '../html.js'
+import { Ago, Badge, Command } from '../widgets/basics.js'
+import { LiveTable } from '../widgets/live-table.js'
+import { table } from '../widgets/table.js'
+
+/**
+ * @typedef {Record<'Time' | 'User' | 'From' | 'Action' | 'Object' | 'Result', string> & { Command?: string, Reason?: string }} Entry
+ * @typedef {Entry & { ID: string, timeMs: number }} Row
+ */
+
+/** @type {Record<string, string>} */
+const TONES = { ok: 'running', denied: 'failed', failed: 'waiting' }
+
+let count = 0
+
+export function AuditLog() {
+  const live = useNewestRows('', formatRequest, toRow)
+  return html`
+    <${LiveTable} ...${live} show=${showRows} />
+    <${Command} words=${['audit', '--follow']} />`
+}
+
+/** @param {Row | undefined} newest */
+function formatRequest(newest) {
+  const since = newest ? ((newest.timeMs + 1) / 1_000).toFixed(3) : ''
+  return `GET /tsswarm/v1/audit?follow=1&since=${since}`
+}
+
+/**
+ * A line with a warning says that the entries of a node are missing.
+ * @param {Entry | { Warning: string }} line
+ * @returns {Row}
+ */
+function toRow(line) {
+  const ID = String(count++)
+  if (!('Warning' in line)) return { ...line, ID, timeMs: Date.parse(line.Time) }
+  const blank = { Time: '', User: '', From: '', Action: '', Object: '' }
+  return { ...blank, ID, timeMs: Date.now(), Result: 'failed', Reason: line.Warning }
+}
+
+/** @param {Row[]} rows */
+function showRows(rows) {
+  return table({
+    label: 'Entries',
+    rows,
+    hasFilter: true,
+    columns: [
+      { title: 'User', width: 12, value: ({ User }) => User },
+      {
+        title: 'Result',
+        width: 10,
+        value: ({ Result }) => Result,
+        show: ({ Result }) => html`<${Badge} tone=${TONES[Result]} word=${Result} />`,
+      },
+      { title: 'Object', width: 18, value: (row) => row.Object },
+      {
+        title: 'Action',
+        value: ({ Action }) => Action,
+        show: (row) =>
+          html`<code>${row.Action} ${row.Command}</code><p class="muted">${row.Reason}</p>`,
+      },
+      { title: 'From', width: 15, value: ({ From }) => From },
+      {
+        title: 'Time',
+        width: 11,
+        value: ({ timeMs }) => timeMs,
+        show: ({ timeMs }) => html`<${Ago} ms=${timeMs} />`,
+      },
+    ],
+  })
+}
