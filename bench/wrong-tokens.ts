@@ -3,6 +3,7 @@
  * It starts one manager, and alternates between no load, wrong tokens on open connections, and a
  * new TLS connection for each wrong token. Run it with `node bench/wrong-tokens.ts`.
  */
+import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { Agent, get } from 'node:https'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -12,11 +13,16 @@ import { asJson } from '../test/e2e/cluster.ts'
 import { ProcessCluster } from '../test/e2e/process-cluster.ts'
 
 const RATE = 1_000
-const ROUND_MS = 4_000
-const ROUNDS = 3
+const ROUNDS = 2
+const LOADS: Readonly<Record<string, Load>> = {
+  'no load': { count: 0, keepAlive: true },
+  'open connections': { count: 3_000, keepAlive: true },
+  'new connections': { count: 200, keepAlive: false },
+}
 /** Linux counts the processor time of a process in steps of this many milliseconds. */
 const TICK_MS = 10
 
+type Load = { readonly count: number; readonly keepAlive: boolean }
 type Target = { readonly url: string; readonly ca: string; readonly token: string }
 
 function ask({ url, ca, token }: Target, agent: Agent): Promise<number> {
@@ -28,19 +34,19 @@ function ask({ url, ca, token }: Target, agent: Agent): Promise<number> {
   })
 }
 
-/** Sends wrong tokens for one round, and returns how many were refused in this time. */
-async function flood(target: Target, keepAlive: boolean): Promise<number> {
-  const agent = new Agent({ keepAlive, maxSockets: 32 })
+/** Sends wrong tokens at the rate, as far as the machine allows, until all of them are refused. */
+async function flood(target: Target, { count, keepAlive }: Load): Promise<void> {
+  const agent = new Agent({ keepAlive, maxSockets: 16 })
   const startMs = performance.now()
-  let [sent, refused] = [0, 0]
-  while (performance.now() - startMs < ROUND_MS) {
-    for (; sent < ((performance.now() - startMs) * RATE) / 1_000; sent++)
-      void ask(target, agent).then((status) => {
-        if (status === 401) refused += 1
-      })
+  const replies: Promise<number>[] = []
+  while (replies.length < count) {
+    const due = Math.min(count, ((performance.now() - startMs) * RATE) / 1_000)
+    while (replies.length < due) replies.push(ask(target, agent))
     await delay(5)
   }
-  return refused
+  if ((await Promise.all(replies)).some((status) => status !== 401))
+    throw new Error('a wrong token did not get the status 401')
+  agent.destroy()
 }
 
 function readCpuMs(pid: number): number {
@@ -48,36 +54,32 @@ function readCpuMs(pid: number): number {
   return (Number(fields[11]) + Number(fields[12])) * TICK_MS
 }
 
-async function measure(
-  valid: Target,
-  pid: number,
-  keepAlive: boolean | undefined,
-): Promise<string> {
+async function measure(valid: Target, pid: number, load: Load): Promise<string> {
   const target = { ...valid, token: `${valid.token.slice(0, -48)}${'0'.repeat(48)}` }
-  const worker =
-    keepAlive === undefined
-      ? undefined
-      : new Worker(import.meta.filename, { workerData: { target, keepAlive } })
-  const ended = worker
-    ? new Promise<number>((end) => worker.once('message', end))
-    : delay(ROUND_MS, 0)
-  let refused: number | undefined
-  void ended.then((count) => {
-    refused = count
+  const worker = new Worker(import.meta.filename, { workerData: { target, load } })
+  await once(worker, 'message')
+  const [agent, startMs, cpuMs] = [
+    new Agent({ keepAlive: true }),
+    performance.now(),
+    readCpuMs(pid),
+  ]
+  let isOver = false
+  worker.once('exit', () => {
+    isOver = true
   })
-  const [agent, cpuMs] = [new Agent({ keepAlive: true }), readCpuMs(pid)]
   const times: number[] = []
-  while (refused === undefined) {
-    const startMs = performance.now()
+  while (!isOver || times.length < 10) {
+    const askedMs = performance.now()
     if ((await ask(valid, agent)) !== 200) throw new Error('the valid token was refused')
-    times.push(performance.now() - startMs)
-    await delay(50)
+    times.push(performance.now() - askedMs)
+    await delay(200)
   }
-  await worker?.terminate()
   agent.destroy()
-  const median = times.sort((a, b) => a - b)[times.length >> 1] ?? 0
-  const perSecond = (value: number): string => ((value * 1_000) / ROUND_MS).toFixed(0)
-  return `${perSecond(refused)} refused/s, ${perSecond(readCpuMs(pid) - cpuMs)} ms CPU/s, valid requests take ${median.toFixed(1)} ms`
+  const median = `valid requests take ${times.sort((a, b) => a - b)[times.length >> 1]?.toFixed(1)} ms`
+  if (load.count === 0) return median
+  const rate = (load.count * 1_000) / (performance.now() - startMs)
+  const costMs = (readCpuMs(pid) - cpuMs) / load.count
+  return `${median}, ${rate.toFixed(0)} refusals/s, ${costMs.toFixed(2)} ms of CPU for each`
 }
 
 async function main(): Promise<void> {
@@ -93,14 +95,16 @@ async function main(): Promise<void> {
       ...{ ca: String(created['CACertificate']), token: String(created['Token']) },
     }
     await waitFor('HTTPS', 30_000, async () => (await ask(valid, new Agent())) === 200 || undefined)
-    const loads = { 'no load': undefined, 'open connections': true, 'new connections': false }
     for (let round = 0; round < ROUNDS; round++)
-      for (const [name, keepAlive] of Object.entries(loads))
-        console.log(`${name}: ${await measure(valid, host.pid, keepAlive)}`)
+      for (const [name, load] of Object.entries(LOADS))
+        console.log(`${name}: ${await measure(valid, host.pid, load)}`)
   } finally {
     cluster.close()
   }
 }
 
 if (isMainThread) await main()
-else parentPort?.postMessage(await flood(workerData.target, workerData.keepAlive))
+else {
+  parentPort?.postMessage('ready')
+  await flood(workerData.target, workerData.load)
+}

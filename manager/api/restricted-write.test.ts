@@ -180,7 +180,12 @@ describe('a deploy token', () => {
     expect(own.text).toContain('shop_web.1')
     expect(own.text).not.toContain('blog')
     const blog = String(member(await world.succeed('GET /services/blog_web'), 'ID'))
-    for (const path of ['/tasks', '/containers/json?all=1', '/tsswarm/v1/reservations'])
+    for (const path of [
+      '/tasks',
+      '/containers/json?all=1',
+      '/tsswarm/v1/reservations',
+      '/tsswarm/v1/overview',
+    ])
       expect((await shop(`GET ${path}`)).text).not.toMatch(new RegExp(`blog|${blog}`))
     expect((await shop('GET /tsswarm/v1/metrics')).status).toBe(403)
     expect((await shop('POST /tsswarm/v1/examine')).status).toBe(403)
@@ -258,7 +263,7 @@ test.each(['view', 'operator'])(
 
     for (const path of [
       ...['/swarm', '/info', '/nodes', '/services', '/tasks', '/secrets', '/secrets/blog_key'],
-      ...['/tsswarm/v1/stacks/blog', '/tsswarm/v1/stacks/blog/file'],
+      ...['/tsswarm/v1/stacks/blog', '/tsswarm/v1/stacks/blog/file', '/tsswarm/v1/overview'],
     ]) {
       const { status, text } = await ask(`GET ${path}`)
       expect([path, status, hidden.filter((each) => text.includes(each))]).toEqual([path, 200, []])

@@ -49,10 +49,12 @@ export function newAttempt(
 
 export class Auditor {
   readonly #api: Api
+  readonly #hostname: string
   readonly #denials = new Map<string, Denials>()
 
   constructor(api: Api) {
     this.#api = api
+    this.#hostname = api.backend.local().hostname
   }
 
   /** Notes the name of the request's object, before the request can remove the object. */
@@ -83,7 +85,7 @@ export class Auditor {
     if (skipped === undefined) return
     this.#api.audit.append({
       Time: new Date(this.#api.wallMs()).toISOString(),
-      Node: this.#api.backend.local().hostname,
+      Node: this.#hostname,
       ...{ User: caller.name, Role: caller.role, TokenID: caller === NOBODY ? '' : caller.tokenId },
       From: findOrigin(request),
       Action: route === undefined ? `${request.method}` : `${route.method} ${route.path}`,

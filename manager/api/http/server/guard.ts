@@ -101,10 +101,9 @@ export class Guard {
         this.#held.delete(connection)
         connection.destroy()
       }
-      authenticate(this.#api, request).then(
-        (now) => isEqual(rightsOf(now), rightsOf(caller)) || end(),
-        end,
-      )
+      authenticate(this.#api, request).then((now) => {
+        if (!isEqual(rightsOf(now), rightsOf(caller))) end()
+      }, end)
     }
   }
 
