@@ -1,7 +1,7 @@
 /**
  * `tsswarm stack deploy`: converts the Compose project to networks, secrets, configs and services,
- * builds its images, pins them to their digests, and sends everything in one request. Then it waits until all
- * services run as desired.
+ * builds its images, pins them to their digests, and sends everything in one request. Then it
+ * waits until all services run as desired.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import {
@@ -139,8 +139,8 @@ async function pinServices(
 }
 
 /**
- * Returns the spec with the image's digest, platforms and label. If the Compose file names a platform, it
- * is kept.
+ * Returns the spec with the image's digest, platforms and label. If the Compose file names a
+ * platform, it is kept.
  */
 function withPin(spec: Json, pinned: Json): Json {
   const labels = { ...objectAt(spec, 'Labels'), ...objectAt(pinned, 'Labels') }

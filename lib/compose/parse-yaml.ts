@@ -80,7 +80,7 @@ export function parseYaml(text: string, file: string, budget: Budget): readonly 
   }
 }
 
-/** Writes plain data as YAML. Words such as `yes` get quotes, because YAML 1.1 reads them as booleans. */
+/** Writes data as YAML. Words such as `yes` get quotes, because they are booleans in YAML 1.1. */
 export function formatYaml(value: unknown): string {
   return stringify(value, { compat: 'yaml-1.1', lineWidth: 0 })
 }
