@@ -52,7 +52,7 @@ describe('run', () => {
   })
 
   const VALUES: Readonly<Record<string, string>> = {
-    ...{ restart: 'always', pid: 'host', ipc: 'host', 'storage-opt': 'size=1g' },
+    ...{ restart: 'always', pid: 'host', ipc: 'host', uts: 'host', 'storage-opt': 'size=1g' },
     ...{ ulimit: 'nofile=1', mount: 'target=/a', 'security-opt': 'no-new-privileges' },
   }
   /** These flags are not a part of the request's body, or they need a file. */

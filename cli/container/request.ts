@@ -20,6 +20,7 @@ type Field = readonly [flag: string, name: string, parse?: Parse]
 
 const CONFIG_VALUES: readonly Field[] = [
   ['hostname', 'Hostname'],
+  ['domainname', 'Domainname'],
   ['user', 'User'],
   ['workdir', 'WorkingDir'],
   ['entrypoint', 'Entrypoint', (text) => [text]],
@@ -45,6 +46,7 @@ const HOST_VALUES: readonly Field[] = [
   ['gpus', 'DeviceRequests', parseGpus],
   ['pid', 'PidMode'],
   ['ipc', 'IpcMode'],
+  ['uts', 'UTSMode'],
 ]
 const HOST_LISTS: readonly Field[] = [
   ['group-add', 'GroupAdd'],
@@ -58,6 +60,7 @@ const HOST_LISTS: readonly Field[] = [
   ['volumes-from', 'VolumesFrom'],
   ['ulimit', 'Ulimits', parseUlimit],
   ['device', 'Devices', parseDevice],
+  ['device-cgroup-rule', 'DeviceCgroupRules'],
   ['cap-add', 'CapAdd'],
   ['cap-drop', 'CapDrop'],
   ['security-opt', 'SecurityOpt', withSeccompProfile],
@@ -152,10 +155,10 @@ function readEndpoints(flags: Flags, networks: readonly string[]): JsonObject {
   const [first, ...others] = networks
   const settings = withoutEmpty({
     Aliases: flags.list('network-alias'),
-    IPAMConfig: compact({ IPv4Address: flags.text('ip') }),
+    IPAMConfig: compact({ IPv4Address: flags.text('ip'), IPv6Address: flags.text('ip6') }),
   })
   if (Object.keys(settings).length === 0 && others.length === 0) return {}
-  if (first === undefined) throw usageError('--network-alias and --ip need --network')
+  if (first === undefined) throw usageError('--network-alias, --ip6 and --ip need --network')
   return Object.fromEntries([[first, settings], ...others.map((name) => [name, {}])])
 }
 
