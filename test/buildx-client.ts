@@ -55,7 +55,7 @@ export class BuildxClient {
   readonly control: Client<typeof controlService>
   /** The paths of the files whose contents the node has asked for. */
   readonly sent: string[] = []
-  /** The first excluded pattern of each request for files. */
+  /** The excluded patterns of each request for files. */
   readonly excluded: Set<string> = new Set()
   readonly #socket: string
   readonly #gateway: Client<typeof lLBBridgeService>
@@ -65,7 +65,7 @@ export class BuildxClient {
   constructor(socket: string) {
     this.#socket = socket
     // grpc-js can only connect to an address, so a second socket leads to the upgraded connection.
-    const relay = createServer(async (near) => link(near, await this.#upgrade('/grpc', {})))
+    const relay = createServer(async (near) => link(near, await this.upgrade('/grpc', {})))
     relay.listen(`${socket}.grpc`)
     const channel = newChannel(`unix:${socket}.grpc`, { credentials: { kind: 'insecure' } })
     this.control = newClient(channel, controlService)
@@ -86,7 +86,7 @@ export class BuildxClient {
     const [, definition, , { exporterResponse }] = await Promise.all([
       follow(),
       this.#solve(ref, build),
-      this.#offer(session, build),
+      this.offer(session, build),
       this.control.solve({ ...emptySolveRequest, ref, session, ...build.request }),
     ])
     return { results: exporterResponse, definition, statuses }
@@ -107,7 +107,12 @@ export class BuildxClient {
     }
   }
 
-  async #offer(id: string, { folders, secrets = {}, isSessionInCall }: BuildxBuild): Promise<void> {
+  /** Opens a session. `headers` are added to its request. */
+  async offer(
+    id: string,
+    { folders, secrets = {}, isSessionInCall }: BuildxBuild,
+    headers: Readonly<Record<string, string>> = {},
+  ): Promise<void> {
     const { server, inject } = newInjectedServer()
     this.#closers.push(server.destroy)
     const diffCopy = (stream: BidiStream<Packet, Packet>, call: CallContext): Promise<void> =>
@@ -127,7 +132,7 @@ export class BuildxClient {
     inject(
       isSessionInCall === true
         ? toConnection(this.control.session({ metadata }))
-        : await this.#upgrade('/session', metadata),
+        : await this.upgrade('/session', { ...metadata, ...headers }),
     )
   }
 
@@ -151,7 +156,8 @@ export class BuildxClient {
     }
   }
 
-  async #upgrade(path: string, given: Readonly<Record<string, string>>): Promise<Duplex> {
+  /** Opens a connection for gRPC. */
+  async upgrade(path: string, given: Readonly<Record<string, string>>): Promise<Duplex> {
     const headers = { ...given, connection: 'Upgrade', upgrade: 'h2c' }
     const asking = request({ socketPath: this.#socket, method: 'POST', path, headers }).end()
     const [, connection, head] = await once(asking, 'upgrade')

@@ -39,7 +39,7 @@ export type NamedContext =
   | { readonly kind: 'image'; readonly reference: string }
   | { readonly kind: 'folder'; readonly folder: ClientFolder }
 
-/** What only the docker plugin buildx can give to a build. */
+/** What only buildx and other clients of BuildKit can give to a build. */
 export type BuildxInputs = {
   /** The folder with the Dockerfile. Undefined if the Dockerfile is a part of the context. */
   readonly dockerfileFolder: ClientFolder | undefined

@@ -10,6 +10,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Host, waitFor } from '../../deploy/quickstart/cluster.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
+import { makeNewerTree } from './newer-tree.ts'
 
 const WAIT_MS = 30_000
 const SERVE = ['httpd', '-f', '-p', '80', '-h']
@@ -167,21 +168,31 @@ test('published ports, volumes and the network of another container', async () =
   expect(await must(manager, 'volume', 'ls', '-q')).toBe('')
 })
 
-test('containers survive the daemon, and their policies a power cut', async () => {
+test('containers survive the daemon and its upgrade, and their policies a power cut', async () => {
   const sleep = [IMAGE, 'sleep', '1000']
   await must(worker, 'run', '-d', '--name', 'kept', ...sleep)
   await must(worker, 'run', '-d', '--name', 'always', '--restart', 'always', ...sleep)
   await must(worker, 'run', '-d', '--name', 'stopped', '--restart', 'unless-stopped', ...sleep)
   await must(worker, 'stop', '-t', '0', 'stopped')
-  const pid = await inspect(worker, 'kept', '{{.State.Pid}}')
+  await must(worker, 'run', '-d', '--name', 'unless', '--restart', 'unless-stopped', ...sleep)
+  const look = (): Promise<string> =>
+    must(worker, 'inspect', '-f', '{{.State.Pid}} {{.RestartCount}}', 'kept', 'always', 'stopped')
+  const before = await look()
+  const newer = makeNewerTree(join(folder, 'newer'))
 
-  await cluster.end(worker, 'SIGKILL')
-  await cluster.start(worker)
-  expect(await inspect(worker, 'kept', '{{.State.Pid}}')).toBe(pid)
+  for (const [signal, program] of [
+    ['SIGKILL', undefined],
+    ['SIGTERM', newer],
+  ] as const) {
+    await cluster.end(worker, signal)
+    await cluster.start(worker, program)
+    expect(await look()).toBe(before)
+  }
 
   cluster.cutPower(worker)
-  await cluster.start(worker)
+  await cluster.start(worker, newer)
   await untilState(worker, 'always', 'running')
+  await untilState(worker, 'unless', 'running')
   expect(await inspect(worker, 'kept', '{{.State.Status}}')).toBe('exited')
   expect(await inspect(worker, 'stopped', '{{.State.Status}}')).toBe('exited')
 })
@@ -210,6 +221,23 @@ test('containers on a network of the node find each other by name', async () => 
   await must(worker, 'network', 'rm', 'app')
 })
 
+test('a container on a macvlan network is a machine of the local network', async () => {
+  const prefix = worker.address.replace(/\d+$/, '')
+  const options = ['--subnet', `${prefix}0/24`, '--ip-range', `${prefix}64/27`, '-o', 'parent=eth0']
+  await must(worker, 'network', 'create', '-d', 'macvlan', ...options, 'lan')
+  await must(worker, 'run', '-d', '--name', 'near', '--network', 'lan', IMAGE, ...SERVE, '/etc')
+  const hostname = (await inspect(worker, 'near', '{{.Id}}')).slice(0, 12)
+
+  await expect
+    .poll(() => fetchAt(manager, `http://${prefix}64/hostname`), { timeout: WAIT_MS })
+    .toBe(hostname)
+  const ask = ['wget', '-qO-', 'http://near/hostname']
+  expect(await must(worker, 'run', '--rm', '--network', 'lan', IMAGE, ...ask)).toBe(hostname)
+  expect((await docker(worker, ['network', 'disconnect', 'lan', 'near'])).err).toContain('stop it')
+  await must(worker, 'rm', '-f', 'near')
+  await must(worker, 'network', 'rm', 'lan')
+})
+
 test('containers on an attachable network of the swarm reach services and are reached', async () => {
   await must(manager, 'network', 'create', '-d', 'overlay', '--attachable', 'shop')
   await must(manager, 'network', 'create', '-d', 'overlay', 'closed')
@@ -235,14 +263,14 @@ test('containers on an attachable network of the swarm reach services and are re
   await must(manager, 'network', 'rm', 'closed')
 })
 
-test('docker-compose starts, scales, changes and removes a project', async () => {
+test('docker-compose builds, starts, scales, changes and removes a project', async () => {
   const project = mkdtempSync(join(tmpdir(), 'compose-'))
   const file = join(project, 'docker-compose.yml')
   const command = SERVE.join(' ')
   const text = `version: "3.7"
 services:
   db: {image: "${IMAGE}", command: ${command} /etc, restart: always, environment: {A: "1"}, volumes: ["data:/data"]}
-  web: {image: "${IMAGE}", command: ${command} /etc, depends_on: [db], ports: ["80"]}
+  web: {build: ., depends_on: [db], ports: ["80"]}
 volumes: {data: {}}
 `
   const compose = (...args: readonly string[]): Promise<string> =>
@@ -259,11 +287,16 @@ volumes: {data: {}}
       )
     })
   writeFileSync(file, text)
+  const dockerfile = `FROM ${IMAGE}\nCMD echo ready; exec ${command} /etc`
+  writeFileSync(join(project, 'Dockerfile'), dockerfile)
   await compose('up', '-d', '--scale', 'web=2')
   const before = await compose('ps', '-q', 'web')
   expect(before.split('\n')).toHaveLength(2)
   const db = (await compose('ps', '-q', 'db')).slice(0, 12)
   expect(await compose('exec', '-T', 'web', 'wget', '-qO-', 'http://db/hostname')).toBe(db)
+  const port = (await compose('port', 'web', '80')).replace(/.*:/s, '')
+  expect(await fetchAt(manager, `http://127.0.0.1:${port}/group`)).toContain('root:x:0:')
+  expect(await compose('logs', '--no-color', 'web')).toContain('| ready')
   writeFileSync(file, text.replace('A: "1"', 'A: "2"'))
   await compose('up', '-d', '--scale', 'web=2')
   expect(await compose('ps', '-q', 'web')).toBe(before)

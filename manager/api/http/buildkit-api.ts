@@ -7,10 +7,17 @@ import type { Duplex } from 'node:stream'
 /** The header in which buildx sends the ID of a session. */
 export const SESSION_HEADER = 'x-docker-expose-session-uuid'
 
-/** Each method resolves when the connection has closed. */
 export interface BuildKitApi {
-  /** Serves a connection on which the client requests builds. */
+  /** Serves a connection on which the client requests builds, until it closes. */
   serveControl(connection: Duplex): Promise<void>
-  /** Serves a connection on which the client offers its files, secrets and credentials. */
+  /** The same for a connection on which the client offers its files, secrets and credentials. */
   serveSession(id: string, connection: Duplex): Promise<void>
+  getSession(id: string, signal: AbortSignal): Promise<ClientSession>
+}
+
+/** What a client offers to its builds, apart from files. */
+export interface ClientSession {
+  findSecret(id: string, signal: AbortSignal): Promise<Uint8Array | undefined>
+  /** Returns the credentials for an image, in the format of the HTTP header X-Registry-Auth. */
+  findAuth(image: string, signal: AbortSignal): Promise<string>
 }

@@ -239,8 +239,9 @@ describe('logs', () => {
       tail: 10,
       sinceMs: 1_700_000_000_500,
     })
-    const container = await client.ask('GET /containers/t1/logs?stdout=1&details=1')
+    const container = await client.ask('GET /containers/t1/logs?stdout=1&details=1&tail=-1')
     expect(framesOf(container)).toEqual([[1, ' one\n']])
+    expect(client.backend.logsRequest).toMatchObject({ tail: -1 })
   })
 
   test('have what the options of the log driver choose among their details', async () => {

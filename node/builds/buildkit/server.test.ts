@@ -2,8 +2,12 @@
 import { lstatSync, mkdtempSync, readdirSync, readFileSync, readlinkSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { buffer } from 'node:stream/consumers'
+import { finished } from 'node:stream/promises'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import { packContext } from '../../../cli/build/pack-context.ts'
 import { silentLog } from '../../../lib/log.ts'
+import { SESSION_HEADER } from '../../../manager/api/http/buildkit-api.ts'
 import { newApi } from '../../../manager/api/http/server/server.ts'
 import { emptyPruneRequest } from '../../../proto/gen/buildkit/control.ts'
 import { TestBackend } from '../../../test/backend.ts'
@@ -29,6 +33,7 @@ beforeEach(async () => {
   builder = await openTestBuilder(folder, (id) => onRun(id))
   const backend = new TestBackend()
   backend.builds.openBuildKit = () => builder.builds.openBuildKit()
+  backend.build = (...call) => builder.builds.build(...call)
   api = newApi({ backend, log: silentLog })
   const path = join(folder, 'api.sock')
   await api.listen({ kind: 'unix', path })
@@ -152,6 +157,22 @@ test("base images are pulled with the client's credentials", async () => {
   expect(JSON.parse(auth)).toEqual({ username: 'registry-1.docker.io', password: 'word' })
 })
 
+test('dockerode sends an archive, and offers its credentials in a session', async () => {
+  await client.offer('s1', { folders: {} }, { 'transfer-encoding': 'chunked' })
+  const payload = packContext(mkdtempSync(join(folder, 'empty-')), {
+    dockerfile: 'D',
+    extra: { name: 'D', text: 'FROM private' },
+  })
+  const headers = { 'content-type': 'application/x-tar' }
+  const url = '/build?version=2&session=s1&dockerfile=D'
+  const reply = await api.inject({ method: 'POST', url, headers, payload: await buffer(payload) })
+
+  expect(reply.body).toContain('No such image: private')
+  expect(
+    Buffer.from(builder.images.pulls[0]?.registryAuth ?? '', 'base64url').toString(),
+  ).toContain('word')
+})
+
 test('the options of buildx reach the containers and the image', async () => {
   let hostConfig = ''
   onRun = () => {
@@ -182,6 +203,12 @@ test.each<[string, Partial<BuildxBuild>]>([
   ['Cannot locate specified Dockerfile: B', { options: { filename: 'B' } }],
 ])('a build fails with "%s"', async (reason, options) => {
   await expect(build('FROM base', [], options)).rejects.toThrow(reason)
+})
+
+test.each(['/grpc', '/session'])('the node closes %s when the client has ended', async (path) => {
+  const connection = await client.upgrade(path, { [SESSION_HEADER]: 's1' })
+
+  await expect(finished(connection.resume().end())).resolves.toBeUndefined()
 })
 
 test('the node describes its platform, and refuses a filter for the cache', async () => {

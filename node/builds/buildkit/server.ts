@@ -31,6 +31,14 @@ const CAPABILITIES = [
   ...['solve.base', 'return', 'returnmap', 'proto.refarray', 'reference.output', 'importcaches'],
   ...['frontend.inputs', 'gateway.solve.evaluate', 'gateway.evaluate'],
 ].map((id) => ({ id, enabled: true }))
+/**
+ * If the context is an address, buildx first looks for a policy file in it, with a request in LLB.
+ * It needs these features to send that request, and builds without a policy if nothing is found.
+ */
+const LLB_CAPABILITIES = [
+  ...['file.base', 'source.http', 'source.git', 'source.git.fullurl', 'source.git.subdir'],
+  ...['constraints', 'platform', 'meta.description'],
+].map((id) => ({ id, enabled: true }))
 /** buildx reads the address for `--add-host NAME:host-gateway` from this label. */
 const GATEWAY_LABEL = 'org.mobyproject.buildkit.worker.moby.host-gateway-ip'
 
@@ -64,6 +72,8 @@ export class BuildKitServer implements BuildKitApi {
   serveControl(connection: Duplex): Promise<void> {
     return new Promise((resolve) => {
       connection.once('close', resolve)
+      // The HTTP server keeps a connection open when the client has only ended its own side.
+      connection.allowHalfOpen = false
       this.#grpc.inject(connection)
     })
   }
@@ -72,6 +82,10 @@ export class BuildKitServer implements BuildKitApi {
   serveSession(id: string, connection: Duplex): Promise<void> {
     const session = new Session(connection)
     return this.#sessions.offer(id, session, () => session.closed)
+  }
+
+  getSession(id: string, signal: AbortSignal): Promise<Session> {
+    return this.#sessions.get(id, signal)
   }
 
   #newControl(): Handlers<typeof controlService> {
@@ -107,8 +121,10 @@ export class BuildKitServer implements BuildKitApi {
     const getJob = ({ findMetadata, signal }: CallContext): Promise<Job> =>
       this.#jobs.get(findMetadata('buildkit-controlapi-buildid') ?? '', signal)
     return {
-      ping: async () => ({ capabilities: CAPABILITIES }),
+      ping: async () => ({ capabilities: CAPABILITIES, llbCapabilities: LLB_CAPABILITIES }),
       solve: async (request, call) => {
+        if (request.frontend === '')
+          throw new SwarmError('not-found', 'Dockerfile not found: this node cannot build LLB')
         const id = await (await getJob(call)).build(request, call.signal)
         return { result: { ref: { id, definition: newDefinition(id) } } }
       },

@@ -5,6 +5,7 @@
 import type { Duplex } from 'node:stream'
 import { SwarmError } from '../../../lib/errors.ts'
 import { parseReference } from '../../../lib/image-reference.ts'
+import type { ClientSession } from '../../../manager/api/http/buildkit-api.ts'
 import type { WantedFiles } from '../../../manager/api/local-builds.ts'
 import { authService, fileSyncService } from '../../../proto/gen/buildkit/filesync.ts'
 import { secretsService } from '../../../proto/gen/buildkit/secrets.ts'
@@ -14,7 +15,7 @@ import { type Metadata, ReverseChannel } from './reverse-channel.ts'
 
 const HUB_HOST = 'registry-1.docker.io'
 
-export class Session {
+export class Session implements ClientSession {
   readonly #channel: ReverseChannel
 
   constructor(connection: Duplex) {
@@ -57,7 +58,6 @@ export class Session {
     return found?.data
   }
 
-  /** Returns the credentials for an image, in the format of the HTTP header X-Registry-Auth. */
   async findAuth(image: string, signal: AbortSignal): Promise<string> {
     const { registry } = parseReference(image)
     const host = registry === 'docker.io' ? HUB_HOST : registry

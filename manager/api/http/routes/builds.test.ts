@@ -106,7 +106,7 @@ test('all parameters reach the builder', async () => {
 
 test.each([
   ['squash=1', 501, 'squash'],
-  ['version=2', 501, 'BuildKit'],
+  ['version=2&remote=client-session', 501, 'BuildKit'],
   ['remote=git://x/y', 501, 'remote'],
   ['memory=much', 400, 'memory'],
   ['buildargs=[]', 400, 'buildargs'],

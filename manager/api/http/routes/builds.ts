@@ -43,7 +43,9 @@ const TEXTS: Readonly<Record<string, string>> = {
  * Parameters of `docker build` that are refused. They need BuildKit, or Docker supports them only
  * as an experiment.
  */
-const REFUSED = ['squash', 'outputs', 'session']
+const REFUSED = ['squash', 'outputs']
+/** The values of `remote` with which docker 20.10 sends a context to BuildKit. */
+const OLD_BUILDKIT_CONTEXTS = ['client-session', 'upload-request']
 const NOTHING = ['', '0', 'false', '[]', 'null']
 const SHORT_ID_LENGTH = 12
 /** A quiet build keeps only the end of its output, which it sends if the build fails. */
@@ -67,9 +69,9 @@ export const buildTakeovers: readonly TakeoverRoute[] = [
  * sent as a line of the output.
  */
 async function build(api: Api, ask: Ask): Promise<Answer> {
-  const request = readRequest(ask)
-  const isQuiet = isSet(ask.query, 'q')
   const leaving = new AbortController()
+  const request = await withBuildKit(api, ask, readRequest(ask), leaving.signal)
+  const isQuiet = isSet(ask.query, 'q')
   const lines = new LineQueue()
   leaving.signal.addEventListener('abort', () => lines.close(), { once: true })
   const reports = new Map<string, PullReport>()
@@ -137,6 +139,30 @@ async function prune({ backend, wallMs }: Api, { query }: Ask): Promise<Answer> 
     CachesDeleted: removed.map(({ image }) => image.id),
     SpaceReclaimed: removed.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
   })
+}
+
+/**
+ * Libraries such as dockerode ask for BuildKit with `version=2`. They send the context as an archive
+ * as usual, and offer their credentials and secrets in a session.
+ */
+async function withBuildKit(
+  api: Api,
+  { query }: Ask,
+  request: BuildRequest,
+  signal: AbortSignal,
+): Promise<BuildRequest> {
+  if (query.get('version') !== '2') return request
+  const id = query.get('session') ?? ''
+  const session = id === '' ? undefined : await (await openBuildKit(api)).getSession(id, signal)
+  return {
+    ...request,
+    findAuth: async (image) =>
+      (await request.findAuth(image)) || ((await session?.findAuth(image, signal)) ?? ''),
+    buildx: {
+      ...{ dockerfileFolder: undefined, contexts: new Map() },
+      findSecret: async (name) => session?.findSecret(name, signal),
+    },
+  }
 }
 
 async function takeControl(api: Api): Promise<Takeover> {
@@ -266,12 +292,12 @@ function readRequest({ query, headers, body }: Ask): BuildRequest {
   const refused = REFUSED.find((name) => !NOTHING.includes(query.get(name) ?? ''))
   if (refused !== undefined)
     throw new SwarmError('unimplemented', `${refused} is not supported by this builder`)
-  if (query.get('version') === '2')
+  const remote = query.get('remote') ?? ''
+  if (OLD_BUILDKIT_CONTEXTS.includes(remote))
     throw new SwarmError(
       'unimplemented',
-      'version: this way to use BuildKit is not supported: install buildx, or set DOCKER_BUILDKIT=0',
+      'this docker command uses BuildKit in an old way: install buildx, or set DOCKER_BUILDKIT=0',
     )
-  const remote = query.get('remote') ?? ''
   if (remote !== '' && !/^https?:\/\//.test(remote))
     throw new SwarmError(
       'unimplemented',

@@ -67,7 +67,7 @@ function showLogs(api: Api, ask: Ask, { tasks, serviceId, ownerId, hasTerminal }
     follow: isSet(query, 'follow'),
     stdout: isSet(query, 'stdout'),
     stderr: isSet(query, 'stderr'),
-    tail: parseTail(query.get('tail') ?? ''),
+    tail: parseTail(query.get('tail') ?? '', ownerId === undefined),
     sinceMs: parseTime(query.get('since') ?? '', 'since') ?? 0,
     untilMs: parseTime(query.get('until') ?? '', 'until') ?? 0,
   }
@@ -205,10 +205,11 @@ function attributesOf(task: Task): readonly [string, readonly string[]] {
   return [id, attributes.map(([name, value]) => `${encode(name)}=${encode(value)}`)]
 }
 
-function parseTail(text: string): number {
-  if (text === '' || text === 'all') return -1
+/** Returns -1 for all lines. For a container, Docker reads every invalid value in this way. */
+function parseTail(text: string, isOfContainer: boolean): number {
   const lines = Number(text)
   if (/^\d+$/.test(text) && Number.isSafeInteger(lines)) return lines
+  if (text === '' || text === 'all' || isOfContainer) return -1
   throw refusal('tail value must be a positive integer or "all"')
 }
 

@@ -16,6 +16,8 @@ import type { Api, Takeover, TakeoverRoute } from '../route.ts'
 import type { Guard } from './guard.ts'
 
 const BODY_BYTES_MAX = 65_536
+/** An empty body with the transfer encoding `chunked`. */
+const NO_CHUNKS = Buffer.from('0\r\n\r\n')
 const BODY_MS = 10_000
 /**
  * How often to check whether the client is still there, in milliseconds. This finds clients that
@@ -165,9 +167,14 @@ async function readBody(
   head: Buffer,
   headers: IncomingMessage['headers'],
 ): Promise<Buffer> {
-  if (headers['transfer-encoding'] !== undefined)
-    throw new SwarmError('invalid-argument', 'a request for a connection must say its length')
-  const length = Number(headers['content-length'] ?? 0)
+  // The library dockerode opens the session of a build with an empty body in chunks.
+  const isChunked = headers['transfer-encoding'] !== undefined
+  const unsized = new SwarmError(
+    'invalid-argument',
+    'a request for a connection must say its length',
+  )
+  if (isChunked && headers.upgrade !== 'h2c') throw unsized
+  const length = isChunked ? NO_CHUNKS.length : Number(headers['content-length'] ?? 0)
   if (!Number.isSafeInteger(length) || length < 0 || length > BODY_BYTES_MAX)
     throw new SwarmError('invalid-argument', `the body must have at most ${BODY_BYTES_MAX} bytes`)
   let received = head
@@ -186,7 +193,8 @@ async function readBody(
     throw new SwarmError('invalid-argument', 'the body is shorter than its length')
   const rest = received.subarray(length)
   if (rest.length > 0) connection.unshift(rest)
-  return received.subarray(0, length)
+  if (isChunked && !NO_CHUNKS.equals(received.subarray(0, length))) throw unsized
+  return received.subarray(0, isChunked ? 0 : length)
 }
 
 /** Answers with an error and closes the connection. Returns the status and message of the reply. */
