@@ -362,6 +362,11 @@ export class SimRuntime {
 
   #epoch = 0
 
+  /** Whether this host has started the container of the task. */
+  wasStarted(taskId: string): boolean {
+    return this.#started.has(taskId)
+  }
+
   #after(minMs: number, spreadMs: number, run: () => void): void {
     const epoch = this.#epoch
     this.#schedule.after(minMs + this.#random.fraction() * spreadMs, () => {

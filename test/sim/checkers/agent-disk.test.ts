@@ -103,3 +103,10 @@ test('on a full disk tasks may end, but one that could start again stays', () =>
   expect([check('running', 'stop'), check('running', 'remove')]).toEqual([undefined, undefined])
   expect(check('ready', 'remove')).toContain('T9')
 })
+
+test('on a full disk, an unknown container may be removed only if it was started', () => {
+  const remove = (hasRun: boolean): string | undefined =>
+    new AgentDiskChecker().operation('n1', 'remove', T1, true, hasRun)
+
+  expect([remove(true), remove(false)]).toEqual([undefined, expect.stringContaining('T9')])
+})

@@ -45,16 +45,19 @@ export class AgentDiskChecker {
    * Checks an operation that the agent is about to run on a container. The agent must have saved
    * the reason for the operation on its disk. If the disk is full, this is impossible. The agent
    * may then stop any task without a saved reason, and remove any task that has been started.
+   * `hasRun` says whether the host has started the container. An agent that has lost its state knows
+   * this only from the container.
    */
   operation(
     nodeId: string,
     kind: OperationKind,
     task: Task,
     isDiskFull: boolean = false,
+    hasRun: boolean = false,
   ): string | undefined {
     const known = stateOf(this.#files.get(nodeId)).tasks.find((each) => each.task?.id === task.id)
-    if (isDiskFull && (kind === 'stop' || (kind === 'remove' && wasStarted(known, task))))
-      return undefined
+    const isStarted = (known === undefined && hasRun) || wasStarted(known, task)
+    if (isDiskFull && (kind === 'stop' || (kind === 'remove' && isStarted))) return undefined
     const reason =
       known === undefined ? 'its disk has no such task' : findDifference(known, kind, task)
     return reason === undefined

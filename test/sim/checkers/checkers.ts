@@ -495,7 +495,8 @@ export class Checkers {
       if (task.desiredState === 'running') this.#world.reached('fenced')
       return
     }
-    const unsaved = this.#agentDisks.operation(node.id, kind, task, node.isAgentBlocked)
+    const isStarted = node.runtime.wasStarted(task.id)
+    const unsaved = this.#agentDisks.operation(node.id, kind, task, node.isAgentBlocked, isStarted)
     if (unsaved !== undefined) this.#violation(unsaved)
     const hasRun = this.#seenRunning.get(node)?.has(task.id) === true
     const isUnhealthy = node.runtime.ailments.mayEnd(task)
