@@ -25,7 +25,7 @@ import { listNodeMethods } from '../../../../test/node-methods.ts'
 import { TokenWorld } from '../../../../test/token-world.ts'
 import { ADMIN } from '../../../model/access.ts'
 import type { ContainerStream } from '../../backend.ts'
-import { findPermission } from '../permissions.ts'
+import { findPermission, type Guarded } from '../permissions.ts'
 import { ROUTES, TAKEOVERS } from '../routes/all-routes.ts'
 import { formatForwarded } from './forwarded-caller.ts'
 import type { ServerTls } from './listen.ts'
@@ -161,7 +161,11 @@ test('every route declares its permission', () => {
 test('docs/access-table.md shows who may call each operation', async () => {
   const restore = refuseChanges()
   const rows: (readonly string[])[] = []
-  for (const route of [...ROUTES, ...UPGRADES]) {
+  const keyOf = ({ path, method }: Guarded): string => `${path} ${method}`
+  const routes = [...ROUTES, ...UPGRADES].sort(
+    (a, b) => Number(keyOf(a) > keyOf(b)) - Number(keyOf(a) < keyOf(b)),
+  )
+  for (const route of routes) {
     const { method, path } = route
     const protocol = 'take' in route ? (route.isWebSocket ? 'websocket' : 'tcp') : ''
     const upgrade = protocol === '' ? {} : { Connection: 'Upgrade', Upgrade: protocol }
