@@ -21,7 +21,6 @@ import { ask, messageOf, send } from './api.js'
 export function openShell(element, options) {
   const style = getComputedStyle(element)
   const terminal = new Terminal({
-    documentOverride: newStylingDocument(),
     screenReaderMode: options.hasScreenReader,
     fontFamily: style.fontFamily,
     fontSize: 13,
@@ -29,7 +28,7 @@ export function openShell(element, options) {
   })
   const fit = new FitAddon()
   terminal.loadAddon(fit)
-  terminal.open(element)
+  permitStyles(() => terminal.open(element))
   fit.fit()
   terminal.focus()
   terminal.attachCustomKeyEventHandler((event) => {
@@ -81,19 +80,19 @@ async function connect(terminal, { task, command }, signal) {
 }
 
 /**
- * Returns the document, except that its new elements get the page's nonce. xterm.js creates style
- * elements, which the Content-Security-Policy permits only with this nonce.
+ * Gives the page's nonce to the style elements that `work` creates, because the
+ * Content-Security-Policy refuses all others. xterm.js has no option for a nonce.
+ * @param {() => void} work
  */
-function newStylingDocument() {
+function permitStyles(work) {
   const nonce = document.querySelector('script')?.nonce
+  const create = document.createElement.bind(document)
   /** @param {string} name */
-  const createElement = (name) =>
-    Object.assign(document.createElement(name), name === 'style' ? { nonce } : {})
-  return new Proxy(document, {
-    get: (target, name) => {
-      if (name === 'createElement') return createElement
-      const member = Reflect.get(target, name)
-      return typeof member === 'function' ? member.bind(target) : member
-    },
-  })
+  const createElement = (name) => Object.assign(create(name), name === 'style' ? { nonce } : {})
+  Object.assign(document, { createElement })
+  try {
+    work()
+  } finally {
+    Reflect.deleteProperty(document, 'createElement')
+  }
 }
