@@ -1,0 +1,39 @@
+/** Starts Chromium and signs it in to the dashboard, for end-to-end tests and benchmarks. */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync } from 'node:fs'
+import { delimiter, join } from 'node:path'
+import { createInterface } from 'node:readline'
+import { type Browser, chromium } from 'playwright-core'
+
+const TSSWARM = join(import.meta.dirname, '..', 'cli', 'tsswarm')
+/** These flags keep Chromium from contacting other hosts on its own. */
+const FLAGS = [
+  ...['--disable-gpu', '--disable-quic', '--no-first-run', '--disable-sync'],
+  ...['--disable-background-networking', '--disable-component-update'],
+]
+
+export type DashboardLink = { readonly url: string; readonly close: () => void }
+
+export function launchBrowser(): Promise<Browser> {
+  const executablePath = (process.env['PATH'] ?? '')
+    .split(delimiter)
+    .map((folder) => join(folder, 'chromium'))
+    .find((path) => existsSync(path))
+  if (executablePath === undefined) throw new Error('chromium is not installed')
+  return chromium.launch({ executablePath, args: FLAGS })
+}
+
+/** Runs `tsswarm ui` for the manager with this socket, until the link is closed. */
+export async function openLink(
+  socket: string,
+  ...flags: readonly string[]
+): Promise<DashboardLink> {
+  const child = spawn(TSSWARM, ['--host', `unix://${socket}`, 'ui', '--json', ...flags], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  })
+  const lines = createInterface({ input: child.stdout })
+  const [line] = await Promise.race([once(lines, 'line'), once(lines, 'close')])
+  if (typeof line !== 'string') throw new Error('tsswarm ui has printed no link')
+  return { url: JSON.parse(line).URL, close: () => child.kill('SIGTERM') }
+}

@@ -1,0 +1,333 @@
+/**
+ * Uses the dashboard in Chromium as a person would, on a cluster with real containers. Elements are
+ * found by their roles and names, so the tests also check what a screen reader gets.
+ */
+import type { Browser, Locator, Page } from 'playwright-core'
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
+import { type DashboardLink, launchBrowser, openLink } from '../browser.ts'
+import { asJson, type Cluster, IMAGE, openCluster, serviceSpec } from './cluster.ts'
+
+const CLUSTER = 74
+const WAIT_MS = 60_000
+const FIRST_SCRIPTS_BYTES_MAX = 60_000
+const MARKUP = '<img src=x onerror=alert(1)>'
+const STOPPABLE = 'trap "exit 0" TERM; while :; do sleep 1000 & wait; done'
+const TALKER = `trap "exit 0" TERM
+printf '\\033[31mred\\033[0m ${MARKUP}\\033[2J\\n'
+i=0; while :; do i=$((i+1)); echo "tick $i"; sleep 0.5 & wait; done`
+
+let cluster: Cluster
+let browser: Browser
+let page: Page
+const links: DashboardLink[] = []
+/** Exceptions, dialogs and violations of the Content-Security-Policy in any page. */
+const incidents: string[] = []
+
+beforeAll(async () => {
+  cluster = await openCluster(CLUSTER, { hosts: 2, managers: 1 })
+  // Chromium aborts its requests when a network link appears, so it starts after the cluster.
+  browser = await launchBrowser()
+  await create({
+    ...serviceSpec({ name: 'web', replicas: 2, command: ['sh', '-c', TALKER] }),
+    Labels: { [MARKUP]: `${MARKUP}\u202e` },
+  })
+  page = await signIn()
+})
+
+afterEach(() => {
+  expect(incidents.splice(0)).toEqual([])
+})
+
+afterAll(async () => {
+  await browser?.close()
+  for (const link of links) link.close()
+  cluster?.close()
+})
+
+function create(spec: object): Promise<unknown> {
+  return cluster.call(cluster.host(1), 'POST', '/services/create', spec)
+}
+
+async function signIn(...flags: readonly string[]): Promise<Page> {
+  const link = await openLink(cluster.host(1).socket, ...flags)
+  links.push(link)
+  const opened = await browser.newPage({ viewport: { width: 1_440, height: 900 } })
+  opened.setDefaultTimeout(WAIT_MS)
+  opened.on('pageerror', (error) => incidents.push(String(error)))
+  opened.on('dialog', (dialog) => incidents.push(`dialog: ${dialog.message()}`))
+  opened.on('console', (message) => {
+    if (/Content.Security.Policy|Trusted/.test(message.text())) incidents.push(message.text())
+  })
+  await opened.goto(link.url, { waitUntil: 'commit' })
+  await opened.getByRole('heading', { name: 'Cluster' }).waitFor()
+  return opened
+}
+
+async function visit(path: string, target: Page = page): Promise<void> {
+  await target.goto(new URL(`#/${path}`, target.url()).href)
+}
+
+function button(name: string, within: Page | Locator = page): Locator {
+  return within.getByRole('button', { name, exact: true })
+}
+
+/** Presses the button of the open dialog, and waits until the action has succeeded. */
+async function confirm(name: string): Promise<void> {
+  await button(name, page.getByRole('dialog')).click()
+  await page.getByRole('dialog').waitFor({ state: 'detached' })
+}
+
+function expectText(locator: Locator, text: string | RegExp): Promise<void> {
+  return expect
+    .poll(async () => (await locator.allInnerTexts()).join('\n'), { timeout: WAIT_MS })
+    .toMatch(text)
+}
+
+test('the first view needs few scripts', async () => {
+  const sizes = await page.evaluate<number[]>(`performance.getEntriesByType('resource')
+    .filter(({ name }) => name.endsWith('.js')).map(({ encodedBodySize }) => encodedBodySize)`)
+
+  expect(Math.min(...sizes)).toBeGreaterThan(0)
+  expect(sizes.reduce((sum, size) => sum + size)).toBeLessThan(FIRST_SCRIPTS_BYTES_MAX)
+})
+
+test('a user finds out why services are not running', async () => {
+  const crash = serviceSpec({
+    name: 'crash',
+    command: ['sh', '-c', 'echo no database >&2; exit 3'],
+  })
+  const TaskTemplate = { ...asJson(crash['TaskTemplate']), RestartPolicy: { Condition: 'none' } }
+  await create({ ...crash, TaskTemplate })
+  await create(serviceSpec({ name: 'trainer', constraints: ['node.labels.gpu==yes'] }))
+  const problems = page.getByRole('region', { name: 'Problems' })
+
+  await expectText(problems, /trainer: 0 of 1 running\s+no suitable node.*gpu==yes/)
+  await expectText(page.getByRole('region', { name: 'Without a node' }), 'trainer')
+  await problems.getByRole('link', { name: 'crash: 0 of 1 running' }).click()
+  await expectText(page.getByRole('region', { name: 'Recent errors' }), /exit \(3\).*no database/s)
+})
+
+test('a user watches a rollout, pauses it and rolls it back', async () => {
+  // The new tasks never become healthy, so the rollout stays at its first slot.
+  const spec = serviceSpec({ name: 'api', replicas: 2 })
+  const Healthcheck = {
+    Test: ['CMD-SHELL', 'test -z "$BROKEN"'],
+    ...{ Interval: 600e9, StartPeriod: 600e9, StartInterval: 5e8 },
+  }
+  const template = asJson(spec['TaskTemplate'])
+  const ContainerSpec = { ...asJson(template['ContainerSpec']), Healthcheck }
+  await create({
+    ...{ ...spec, TaskTemplate: { ...template, ContainerSpec } },
+    UpdateConfig: { Parallelism: 1, Order: 'start-first' },
+    RollbackConfig: { Monitor: 1e6 },
+  })
+  const before = await cluster.untilRunning(cluster.host(1), 'api', 2)
+  await visit('services/api')
+  const rollout = page.getByRole('region', { name: 'Rollout' })
+
+  await button('Update').click()
+  await page.getByLabel('Set variables').fill('BROKEN=yes')
+  await expectText(page.getByRole('dialog'), /2 tasks would restart.*--env-add BROKEN=yes api/s)
+  await confirm('Update')
+  await expectText(rollout, /updating\s+0 of 2 up to date/)
+  await expectText(rollout, 'waits for its health check')
+  await expectText(rollout, 'waits for its turn')
+  await button('Pause rollout').click()
+  await confirm('Pause')
+  await expectText(rollout, 'update paused on request')
+  await button('Roll back').click()
+  await confirm('Roll back')
+
+  await expectText(rollout, /rolled back\s+2 of 2 up to date/)
+  expect(await cluster.untilRunning(cluster.host(1), 'api', 2)).toEqual(before)
+})
+
+test('a user follows, pauses and filters the logs of all tasks', async () => {
+  await visit('services/web/logs')
+  const log = page.getByRole('log')
+
+  await expectText(log, 'web.1 tick 1\n')
+  await expectText(log, 'web.2 tick 1\n')
+  await button('Pause').click()
+  const follow = page.getByRole('button', { name: /^Follow/ })
+  await follow.waitFor()
+  const paused = await log.innerText()
+  await expectText(follow, /\(\d+ new\)/)
+  expect(await log.innerText()).toBe(paused)
+  await follow.click()
+  await expect.poll(async () => (await log.innerText()).length).toBeGreaterThan(paused.length)
+  await page.getByLabel('Filter lines').fill('RED')
+
+  await expect.poll(() => log.innerText()).toMatch(/^(?:\S+ web\.\d red .*\n?){2}$/)
+  expect(page.url()).toMatch(/logs\?find=RED$/)
+})
+
+test('a user opens a shell in a task on another node', async () => {
+  const worker = await cluster.nodeOf(cluster.host(1), cluster.host(2))
+  const tasks = await cluster.untilRunning(cluster.host(1), 'web', 2)
+  await visit(`services/web/terminal?task=${tasks.find(({ nodeId }) => nodeId === worker.id)?.id}`)
+  const screen = page.locator('.xterm-rows')
+
+  await button('Open shell').click()
+  await expectText(screen, '#')
+  await page.keyboard.type('echo $((6*7)); exit 5\n')
+
+  await expectText(screen, /^42$/m)
+  await page.getByText('The command ended with exit code 5.').waitFor()
+})
+
+test('markup and control characters stay text', async () => {
+  const { id } = await cluster.nodeOf(cluster.host(1), cluster.host(1))
+  await cluster.updateNode(cluster.host(1), id, { Labels: { note: MARKUP } })
+  await create(serviceSpec({ name: 'missing', command: [`/${MARKUP}`] }))
+  const screens = [
+    ['cluster', `/${MARKUP}`],
+    ['services/missing', `/${MARKUP}`],
+    ['events', `/${MARKUP}`],
+    ['services/web', `${MARKUP}=${MARKUP}\\u202e`],
+    ['services/web/settings', `${MARKUP}\\u202e`],
+    ['services/web/logs', `red ${MARKUP}\\u001b[2J`],
+    [`nodes/${id}`, `note=${MARKUP}`],
+    [`services/${encodeURIComponent(MARKUP)}`, `There is no service ${MARKUP}`],
+  ]
+  for (const [path = '', text = ''] of screens) {
+    await visit(path)
+
+    await expect.poll(() => page.getByRole('main').textContent(), { message: path }).toContain(text)
+    expect(await page.locator('main img').count()).toBe(0)
+  }
+  await cluster.call(cluster.host(1), 'DELETE', '/services/missing')
+})
+
+test('a user deploys a stack from its plan', async () => {
+  const file = `services:
+  cart:
+    image: ${IMAGE}
+    command: [sh, -c, '${STOPPABLE}']
+    volumes: ['data:/data']
+volumes:
+  data:
+`
+  await visit('stacks')
+  await page.getByRole('link', { name: 'New stack' }).click()
+  await page.getByLabel('Name').fill('shop')
+  await page.getByLabel('Compose file').fill(file.replace('command', 'comand'))
+  await button('Show plan').click()
+  await expectText(page.getByRole('alert'), /compose\.yaml:4.*comand/)
+  await page.getByLabel('Compose file').fill(file)
+  expect(await button('Deploy').count()).toBe(0)
+
+  await button('Show plan').click()
+  await expectText(page.getByRole('list', { name: 'Plan' }), /create\s+service shop_cart/)
+  await button('Deploy').click()
+
+  await expectText(page.getByRole('table', { name: 'Services' }), /shop_cart\s+running\s+1\/1/)
+  await visit('resources/volumes')
+  await expectText(page.getByRole('table', { name: 'Volumes' }), /shop_data\s+h\d\s+shop_cart/)
+})
+
+test('a user creates, scales and removes a service', async () => {
+  await visit('services')
+  await button('New service').click()
+  await page.getByLabel('Name', { exact: true }).fill('extra')
+  await page.getByLabel('Image').fill(IMAGE)
+  await confirm('Create')
+  await expectText(page.getByRole('main'), '1 of 1 running')
+
+  await button('Scale').click()
+  await page.getByLabel('Replicas').fill('0')
+  await confirm('Scale')
+  await expectText(page.getByRole('main'), '0 of 0 running')
+  await button('Remove').click()
+  await confirm('Remove')
+
+  await expectText(page.getByRole('table', { name: 'Services' }), /^(?!.*extra).*shop_cart/s)
+})
+
+test('a user finds a node with the keyboard and drains it', async () => {
+  await page.keyboard.press('/')
+  await page.getByRole('combobox', { name: 'Name or ID' }).waitFor()
+  await page.keyboard.type('h2')
+  await page.getByRole('option', { name: 'h2 node', selected: true }).waitFor()
+  await page.keyboard.press('Enter')
+
+  await button('Drain').press('Enter')
+  await expectText(page.getByRole('dialog'), 'web: 1 task would move')
+  await confirm('Drain')
+
+  await expectText(page.getByRole('region', { name: 'Drain' }), 'All tasks have left this node.')
+  const manager = await cluster.nodeOf(cluster.host(1), cluster.host(1))
+  const tasks = await cluster.untilRunning(cluster.host(1), 'web', 2)
+  expect(tasks.map(({ nodeId }) => nodeId)).toEqual([manager.id, manager.id])
+})
+
+test('the role view has no actions, and the server refuses its changes', async () => {
+  const viewer = await signIn('--role', 'view')
+  const { id } = await cluster.nodeOf(cluster.host(1), cluster.host(1))
+  await viewer.getByRole('link', { name: 'Services' }).waitFor()
+  const actions =
+    /^(?:Update|Scale|Restart|Roll back|Remove.*|Drain|Labels|New .*|Show plan|Terminal|Shell.*)$/
+  const screens = [
+    ['services/api', 'api.1'],
+    [`nodes/${id}`, 'web.1'],
+    ['stacks', 'shop'],
+    ['stacks/shop/file', 'File'],
+    ['resources/networks', 'shop_default'],
+  ]
+  for (const [path = '', text = ''] of screens) {
+    await visit(path, viewer)
+    await expectText(viewer.getByRole('main'), text)
+
+    for (const role of ['button', 'link'] as const)
+      expect(await viewer.getByRole(role, { name: actions }).allInnerTexts()).toEqual([])
+  }
+  const requests = [
+    'DELETE /services/web',
+    `POST /nodes/${id}/update`,
+    'POST /tsswarm/v1/services/api/pause',
+  ]
+  const statuses = await viewer.evaluate(`import("/ui/data/api.js").then(({ send }) =>
+    Promise.all(${JSON.stringify(requests)}.map((each) => send(each).catch(({ status }) => status))))`)
+  expect(statuses).toEqual([403, 403, 403])
+  await viewer.close()
+  await visit('events/audit?find=denied')
+  await expectText(page.getByRole('table'), /denied\s+web\s+DELETE/)
+})
+
+test('every screen fits a phone', async () => {
+  await page.setViewportSize({ width: 390, height: 844 })
+  const screens = [
+    ['cluster', 'Nodes ready'],
+    ['services', 'shop_cart'],
+    ['services/api', 'up to date'],
+    ['services/web/logs', 'tick'],
+    ['stacks/shop/file', 'Show plan'],
+    ['jobs', 'No jobs'],
+    ['nodes', 'leader'],
+    ['resources/networks', 'shop_default'],
+    ['events', 'shop_cart'],
+  ]
+  for (const [path = '', text = ''] of screens) {
+    await visit(path)
+    await expectText(page.getByRole('main'), text)
+
+    expect([path, await page.evaluate('document.documentElement.scrollWidth')]).toEqual([path, 390])
+  }
+})
+
+test('a used link does not sign in', async () => {
+  const stranger = await browser.newPage()
+  await stranger.goto(links[0]?.url ?? '')
+
+  await expectText(stranger.getByRole('main'), /You are not signed in.*tsswarm ui/s)
+  await stranger.close()
+})
+
+test('the page keeps the last state when the connection is lost', async () => {
+  await visit('services')
+  await expectText(page.getByRole('main'), 'shop_cart')
+
+  await cluster.end(cluster.host(1), 'SIGKILL')
+
+  await expectText(page.getByRole('main'), /No connection to the manager.*shop_cart/s)
+})
