@@ -132,7 +132,7 @@ function Tile({ node, tasks, chosen }) {
   const status = statusOfNode(node)
   const used = usage.value.Nodes[node.ID]
   /** @type {(part: number, total: number) => string} */
-  const percent = (part, total) => `${Math.round((100 * part) / (total || 1))} %`
+  const percent = (part, total) => `${Math.min(100, Math.round((100 * part) / (total || 1)))}%`
   return html`
     <a class="card tile ${chosen && (shown.length > 0 ? 'chosen' : 'dimmed')}" href=${href('nodes', node.ID)}>
       <span class="row"><strong>${node.Name}</strong>${status.tone !== 'running' && html`<${Badge} ...${status} />`}</span>
