@@ -39,7 +39,7 @@ export function openShell(element, options) {
   const observer = new ResizeObserver(() => fit.fit())
   observer.observe(element)
   const stop = new AbortController()
-  connect(terminal, options, stop.signal)
+  void connect(terminal, options, stop.signal)
     .catch(messageOf)
     .then((message) => stop.signal.aborted || options.onEnd(message))
   return () => {
