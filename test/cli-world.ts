@@ -3,6 +3,7 @@
  * advances when the command sleeps. The daemons use real sockets. They are either the production
  * API on a TestBackend, or a server with scripted answers that records its requests.
  */
+import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { createServer, type RequestListener, type Server } from 'node:http'
 import { tmpdir } from 'node:os'
@@ -32,6 +33,8 @@ export type CliOptions = {
    * Ctrl-C.
    */
   readonly onSleep?: (interrupt: () => void) => void
+  /** If true, a sleep lasts until the command aborts it, so no time limit of the command expires. */
+  readonly isClockStopped?: boolean
 }
 
 /** Runs the command line once, with the daemon at `host`. */
@@ -68,7 +71,8 @@ export async function runCli(
     },
     columns: options.columns,
     nowMs: () => nowMs,
-    sleep: async (ms) => {
+    sleep: async (ms, signal) => {
+      if (options.isClockStopped && !signal.aborted) await once(signal, 'abort')
       nowMs += ms
       options.onSleep?.(() => {
         for (const listener of listeners) listener()

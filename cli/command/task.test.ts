@@ -129,7 +129,10 @@ describe('task exec', () => {
 
 describe('task attach', () => {
   test('sends the input to the first process, and exits with its exit code', async () => {
-    const running = runCli(swarm.host, ['task', 'attach', 'shell.1'], { stdin: 'piped' })
+    const running = runCli(swarm.host, ['task', 'attach', 'shell.1'], {
+      stdin: 'piped',
+      isClockStopped: true,
+    })
     // `task attach` opens two sessions with the container: one for the streams, and one for the
     // exit code.
     await expect.poll(() => containers.processes).toHaveLength(2)
@@ -149,18 +152,21 @@ describe('task attach', () => {
 })
 
 describe('signals', () => {
-  async function attach(...flags: readonly string[]) {
+  async function attach(flags: readonly string[] = [], isClockStopped = false) {
     let send: (name: string) => void = () => undefined
     const onStart = (given: typeof send): void => {
       send = given
     }
-    const running = runCli(swarm.host, ['task', 'attach', ...flags, 'web.1'], { onStart })
+    const running = runCli(swarm.host, ['task', 'attach', ...flags, 'web.1'], {
+      onStart,
+      isClockStopped,
+    })
     await expect.poll(() => containers.processes).toHaveLength(2)
     return { running, send }
   }
 
   test('are sent to the attached process, which ends', async () => {
-    const { running, send } = await attach()
+    const { running, send } = await attach([], true)
 
     send('SIGINT')
 
@@ -195,7 +201,7 @@ describe('signals', () => {
   })
 
   test('are not sent with --sig-proxy=false, and Ctrl-C detaches', async () => {
-    const { running, send } = await attach('--sig-proxy=false')
+    const { running, send } = await attach(['--sig-proxy=false'])
 
     send('SIGINT')
 
