@@ -70,6 +70,8 @@ function runProject(name: string): Count {
   const status = statusOf(
     run(process.execPath, [
       ...[VITEST, 'run', '--project', name],
+      // By default, vitest leaves one core idle, which doubles the time on a machine with two.
+      ...(name === 'unit' ? ['--maxWorkers=100%'] : []),
       ...['--reporter=default', '--reporter=json', `--outputFile.json=${path}`],
     ]),
   )

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus (docs/metrics.md). `promtool test rules alerts.test.yml` tests them.
+# Alert rules for Prometheus (docs/metrics.md).
 # Only the leader has the metrics of nodes and services. Their rules drop the label `instance`, so
 # that an alert continues when another manager becomes the leader.
 groups:

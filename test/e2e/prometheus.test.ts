@@ -144,7 +144,7 @@ test('tasks are found by their addresses, with their node and service', async ()
 
 test.each([
   ['check', 'config', 'prometheus.yml'],
-  ['test', 'rules', 'alerts.test.yml'],
+  ['test', 'rules', '../../test/e2e/alert-rules.yml'],
 ])('promtool %s %s %s succeeds', (...args) => {
   const { status, stdout, stderr } = spawnSync('promtool', args, { cwd: MONITORING })
 

@@ -1,6 +1,7 @@
-# Tests the alert rules. The first cluster is healthy, and the second one has every problem.
+# Tests the alert rules with `promtool test rules`. The first cluster is healthy, and the second one
+# has every problem.
 rule_files:
-  - alerts.yml
+  - ../../deploy/monitoring/alerts.yml
 
 tests:
   - name: a healthy cluster causes no alert
