@@ -151,6 +151,26 @@ test('a terminal works over a WebSocket, but only with the session', async () =>
   await expect.poll(inspect).toMatchObject({ Running: false })
 })
 
+test('with --ssh, the command uses the socket that ssh forwards, and reports its end', async () => {
+  // This stand-in for ssh links the two sockets of the option -L, unless the host is called `down`.
+  const script = [
+    '#!/bin/sh',
+    'while [ "$1" != -L ]; do shift; done',
+    '[ "$4" != down ] && ln -s "$(echo "$2" | cut -d: -f2)" "$(echo "$2" | cut -d: -f1)" || exit 255',
+    'exec sleep 600',
+  ]
+  writeFileSync(join(folder, 'ssh'), script.join('\n'), { mode: 0o755 })
+  const env = { PATH: `${folder}:${process.env['PATH']}` }
+  const run = (host: string) =>
+    runCli(swarm.host, ['ui', '--ssh', host, '--url', 'https://swarm.example'], { env })
+
+  expect(await run('ann@up')).toMatchObject({ code: 0, out: expect.stringContaining('/ui/?link=') })
+  expect(await run('down')).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('no connection to down: ssh has ended'),
+  })
+})
+
 test('with --url, the command only prints a link', async () => {
   const { code, out } = await swarm.run('ui', '--url', 'https://swarm.example:8443')
 
