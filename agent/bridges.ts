@@ -1,7 +1,7 @@
 /**
  * Local networks (drivers `bridge` and `macvlan`), which users create on one node for standalone
- * containers. The host configures them like networks of the swarm whose endpoints are all on this
- * node. These pure functions choose subnets and addresses, and compute the network tables.
+ * containers. The host configures a local network like an overlay network that has no other nodes.
+ * These pure functions choose subnets and addresses, and list the endpoints of each network.
  */
 import { defined } from '../lib/assert.ts'
 import {

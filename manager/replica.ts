@@ -58,8 +58,9 @@ export class Replica {
   }
 
   /**
-   * Continues to save the snapshot until this round of the main loop has used up its time. Returns
-   * the snapshot for the consensus thread when it is complete, and undefined before that.
+   * Encodes more of the snapshot, until this round of the main loop has used up its time. Returns
+   * the snapshot when it is complete, and undefined before that. The consensus thread writes it to
+   * disk.
    */
   saveSnapshot(isOver: () => boolean): ToConsensus | undefined {
     const store = this.#snapshot?.run(isOver)

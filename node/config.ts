@@ -302,8 +302,8 @@ function checkMirror(address: string): string {
 }
 
 /**
- * Checks the name of a registry as Docker does. It is a host with or without a port, or an IP
- * network.
+ * Checks the name of a registry as Docker does. The name must be a host with an optional port, or
+ * an IP subnet.
  */
 function checkRegistry(text: string): string {
   const [address = '', prefix, ...rest] = text.split('/')

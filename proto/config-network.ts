@@ -1,6 +1,6 @@
 /**
- * Defines config-only networks, as in Docker. Such a network contains one node's settings for a
- * physical network, to which the node is connected. Tasks never connect to a config-only network
+ * Defines config-only networks, as in Docker. Such a network contains the settings that one node
+ * needs for a LAN, such as the name of its interface. Tasks never connect to a config-only network
  * directly. Instead, a macvlan network of the cluster uses the settings in the config-only network
  * of each node (docs/networking.md). This file also parses the options of config-only networks.
  */

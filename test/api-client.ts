@@ -1,8 +1,8 @@
 /**
  * Sends requests to the HTTP API of a TestBackend without a socket. Every reply is checked. For
- * Docker's operations, the check uses Docker's official definition, if that file is available. For
- * operations that only tsswarm has, it uses the OpenAPI document that the server itself serves.
- * `member` reads values from replies of unknown type.
+ * Docker's operations, the check uses Docker's official definition, if it is available. For
+ * operations that only tsswarm has, it uses the OpenAPI document that the server itself serves. The
+ * file also exports `member`, which reads a field of a reply.
  */
 import { assert } from '../lib/assert.ts'
 import { silentLog } from '../lib/log.ts'

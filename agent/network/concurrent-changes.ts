@@ -25,8 +25,9 @@ export function listTouched(changes: readonly NetworkChange[]): ReadonlySet<stri
 }
 
 /**
- * Combines two states of the host's network. Objects that were changed during the reading come from
- * `changed`, and all others come from `read`.
+ * Merges the network state that was read from the kernel (`read`) with the state that the agent has
+ * configured (`changed`). The agent's state wins for objects that it changed while the kernel was
+ * being read.
  */
 export function joinKnown(
   read: KnownNetwork,

@@ -433,8 +433,8 @@ export interface Session {
 }
 
 /**
- * The interface for reading the data of single containers and for controlling them. All methods
- * throw a SwarmError if the container cannot be reached.
+ * Reads the files, processes and resource usage of a container, and sends signals to it. All
+ * methods throw a SwarmError if the container cannot be reached.
  */
 export interface ContainerInspection {
   /**

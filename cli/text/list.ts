@@ -38,8 +38,8 @@ export type ListColumn = TableColumn & {
 export type Listing = {
   readonly rows: readonly TemplateObject[]
   /**
-   * The same rows as in `rows`, but with the full text of each cell. They are used if the output is
-   * a terminal. Its width then decides how much of a cell is shown.
+   * The same rows as in `rows`, but with the full text of each cell. On a terminal, these rows are
+   * shortened to fit the terminal's width.
    */
   readonly longRows?: readonly TemplateObject[]
   /** The heading of each field that can be shown in a table. */

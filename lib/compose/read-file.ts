@@ -32,9 +32,9 @@ export type Loading = {
 }
 
 /**
- * Each time a file is loaded, this number of characters is subtracted from the project's budget,
- * which limits the work that a project can cause. Otherwise, small files that include each other
- * could be loaded far too often.
+ * A project may load only a limited number of characters. Each load of a file is charged this fixed
+ * amount in addition to its length. Otherwise, small files that include each other could be loaded
+ * far too often.
  */
 const LOAD_COST = 5000
 

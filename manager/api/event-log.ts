@@ -44,8 +44,8 @@ export type LoggedEvent = SwarmEvent & { readonly eventId: EventId; readonly wal
 
 export type Read = {
   /**
-   * The last event that the client has missed, because it is no longer in memory. Undefined if the
-   * client has missed no events.
+   * A client misses events that are no longer in memory. This is the newest of the missed events,
+   * or undefined if there are none.
    */
   readonly gap: EventId | undefined
   readonly events: readonly LoggedEvent[]

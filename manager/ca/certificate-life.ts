@@ -66,9 +66,9 @@ export class Offers<T> {
   }
 
   /**
-   * Compares a certificate that a manager has signed for this node with the best one so far, and
-   * keeps the better one. Returns true if the new certificate is valid and need not be renewed yet.
-   * The node then asks no other manager. `wallMs` is the time of the node's clock.
+   * Adds a certificate from one manager to the candidates. Returns true if it is valid and not yet
+   * due for renewal, so the node can stop asking managers. `wallMs` is the current time on the
+   * node.
    */
   add(offer: T, claims: CertificateClaims, wallMs: number): boolean {
     if (!isValidAt(claims, wallMs)) return false

@@ -243,9 +243,9 @@ function lookAtWork(round: Round, update: Update, handovers: Handovers): Look {
 }
 
 /**
- * Returns the cluster time at which the update must be checked again even if nothing changes. At
- * this time, a delay is over and the next slot can be replaced, or an old task may have to end to
- * make room. Undefined if there is no such time.
+ * Returns the cluster time at which the update must be checked again even if nothing changes. That
+ * is when a delay ends, a time limit expires, or an old task may have to make room for its
+ * successor. Undefined if there is no such time.
  */
 function getNextMs(
   works: readonly SlotWork[],

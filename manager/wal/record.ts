@@ -45,8 +45,8 @@ export type SealedRecord = {
   readonly sequence: number
   readonly sealed: Uint8Array
   /**
-   * The part of the header that is authenticated together with the encrypted contents. If it was
-   * changed without the key, the decryption fails.
+   * The part of the header that is authenticated together with the encrypted contents. Decryption
+   * fails if somebody has tampered with this part.
    */
   readonly associated: Uint8Array
   /** The offset of the end of the record, including its padding. */

@@ -75,8 +75,8 @@ export class KnownKernel {
   /** The changes of the host's network that are being made at the moment. */
   #underWay: readonly NetworkChange[] = []
   /**
-   * Contains a list for each reading of the kernel's state that is in progress. The list contains
-   * the changes that were made since this reading began, because its result possibly lacks them.
+   * Reading the kernel's state takes time, so the result may miss changes that are made meanwhile.
+   * Each read in progress therefore has a list here, which collects these changes.
    */
   readonly #missed: Set<NetworkChange[]> = new Set()
   /** Changes that remove connection-tracking entries and still have to be made. */

@@ -243,7 +243,7 @@ export const force: Edit = (spec) =>
     ? undefined
     : { ...spec, task: { ...spec.task, forceUpdate: spec.task.forceUpdate + 1 } }
 
-/** Leaves the spec unchanged. The caller then sets only a new label, which identifies the write. */
+/** This edit changes nothing, so the update differs only in the label that every update gets. */
 export const relabel: Edit = (spec) => spec
 
 export function inZone(spec: NodeSpec, zone: string): NodeSpec {

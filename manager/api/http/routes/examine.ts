@@ -301,8 +301,8 @@ async function orFailure(
 
 /**
  * A node in the temporary test network. `isOpen` resolves when the node has joined this network,
- * and `hasAsked` when the node has finished its own test. Both also resolve if the node does not
- * answer.
+ * and `hasAsked` when it has probed the other nodes. Both also resolve if the manager cannot reach
+ * the node.
  */
 type End = {
   readonly node: Node

@@ -74,7 +74,8 @@ function newPort(
 
 /**
  * Returns false if the same port occurs earlier in the list. This happens when a client copies the
- * settings of an existing container, because these list a port twice, for IPv4 and for IPv6.
+ * settings of an existing container, which contain each port twice, once for IPv4 and once for
+ * IPv6.
  */
 function isFirst(port: PortConfig, at: number, all: readonly PortConfig[]): boolean {
   const isSame = (other: PortConfig): boolean =>
