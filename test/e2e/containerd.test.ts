@@ -1119,7 +1119,9 @@ test('logs are followed while the container runs, to its last line', async () =>
 })
 
 test('a container writes directly into the keeper’s pipe, with any user', async () => {
-  const script = 'readlink /proc/self/fd/1; seq 500000 >&2; echo again >/dev/stdout; sleep 1000'
+  // A single large write fills the pipe, however fast the keeper reads.
+  const flood = 'dd if=/dev/zero bs=1M count=1 >&2 2>/dev/null'
+  const script = `readlink /proc/self/fd/1; ${flood}; echo again >/dev/stdout; sleep 1000`
   const task = await run(script, { user: '1234' })
 
   const said = await until(async () => {
