@@ -60,7 +60,12 @@ test.for([
   const target = role === 'leader' ? leader : other
   const { id } = await cluster.nodeOf(asked, target)
 
-  await cluster.updateNode(asked, id, { Role: 'worker' })
+  const demote = (): Promise<void> => cluster.updateNode(asked, id, { Role: 'worker' })
+  await demote().catch((error: unknown) => {
+    // A demoted leader may give up its role before its answer has reached the other manager.
+    if (role === 'leader' && String(error).includes('outcome unknown')) return demote()
+    throw error
+  })
   await delay(delayMs)
   await mustTsswarm(asked, 'node', 'promote', target.name)
 
