@@ -1,7 +1,7 @@
 /**
  * Measures how 1,000 wrong tokens per second affect a caller with a valid token (docs/access.md).
  * It starts one manager, and alternates between no load, wrong tokens on open connections, and a
- * new TLS connection for each wrong token. Run it with `node bench/wrong-tokens.ts`.
+ * new TLS connection for each wrong token.
  */
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
@@ -82,7 +82,7 @@ async function measure(valid: Target, pid: number, load: Load): Promise<string> 
   return `${median}, ${rate.toFixed(0)} refusals/s, ${costMs.toFixed(2)} ms of CPU for each`
 }
 
-async function main(): Promise<void> {
+export async function run(): Promise<void> {
   const cluster = new ProcessCluster(71, 1)
   const host = cluster.host(1)
   try {
@@ -103,8 +103,7 @@ async function main(): Promise<void> {
   }
 }
 
-if (isMainThread) await main()
-else {
+if (!isMainThread) {
   parentPort?.postMessage('ready')
   await flood(workerData.target, workerData.load)
 }
