@@ -95,7 +95,8 @@ async function findSettled(client: Client, changes: readonly Json[]): Promise<Re
       at(service, 'JobStatus') === undefined &&
       listAwaitedNames(service).length === 0 &&
       (state === '' || state.endsWith('completed')) &&
-      running > 0 &&
+      // A global service without tasks may still get some, but a service with 0 replicas will not.
+      (running > 0 || at(service, 'Spec', 'Mode', 'Replicated') !== undefined) &&
       running === numberAt(service, 'ServiceStatus', 'DesiredTasks')
     )
   })
