@@ -39,7 +39,7 @@ export type NamedContext =
   | { readonly kind: 'image'; readonly reference: string }
   | { readonly kind: 'folder'; readonly folder: ClientFolder }
 
-/** What only buildx and other clients of BuildKit can give to a build. */
+/** The inputs of a build that only buildx and other BuildKit clients can provide. */
 export type BuildxInputs = {
   /** The folder with the Dockerfile. Undefined if the Dockerfile is a part of the context. */
   readonly dockerfileFolder: ClientFolder | undefined

@@ -263,7 +263,7 @@ function checkRevision(caller: ApiCaller, stack: Stack | undefined): void {
   throw newDenial(caller, `may not change stack ${stack.name}`)
 }
 
-/** Whoever controls the certificates or keys of the cluster can make themselves an administrator. */
+/** A caller who controls the cluster's certificates or keys could become an administrator. */
 function checkCluster(caller: ApiCaller, was: Cluster | undefined, is: Cluster | undefined): void {
   const [before, after] = [was, is].map((cluster) => {
     const { externalCas, forceRotate, nodeCertExpiryMs } = cluster?.spec ?? {}

@@ -15,7 +15,7 @@ export interface BuildKitApi {
   getSession(id: string, signal: AbortSignal): Promise<ClientSession>
 }
 
-/** What a client offers to its builds, apart from files. */
+/** The data other than files that a client provides for its builds. */
 export interface ClientSession {
   findSecret(id: string, signal: AbortSignal): Promise<Uint8Array | undefined>
   /** Returns the credentials for an image, in the format of the HTTP header X-Registry-Auth. */

@@ -25,7 +25,7 @@ import type { View } from '../../store/view.ts'
 import type { KnownManager } from '../backend.ts'
 import { countTasks } from './service-status.ts'
 
-/** What the rows of tasks and services need to know about one state of the cluster. */
+/** The facts about one state of the cluster from which the rows of tasks and services are built. */
 export type RowContext = {
   readonly view: View
   /** Adds the reason why a task waits to its error. */

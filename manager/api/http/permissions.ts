@@ -53,7 +53,7 @@ const ROUTES_BY_PERMISSION: readonly (readonly [RoutePermission, ...string[]])[]
   ['container:exec', 'POST /containers/:id/exec', 'POST /exec/:id/start'],
   ['container:exec', 'POST /exec/:id/resize', 'GET /exec/:id/json'],
   ['container:exec', 'POST /containers/:id/attach', 'POST /containers/:id/resize'],
-  // Whoever reads or writes the files of a container gets as far as with a shell in it.
+  // Access to the files of a container is as powerful as a shell in it.
   ['container:exec', 'GET /containers/:id/archive', 'HEAD /containers/:id/archive'],
   ['container:exec', 'PUT /containers/:id/archive', 'GET /containers/:id/export'],
   ['container:exec', 'GET /containers/:id/changes'],

@@ -109,8 +109,8 @@ export type Route = {
   readonly method: 'GET' | 'HEAD' | 'POST' | 'PUT' | 'DELETE'
   readonly path: string
   /**
-   * Who may call the route. `permissions.ts` says this for Docker's routes. A route without a
-   * permission is only for administrators.
+   * The permission that a caller needs. `permissions.ts` lists those of Docker's routes. A route
+   * without a permission is only for administrators.
    */
   readonly permission?: RoutePermission
   /** `api.backend` is limited to the rights of the caller (`scoped-backend.ts`). */

@@ -16,7 +16,7 @@ export type Settings = Pick<
   'dockerfile' | 'args' | 'labels' | 'target' | 'platform' | 'usesCache' | 'pulls' | 'hostConfig'
 >
 
-/** What the flag `--build-context` gives to a name: an image, or a folder of the client. */
+/** The source that the flag `--build-context` assigns to a name: an image or a client's folder. */
 export type ContextChoice = { readonly kind: 'image' | 'folder'; readonly name: string }
 
 /** The options that the node understands. A name that ends with a colon is a prefix. */
