@@ -3,6 +3,7 @@
  * node.
  */
 import { expect, test } from 'vitest'
+import { defined } from '../../lib/assert.ts'
 import {
   emptyUpdateStatus,
   type Node,
@@ -120,6 +121,38 @@ test('tasks that no longer fit are rejected, and the longest-running one stays',
 
   expect(stateOf(world, 't2')?.state).toBe('running')
   expect(stateOf(world, 't1')?.state).toBe('rejected')
+})
+
+test('a rejected task is replaced after the restart delay, and this is no restart attempt', () => {
+  const restart = { maxAttempts: 1, delayMs: 5_000 }
+  const task = { restart, resources: { reservations: { memoryBytes: 3 * GIB } } }
+  const world = new Orchestration({
+    nodes: [node({ id: 'n1' }), node({ id: 'n2' })],
+    services: [service({ id: 'web', spec: { task } })],
+  })
+  world.settle()
+  const runWanted = (): Task => {
+    world.advance(60_000)
+    const wanted = defined(world.wantedOf('web')[0], 'the slot has a task')
+    world.report(wanted.id, 'running')
+    return wanted
+  }
+  const rejectWanted = (): void => {
+    const { id, nodeId } = runWanted()
+    world.setNode(node({ id: nodeId, description: { resources: { memoryBytes: GIB } } }))
+    world.setNode(node({ id: nodeId }))
+    expect(stateOf(world, id)?.state).toBe('rejected')
+    expect(world.wantedOf('web').filter((each) => each.id !== id && isStarted(each))).toEqual([])
+  }
+  const isStarted = ({ desiredState }: Task): boolean => desiredState === 'running'
+
+  rejectWanted()
+  world.report(runWanted().id, 'failed')
+  rejectWanted()
+  world.report(runWanted().id, 'failed')
+  world.advance(60_000)
+
+  expect(world.wantedOf('web')).toEqual([])
 })
 
 test('a changed constraint rejects nothing: the update replaces tasks slot by slot', () => {

@@ -9,7 +9,7 @@ import type { Task } from '../../proto/gen/objects.ts'
 import { emptyRestartPolicy, type RestartPolicy } from '../../proto/gen/specs.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
 import { wasFenced } from '../model/disconnect.ts'
-import { getState, isJobTask, isUnseen } from '../model/task.ts'
+import { getState, isJobTask, isUnseen, wasEnforced } from '../model/task.ts'
 
 /**
  * Returns the maximum number of restarts that the policy permits. 0 means that there is no limit.
@@ -71,7 +71,15 @@ function meetsCondition(task: Task, policy: RestartPolicy): boolean {
 function endedByItself(task: Task): boolean {
   const state = getState(task)
   const isEnd = isTerminal(state) && state !== 'shutdown' && state !== 'orphaned'
-  return isEnd && !wasFenced(task) && !isUnseen(task)
+  return isEnd && !wasFenced(task) && !endedThroughNode(task)
+}
+
+/**
+ * Returns whether the task ended with its host or runtime, or was rejected because its node has
+ * changed. The rejection of a job's task does not count, because it is an attempt of the job.
+ */
+export function endedThroughNode(task: Task): boolean {
+  return isUnseen(task) || (wasEnforced(task) && !isJobTask(task))
 }
 
 /**

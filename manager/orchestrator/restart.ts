@@ -23,7 +23,7 @@ import { isKept, wasFenced } from '../model/disconnect.ts'
 import { isGlobal } from '../model/mode.ts'
 import { countRestarts, getRestartDelayMs } from '../model/restart-delay.ts'
 import { isHeldBack, versionFor } from '../model/start-order.ts'
-import { getState, isUnseen, newTask, wasEnforced, wasUnseen, withDesired } from '../model/task.ts'
+import { getState, newTask, wasEnforced, wasUnseen, withDesired } from '../model/task.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { slotKey } from '../store/schema.ts'
@@ -33,7 +33,7 @@ import { isLeaving, isMoved, mayRunBeside } from './draining-tasks.ts'
 import { findLostMs, getGiveUpMs } from './lost-tasks.ts'
 import { waitsForRoom } from './overlap.ts'
 import { isSlotKey, type Look, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
-import { shouldRestart } from './restart-policy.ts'
+import { endedThroughNode, shouldRestart } from './restart-policy.ts'
 import { isToBeUpdated, lookAtMissing } from './returning-tasks.ts'
 import {
   createTask,
@@ -153,12 +153,14 @@ function lookAtSlot(round: Round, key: string): Look {
  * and the successor waits for the restart delay. There are two exceptions:
  * - If the task failed before it was allowed to start, its own delay must be over. Otherwise the
  *   failed preparations would follow each other without any delay.
- * - If the task is the second in a row that ended with its host or runtime, the delay passes before
- *   the successor is created. A successor with a delay of its own would count as a restart attempt.
+ * - If the enforcer rejected the task, or the task is the second in a row that ended with its host
+ *   or runtime, the delay passes before the successor is created. A successor with a delay of its
+ *   own would count as a restart attempt.
  */
 function getReplaceMs({ view, now }: Round, { tasks }: SlotView, task: Task): number {
   if (isHeld(task)) return task.startAfterMs
-  const isDelayed = isUnseen(task) && !isOnDrained(view, task) && shouldRestart(task, tasks, now)
+  const isDelayed =
+    endedThroughNode(task) && !isOnDrained(view, task) && shouldRestart(task, tasks, now)
   return isDelayed ? task.endedClusterMs + getRestartDelayMs(task) : 0
 }
 
@@ -209,7 +211,7 @@ export function replaceTask(
   if (!isAllowed && isToBeKept) return []
   const isGivenUp = loss === 'ended' && isPreparedInVain(round.view, { service, tasks }, task)
   if (hasSuccessor || !isAllowed || isGivenUp) return [ended]
-  const isAttempt = loss === 'ended' && !isUnseen(task) && !isOnDrained(round.view, task)
+  const isAttempt = loss === 'ended' && !endedThroughNode(task) && !isOnDrained(round.view, task)
   const isOfUpdate =
     task.madeByUpdate && !isTaskDirty(task, service, round.view.nodes.get(task.nodeId))
   const delayedMs = isAttempt ? round.now + getRestartDelayMs(task) : 0
