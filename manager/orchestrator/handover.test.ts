@@ -14,6 +14,7 @@ import { newLoops } from '../handlers.ts'
 import { getState } from '../model/task.ts'
 import { rollBack } from '../model/update-status.ts'
 import type { Change } from '../store/change.ts'
+import { STALL_MS } from './update-stall.ts'
 
 const GIB = 2 ** 30
 const REFUSED = 'pull access denied: the registry refused the credentials that were given'
@@ -91,6 +92,34 @@ test('a rollback that cannot be prepared leaves the task with the host port runn
   expect(world.wantedOf('web').map(({ id }) => id)).toEqual([second.id])
   expect(statusOf(world)).toMatch(/^rollback paused .*no such image$/)
 })
+
+test.each([1, 2])(
+  'an update of %i replicas pauses if an old task never frees its room',
+  (count) => {
+    const nodes = [host(8), { ...host(8), id: 'n2' }].slice(0, count)
+    const spec = { ...HOST_PORT, ...replicas(count), update: { parallelism: 1 } }
+    const world = newWorld({ web: spec }, nodes)
+    update(world, 'web')
+    const made = defined(
+      world.wantedOf('web').find(({ madeByUpdate }) => madeByUpdate),
+      'a new task',
+    )
+    report(world, made, 'ready')
+    const old = world.getTask(made.takesRoomOf)
+
+    world.advance(STALL_MS)
+    expect(statusOf(world)).toContain('in progress')
+    world.advance(60_000)
+    expect(statusOf(world)).toBe(
+      `update paused because task ${old.id} does not stop on node ${old.nodeId}, and its successor needs its room`,
+    )
+
+    report(world, old, 'shutdown')
+    expect(world.wantedOf('web').filter(({ slot }) => slot === old.slot)).toMatchObject([
+      { desiredState: 'running' },
+    ])
+  },
+)
 
 test('a corrected image replaces a successor that is still being prepared', () => {
   const world = newWorld({ web: HOST_PORT })

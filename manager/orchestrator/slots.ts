@@ -221,6 +221,7 @@ function compareSlots(left: Slot, right: Slot): number {
   return left.number - right.number || (left.key < right.key ? -1 : 1)
 }
 
-function getStopWaitMs(task: Task): number {
+/** Returns how long a successor waits for this task to stop, in milliseconds. */
+export function getStopWaitMs(task: Task): number {
   return Math.max(STOP_WAIT_MS, getStopGraceMs(task.spec) + STOP_MARGIN_MS)
 }

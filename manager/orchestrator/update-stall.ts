@@ -2,15 +2,18 @@
  * Decides when an update has stalled. The disruption budget and the failure ratio can forbid an
  * update to stop further tasks, because other slots have no running task. If these slots do not
  * recover, the update would wait forever. It therefore fails after some time, and names the task
- * for which it has waited. All times are computed from the store, so a new leader gets the same
- * result.
+ * for which it has waited. The same happens if an old task does not stop, and its successor needs
+ * its room. All times are computed from the store, so a new leader gets the same result.
  */
 import { MINUTE_MS } from '../../lib/clock.ts'
 import type { Task } from '../../proto/gen/objects.ts'
+import { isWanted } from '../../proto/task-state.ts'
+import { isHolding } from '../model/reservations.ts'
 import { getState } from '../model/task.ts'
 import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
-import { isUnplaced, PLACE_WAIT_MS } from './slots.ts'
+import { waitsForRoom } from './overlap.ts'
+import { getStopWaitMs, isUnplaced, PLACE_WAIT_MS } from './slots.ts'
 import type { Update } from './update-failures.ts'
 import type { SlotWork } from './update-slot.ts'
 
@@ -56,6 +59,28 @@ export function findStall(round: Round, { status, works }: Update): Stall | unde
     atMs: sinceMs + (isHopeless ? PLACE_WAIT_MS : STALL_MS),
     reason: describe(unplaced ?? waited[0]),
   }
+}
+
+/**
+ * Returns when and why an update fails if an old task does not stop. Only an old task whose
+ * successor needs its host port or resources counts, because other successors start without
+ * waiting for it. Returns undefined if there is no such task.
+ */
+export function findStuckStop({ view }: Round, { status, works }: Update): Stall | undefined {
+  const isStopping = (task: Task): boolean =>
+    !isWanted(task.desiredState) &&
+    isHolding(task) &&
+    view.nodes.get(task.nodeId)?.status?.state === 'ready'
+  const [first] = works
+    .filter(({ keep }) => keep !== undefined && (waitsForRoom(view, keep) || isUnplaced(keep)))
+    .flatMap(({ slot }) => slot.tasks.filter(isStopping))
+    .map((task) => ({
+      atMs:
+        Math.max(task.desiredClusterMs + getStopWaitMs(task), status.startedClusterMs) + STALL_MS,
+      reason: `task ${task.id} does not stop on node ${task.nodeId}, and its successor needs its room`,
+    }))
+    .sort((left, right) => left.atMs - right.atMs)
+  return first
 }
 
 /**

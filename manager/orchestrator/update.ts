@@ -53,7 +53,7 @@ import {
   type Update,
 } from './update-failures.ts'
 import { assessSlot, replaceInSlot, type SlotWork } from './update-slot.ts'
-import { findStall } from './update-stall.ts'
+import { findStall, findStuckStop } from './update-stall.ts'
 
 /** The default settings of an update, which are the same as in Docker Swarm. */
 export const DEFAULT_UPDATE: UpdateConfig = {
@@ -119,8 +119,18 @@ function lookAt(round: Round, serviceId: string, { waiting, handovers }: Memory)
     waiting.add(serviceId)
     return lookAtWaiting(round, update)
   }
-  if (!update.works.every(isUpToDate)) return lookAtWork(round, update, handovers)
-  const look = isGoing ? lookAtEnd(round, update) : forgetStale(service)
+  const stuck = isGoing ? findStuckStop(round, update) : undefined
+  if (stuck !== undefined && stuck.atMs <= round.now)
+    return endEarly(round, update, { status: running, cause: `because ${stuck.reason}` })
+  const look = update.works.every(isUpToDate)
+    ? lookAtUpToDate(round, update, isGoing)
+    : lookAtWork(round, update, handovers)
+  return { ...look, nextMs: earlier(look.nextMs, stuck?.atMs) }
+}
+
+/** Handles a service in which no slot needs a replacement. `isGoing` says that an update runs. */
+function lookAtUpToDate(round: Round, update: Update, isGoing: boolean): Look {
+  const look = isGoing ? lookAtEnd(round, update) : forgetStale(update.service)
   return { ...look, changes: [...look.changes, ...endSurplus(update, round.now)] }
 }
 
