@@ -152,6 +152,19 @@ test('a node waits for a part and then gets all of it', async () => {
   expect(asked).toEqual([{ ...part, offset: 7 }])
 })
 
+test('a node that is slow to find the image does not count as unreachable', async () => {
+  const answerMs = 3_000
+  await serve(async function* ({ digest }) {
+    await delay(answerMs + 100)
+    yield { kind: 'found', digest, mediaType: '', chunks: chunksOf(Buffer.from('late')) }
+  })
+  const peer = await findPeer(await identityOf('w2', root), undefined, { answerMs })
+
+  const found = await peer.read(part, signal)
+
+  expect((await readAll(found.chunks)).toString()).toBe('late')
+})
+
 test('a node that makes no progress with its own download is given up', async () => {
   await serve(async function* () {
     for (;;) {

@@ -69,6 +69,9 @@ export class ImageServer {
     call: CallContext,
   ): Promise<void> {
     const nodeId = this.#getCaller(call)
+    // The first message shows that this node is reachable. It is sent at once, because the check
+    // and the search can take longer on a busy node than the other node waits for a first message.
+    await stream.send(emptyImagePart)
     const { allowed, credentials } = await this.#check(nodeId, request.image)
     if (!allowed)
       throw new SwarmError(

@@ -223,9 +223,9 @@ export class PeerReader {
 
   #fail({ nodeId }: ImagePeer, error: unknown): void {
     this.#failed.add(nodeId)
-    this.#log.debug(
+    this.#log.info(
       { image: this.#image, node: nodeId, error: String(error) },
-      'no image from node',
+      'another node did not send the image',
     )
   }
 }
