@@ -75,6 +75,16 @@ test('encode() gives arrays that later messages do not change, of any size', () 
   }
 })
 
+test.each([100, 100_000])('an encoded message of %i bytes is not changed by the next', (size) => {
+  const write = (value: number, writer: Writer): void =>
+    writer.tag(10).bytes(new Uint8Array(size).fill(value))
+
+  const first = encode(1, write)
+  encode(2, write)
+
+  expect(first.subarray(-size).every((byte) => byte === 1)).toBe(true)
+})
+
 test('bytes() gives arrays that share no memory with the input', () => {
   const input = new Uint8Array([3, 1, 2, 3, 100, ...new Uint8Array(100).fill(9)])
   const reader = new Reader(input)

@@ -438,7 +438,12 @@ let scratch: Writer = new Writer()
 export function encode<T>(value: T, write: (value: T, writer: Writer) => void): Uint8Array {
   if (scratch.reset() > SCRATCH_BYTES_MAX) scratch = new Writer()
   write(value, scratch)
-  return scratch.finish()
+  const bytes = scratch.written()
+  // A large buffer is not used for another message. If the message fills it, no copy is needed.
+  const isOwn = bytes.length > SCRATCH_BYTES_MAX && bytes.length === bytes.buffer.byteLength
+  if (!isOwn) return scratch.finish()
+  scratch = new Writer()
+  return bytes
 }
 
 /**

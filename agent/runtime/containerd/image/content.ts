@@ -339,6 +339,10 @@ async function* gather(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8A
   let waiting: Uint8Array[] = []
   let length = 0
   for await (const chunk of chunks) {
+    if (length === 0 && chunk.length >= PIECE_BYTES) {
+      yield chunk
+      continue
+    }
     waiting.push(chunk)
     length += chunk.length
     if (length < PIECE_BYTES) continue
