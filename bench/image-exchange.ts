@@ -1,12 +1,14 @@
 /**
  * Measures how fast five workers pull the same image at once, with and without the exchange of
- * images between nodes. The registry has a link of 1 Gbit/s. The benchmark measures the time until
- * all tasks run, and how often the registry sends the image. It needs root on Linux. Option:
- * `--size 500` is the size of the image in MB.
+ * images between nodes. The benchmark measures the time until all tasks run, and how often the
+ * registry sends the image. All nodes share this machine, so it also reports how busy the
+ * processors were. It needs root on Linux. Options: `--size 500` is the size of the image in MB,
+ * and `--link 1000` is the speed of the registry's link in Mbit/s.
  */
 import { execFileSync, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
+import { cpus } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { type Host, isContainers, waitFor } from '../deploy/quickstart/cluster.ts'
@@ -17,7 +19,6 @@ const CLUSTER = 49
 const WORKERS = 5
 const LAYERS = 4
 const PORT = 5_000
-const LINK = '1gbit'
 const WAIT_MS = 600_000
 const COPIES_MAX = 1.3
 const TIME_MAX = 0.6
@@ -25,28 +26,47 @@ const TIME_MAX = 0.6
 export async function run(args: readonly string[]): Promise<void> {
   const { values } = parseArgs({
     args: [...args],
-    options: { size: { type: 'string', default: '500' } },
+    options: {
+      size: { type: 'string', default: '500' },
+      link: { type: 'string', default: '1000' },
+    },
   })
   if (!isContainers) throw new Error('containers need root on Linux')
   const bytes = Number(values.size) * 1e6
-  const alone = await measure('off', bytes)
-  const shared = await measure('on', bytes)
+  const pull = { image: newImage(bytes), bytes, link: `${values.link}mbit` }
+  const alone = await measure('off', pull)
+  const shared = await measure('on', pull)
   const ratio = shared.tookMs / alone.tookMs
   process.stdout.write(
-    `${WORKERS} nodes pull ${values.size} MB through ${LINK}\n` +
+    `${WORKERS} nodes pull ${values.size} MB through ${values.link} Mbit/s\n` +
       `without exchange: ${format(alone)}\nwith exchange:    ${format(shared)}\n` +
       `time: ${ratio.toFixed(2)} (must be at most ${TIME_MAX}), copies: at most ${COPIES_MAX}\n`,
   )
   if (shared.copies > COPIES_MAX || ratio > TIME_MAX) process.exitCode = 1
 }
 
-type Measured = { readonly tookMs: number; readonly copies: number }
+type Measured = { readonly tookMs: number; readonly copies: number; readonly busy: number }
 
-function format({ tookMs, copies }: Measured): string {
-  return `${(tookMs / 1_000).toFixed(1)} s, ${copies.toFixed(2)} copies left the registry`
+function format({ tookMs, copies, busy }: Measured): string {
+  return (
+    `${(tookMs / 1_000).toFixed(1)} s, ${copies.toFixed(2)} copies left the registry, ` +
+    `the processors were ${Math.round(100 * busy)} % busy`
+  )
 }
 
-async function measure(exchange: 'on' | 'off', bytes: number): Promise<Measured> {
+type Image = ReturnType<typeof buildImage>
+type Pull = { readonly image: Image; readonly bytes: number; readonly link: string }
+
+/** Builds an image with random data, which cannot be compressed. */
+function newImage(bytes: number): Image {
+  const files = Array.from({ length: LAYERS }, (_, at) => [
+    imageFile(`noise-${at}`, randomBytes(Math.round(bytes / LAYERS))),
+  ])
+  const config = { Cmd: ['sleep', '1000'] }
+  return buildImage({ name: 'big:1', layers: [busyboxLayer(), ...files], config })
+}
+
+async function measure(exchange: 'on' | 'off', { image, bytes, link }: Pull): Promise<Measured> {
   const cluster = await openCluster(CLUSTER, {
     ...{ hosts: WORKERS + 1, managers: 1 },
     flags: ['--image-exchange', exchange, '--insecure-registry', '198.18.0.0/15'],
@@ -54,20 +74,14 @@ async function measure(exchange: 'on' | 'off', bytes: number): Promise<Measured>
   const first = cluster.host(1)
   const registry = await startRegistry(cluster, first)
   try {
-    const layer = Math.round(bytes / LAYERS)
-    const files = Array.from({ length: LAYERS }, (_, at) => [
-      imageFile(`noise-${at}`, randomBytes(layer)),
-    ])
-    const image = buildImage({
-      ...{ name: 'big:1', layers: [busyboxLayer(), ...files], config: { Cmd: ['sleep', '1000'] } },
-    })
     await pushImage(`http://${first.address}:${PORT}`, image)
     const inside = ['-n', first.netns]
     execFileSync('tc', [
-      ...[...inside, 'qdisc', 'add', 'dev', 'eth0', 'root', 'tbf', 'rate', LINK],
+      ...[...inside, 'qdisc', 'add', 'dev', 'eth0', 'root', 'tbf', 'rate', link],
       ...['burst', '1mb', 'latency', '50ms'],
     ])
     const before = readSent(first)
+    const busyBeforeMs = readBusyMs()
     const begunMs = performance.now()
     await cluster.call(first, 'POST', '/services/create', {
       Name: 'big',
@@ -82,7 +96,8 @@ async function measure(exchange: 'on' | 'off', bytes: number): Promise<Measured>
       return tasks.filter(({ state }) => state === 'running').length === WORKERS || undefined
     })
     const tookMs = performance.now() - begunMs
-    return { tookMs, copies: (readSent(first) - before) / bytes }
+    const busy = (readBusyMs() - busyBeforeMs) / tookMs
+    return { tookMs, copies: (readSent(first) - before) / bytes, busy }
   } finally {
     registry.kill('SIGKILL')
     cluster.close()
@@ -107,6 +122,12 @@ http: {addr: "0.0.0.0:${PORT}", secret: s}
     return answer === undefined ? undefined : true
   })
   return child
+}
+
+/** Returns for how long the average processor of this machine has worked since its start. */
+function readBusyMs(): number {
+  const all = cpus().map(({ times }) => times.user + times.nice + times.sys + times.irq)
+  return all.reduce((sum, ms) => sum + ms, 0) / all.length
 }
 
 function readSent({ netns }: Host): number {
