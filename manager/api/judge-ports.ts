@@ -1,6 +1,6 @@
 /**
- * Checks the published ports of a node for `tsswarm doctor`. These ports should be open on every
- * node. If the examined node could not open one of them, this is reported as a problem.
+ * Checks the published ports of a node for `tsswarm doctor`, and reports each port that the node
+ * should have opened but could not.
  */
 import type { ClosedPort } from '../../proto/gen/objects.ts'
 import type { Finding } from './findings.ts'

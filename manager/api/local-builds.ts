@@ -10,26 +10,31 @@ import type { BuildKitApi } from './http/buildkit-api.ts'
 
 export interface LocalBuilds {
   /**
-   * Builds an image and returns its ID. `report` is called with each piece of output, and the build
-   * waits until its promise resolves. An error before the first output means that the request
-   * itself is wrong.
+   * Builds an image and returns its ID. The callback `report` gets each piece of output, and the
+   * build waits for its promise. An error before the first output means that the build request is
+   * invalid.
    */
   build(
     request: BuildRequest,
     report: (event: BuildEvent) => Promise<void>,
     signal: AbortSignal,
   ): Promise<string>
-  /** Missing if the node's runtime cannot build images. */
+  /**
+   * Opens the BuildKit API for clients such as buildx. The method is missing if the node's runtime
+   * cannot build images.
+   */
   openBuildKit?(): Promise<BuildKitApi>
 }
 
-/** A folder on the client's machine. A call copies the wanted files to this node. */
+/** A function that copies selected files from a folder on the client's machine to this node. */
 export type ClientFolder = (wanted: WantedFiles) => Promise<void>
 
 export type WantedFiles = {
-  /** The folder of this node for the files. Files that it contains already are not copied again. */
+  /** The destination folder on this node. Files that it already contains are not copied again. */
   readonly root: string
-  /** Relative paths or patterns. An empty path stands for the whole folder. */
+  /**
+   * The files to copy, as relative paths or patterns. An empty path stands for the whole folder.
+   */
   readonly paths: readonly string[]
   /** The patterns of a `.dockerignore` file. */
   readonly excludes: readonly string[]
@@ -50,11 +55,11 @@ export type BuildxInputs = {
 
 export type BuildRequest = {
   /**
-   * The files for the build: an archive, the address of an archive or a Dockerfile, or a folder of
-   * the client. Undefined for an empty context.
+   * The build context: an archive, the URL of an archive or a Dockerfile, or a folder on the
+   * client's machine. Undefined for an empty context.
    */
   readonly context: AsyncIterable<Uint8Array> | URL | ClientFolder | undefined
-  /** The path of the Dockerfile within the files for the build. */
+  /** The path of the Dockerfile within the build context. */
   readonly dockerfile: string
   readonly names: readonly string[]
   readonly args: ReadonlyMap<string, string>
@@ -77,7 +82,10 @@ export type BuildRequest = {
   readonly hostConfig: JsonObject
   /** Returns the credentials for an image, in the format of the HTTP header X-Registry-Auth. */
   readonly findAuth: (image: string) => Promise<string>
-  /** Undefined for other clients. If it is given, the Dockerfile follows the rules of BuildKit. */
+  /**
+   * The extra inputs from a BuildKit client such as buildx, or undefined for other clients. If set,
+   * the Dockerfile follows the rules of BuildKit.
+   */
   readonly buildx: BuildxInputs | undefined
 }
 
@@ -91,7 +99,7 @@ export type BuildEvent =
     }
   /** Reports that the build cache contains the result of the current instruction. */
   | { readonly kind: 'cached' }
-  /** A remark of the builder, in the words of Docker's classic builder. */
+  /** A status message of the builder, with the same wording as in Docker's classic builder. */
   | { readonly kind: 'text'; readonly text: string }
   /** Text that a command of the build has written to its standard output or standard error. */
   | { readonly kind: 'output'; readonly text: string; readonly isError: boolean }
@@ -99,7 +107,7 @@ export type BuildEvent =
   | { readonly kind: 'image'; readonly id: string }
   | { readonly kind: 'pull'; readonly image: string; readonly event: PullEvent }
 
-/** The error if a command in the Dockerfile has failed. */
+/** The error that a build throws when a command in the Dockerfile fails. */
 export class BuildFailure extends SwarmError {
   readonly exitCode: number
 
@@ -109,7 +117,7 @@ export class BuildFailure extends SwarmError {
   }
 }
 
-/** Returns the full form of a name that the user wants to give to a new image. */
+/** Returns the fully qualified form of the name that the user has chosen for a new image. */
 export function parseBuildName(name: string): string {
   const reference = parseReference(name)
   if (reference.digest !== undefined)

@@ -49,8 +49,8 @@ export function mergeSpecs(specs: {
 }
 
 /**
- * Adds the current registry credentials if the request has none. Clients never receive the
- * credentials, so their absence does not mean that the user wants to remove them.
+ * Adds the service's current registry credentials if the request has none. Replies never contain
+ * the credentials, so an update without them is not meant to remove them.
  */
 function withAuthOf(asked: ServiceSpec, read: ServiceSpec): ServiceSpec {
   const registryAuth = read.task?.container?.registryAuth ?? ''

@@ -164,7 +164,7 @@ test('a network in use is not removed', () => {
   )
 })
 
-// ── services ───────────────────────────────────────────────────────────────────────────────────
+// Tests for the networks and published ports of services.
 
 function specOf(targets: readonly string[], ports: readonly PortConfig[] = []): ServiceSpec {
   const networks = targets.map((target) => ({ ...emptyNetworkAttachment, target }))

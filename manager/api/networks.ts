@@ -121,8 +121,8 @@ function checkOverlay(view: View, spec: NetworkSpec): void {
   if (spec.driver !== 'overlay')
     throw refusal(
       `driver "${spec.driver}" is not supported in swarm mode, only "overlay" and "macvlan"`,
-      // If a driver is not one of Docker's own, Docker takes its name for a plugin that is not
-      // installed, and answers with the code `not-found`.
+      // Docker treats an unknown driver name as a plugin that is not installed, so the error code
+      // for such a name is `not-found`.
       DOCKER_DRIVERS.includes(spec.driver) ? 'invalid-argument' : 'not-found',
     )
   if (spec.configFrom !== '')
@@ -183,7 +183,7 @@ function checkOptions({ options, ipv6 }: NetworkSpec): void {
 
 /**
  * Checks the subnets of a network. At most one IPv4 subnet and one IPv6 subnet are allowed, because
- * each task gets addresses at the same position in both.
+ * a task's two addresses have the same offset in both subnets.
  */
 function checkIpam(view: View, { ipam, ipv6 }: NetworkSpec): void {
   const subnets = ipam.map((config) => ({ config, subnet: checkIpamConfig(config) }))

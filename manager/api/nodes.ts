@@ -18,8 +18,8 @@ import type { View } from '../store/view.ts'
 import { ANNOTATIONS_BYTES_MAX, checkAnnotations, checkSize } from './validate.ts'
 
 /**
- * The default time for draining a node. It is the same as in Nomad and long enough for tasks that
- * start slowly.
+ * The default deadline for draining a node. One hour is also Nomad's default, and is long enough
+ * for tasks that start slowly.
  */
 const DRAIN_DEADLINE_MS = HOUR_MS
 
@@ -59,8 +59,8 @@ function getDrainUntilMs(node: Node, spec: NodeSpec, now: number): number {
 }
 
 /**
- * Removes a node from the cluster and replaces its tasks on other nodes. Its host can join the
- * swarm again only as a new node.
+ * Removes a node from the cluster. Its tasks are replaced by tasks on other nodes. The machine can
+ * rejoin the swarm only as a new node.
  */
 export const handleNodeRemove: Handle<NodeRemove> = (view, { id, force }, { wallMs }) => {
   const node = getNode(view, id)

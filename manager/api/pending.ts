@@ -1,8 +1,8 @@
 /**
- * Explains to users why a task gets no node. The scheduler stores only the kind of reason, such as
- * missing memory. This file adds the details: the requested and the free resources, the service
- * that has reserved most, constraints that no node meets, or the service that uses a port. These
- * details change often, so they are computed only when a client reads the task.
+ * Explains to users why a pending task cannot be scheduled. The scheduler stores only the kind of
+ * reason, such as missing memory. This file adds the details: requested and free resources, the
+ * service with the largest reservation, constraints that no node meets, or the service that uses a
+ * port. These details change often, so they are computed only when a client reads the task.
  */
 import { formatBytes } from '../../lib/amount.ts'
 import type { Node, Task } from '../../proto/gen/objects.ts'
@@ -16,16 +16,15 @@ import type { View } from '../store/view.ts'
 const NAMES_MAX = 3
 
 /**
- * Explains why tasks get no node, based on one state of the cluster. The reservations on each node
- * are added up only once.
+ * Explains why tasks cannot be scheduled, for one view of the cluster's state. The reservations on
+ * each node are summed only once and then cached.
  */
 export class PendingTasks {
   readonly #view: View
   readonly #reservations = new Map<string, readonly Reservation[]>()
   /**
-   * The explanations why tasks are waiting, as far as they were already computed. All tasks with
-   * the same version of a service's spec share one explanation, because they wait for the same
-   * reasons.
+   * A cache of the explanations why tasks are pending. All tasks with the same version of a
+   * service's spec share one entry, because they wait for the same reasons.
    */
   readonly #known = new Map<string, string>()
 

@@ -149,7 +149,8 @@ describe('a deploy token', () => {
       await shop('POST /tsswarm/v1/stacks/blog/rollback'),
       await shop('DELETE /tsswarm/v1/stacks/blog'),
       await shop('POST /tsswarm/v1/stacks/shop', foreignKey('other data')),
-      // The reply must not reveal that the data was guessed.
+      // This deployment contains the correct data of another stack's secret. It must be refused
+      // like a wrong guess, so that the reply reveals nothing.
       await shop('POST /tsswarm/v1/stacks/shop', foreignKey('data of blog')),
       await shop('POST /networks/create', { ...inStack('shop', 'x'), Driver: 'bridge' }),
     ]

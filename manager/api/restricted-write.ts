@@ -42,7 +42,10 @@ type Body = NonNullable<WriteRequest['body']>
 type Annotated = { readonly annotations: Annotations | undefined }
 type ScopedKind = 'service' | 'secret' | 'config' | 'network'
 
-/** The permission for each request. Only administrators may send the other requests. */
+/**
+ * The permission that each kind of request needs. Requests that are not listed are only for
+ * administrators.
+ */
 const PERMISSIONS: Readonly<Partial<Record<Body['kind'], Permission>>> = {
   serviceCreate: 'service:create',
   serviceUpdate: 'service:update',
@@ -69,7 +72,10 @@ const PERMISSIONS: Readonly<Partial<Record<Body['kind'], Permission>>> = {
 /** The caller of a write, and the cluster's state before and after the write. */
 type Write = { readonly caller: ApiCaller; readonly before: View; readonly after: View }
 
-/** Evaluates the wrapped request with `handle`, and refuses it if the caller lacks a right. */
+/**
+ * Evaluates a write from a caller with limited rights by calling `handle`, and refuses it if the
+ * caller lacks a required permission.
+ */
 export function handleRestricted(
   view: View,
   { identity, request }: RestrictedWrite,
@@ -78,8 +84,8 @@ export function handleRestricted(
 ): Handled {
   if (identity === undefined || request?.body === undefined)
     throw new SwarmError('invalid-argument', 'the request has no identity or no body')
-  // The token is looked up again, because the manager that has received the request may not know
-  // yet that it was removed.
+  // The leader looks up the token again, because the manager that received the request may not know
+  // yet that the token was removed.
   const caller = getCaller(view, identity, context.wallMs)
   if (caller.isAdmin) return handle(view, request, context)
   checkRequest(view, caller, request.body)
@@ -107,7 +113,10 @@ function findStack(body: Body): string | undefined {
   return body.kind === 'stackRemove' ? body.stackRemove.name : undefined
 }
 
-/** A caller whose scope consists of labels may use any stack in which nobody else has a service. */
+/**
+ * Throws if the caller may not change this stack. A caller that is limited by labels may change any
+ * stack whose services all have these labels.
+ */
 function checkStack(view: View, caller: ApiCaller, name: string): void {
   if (!isScoped(caller) || caller.stacks.includes(name)) return
   const isOwn = ({ spec }: Service): boolean => isInScope(caller, labelsOf(spec))
@@ -126,7 +135,8 @@ function checkChange(write: Write, change: Change): void {
     case 'configs': {
       const kind = change.table === 'secrets' ? 'secret' : 'config'
       const is = after[change.table].get(id)?.spec
-      // A new version is a new object in the store, but for users it is an update.
+      // A new version of a secret or config is a new object in the store, but it is checked as an
+      // update of the previous version.
       const was = before[change.table].get(id) ?? listVersions(before, kind, nameOf(is)).at(-1)
       checkObject(write, kind, was?.spec, is)
       return
@@ -172,16 +182,18 @@ function checkService(write: Write, was: Service | undefined, is: Service | unde
   if (was?.spec !== undefined && is?.spec !== undefined && isDependentRestart(was.spec, is.spec))
     return
   checkObject(write, 'service', was?.spec, is?.spec)
-  // A caller may scale or restart a service that uses more than the caller could give it. But a
-  // caller who changes what runs in its containers could use everything that they can use.
+  // Scaling or restarting a service needs no grants, even if the service uses privileges that the
+  // caller lacks. Changing what its containers run does need these grants, because the caller's
+  // code would get the same privileges.
   if (is?.spec === undefined || (was?.spec !== undefined && runsTheSame(was.spec, is.spec))) return
   const needed = listNeededGrants(write.after, write.caller, is.spec.task)
   checkGrants(write.caller, needed, `deploy service ${nameOf(is.spec)}`)
 }
 
 /**
- * Returns whether a service only reacts to a change of a service on which it depends. Its owner has
- * asked for this, so the service may be outside the caller's scope.
+ * Returns whether the change is only an automatic restart after a dependency of the service has
+ * changed. The service's owner has configured such restarts, so they are allowed even outside the
+ * caller's scope.
  */
 function isDependentRestart(was: ServiceSpec, is: ServiceSpec): boolean {
   const task = is.task && { ...is.task, forceUpdate: was.task?.forceUpdate ?? 0 }
@@ -197,8 +209,9 @@ function runsTheSame(...specs: readonly [ServiceSpec, ServiceSpec]): boolean {
 }
 
 /**
- * A service keeps its registry credentials if an update contains none. So a caller could get the
- * credentials of somebody else by moving the service's image to a registry of their own.
+ * Prevents the theft of registry credentials. A service keeps its credentials if an update contains
+ * none, so a caller could otherwise obtain them by pointing the service's image at the caller's own
+ * registry.
  */
 function checkCredentials({ caller, before }: Write, body: Body, changes: readonly Change[]): void {
   for (const { id, spec } of listChanged(changes)) {
@@ -221,7 +234,10 @@ function listGivenCredentials(body: Body): readonly (string | undefined)[] {
   return specs.map(({ task }) => task?.container?.registryAuth)
 }
 
-/** Checks the verb, and that the object is in the caller's scope before and after the change. */
+/**
+ * Checks that the caller may create, update or delete this kind of object, and that the object is
+ * in the caller's scope both before and after the change.
+ */
 function checkObject(
   write: Write,
   kind: ScopedKind,
@@ -242,8 +258,8 @@ function checkObject(
 }
 
 /**
- * Refuses a name that another stack may use. That stack would otherwise store its secret in the
- * caller's object, or connect to the caller's network.
+ * Refuses to create an object under a name that another stack may use. Otherwise, that stack could
+ * later store its secret in the caller's object, or connect to the caller's network.
  */
 function checkName({ caller, before }: Write, kind: ScopedKind, spec: Annotated | undefined): void {
   const name = nameOf(spec)
@@ -258,12 +274,16 @@ function checkName({ caller, before }: Write, kind: ScopedKind, spec: Annotated 
 }
 
 function checkRevision(caller: ApiCaller, stack: Stack | undefined): void {
-  // The revision of a removed stack contains only a number, and any removal may delete an old one.
+  // Revisions without services are not checked. Such a revision only records the last revision
+  // number of a removed stack, and removing any stack may delete an old one.
   if (stack === undefined || stack.services.length === 0 || isStackInScope(caller, stack)) return
   throw newDenial(caller, `may not change stack ${stack.name}`)
 }
 
-/** A caller who controls the cluster's certificates or keys could become an administrator. */
+/**
+ * Checks a change of the cluster's settings. Only administrators may change certificates or keys,
+ * because whoever controls them could become an administrator.
+ */
 function checkCluster(caller: ApiCaller, was: Cluster | undefined, is: Cluster | undefined): void {
   const [before, after] = [was, is].map((cluster) => {
     const { externalCas, forceRotate, nodeCertExpiryMs } = cluster?.spec ?? {}
@@ -276,8 +296,8 @@ function checkCluster(caller: ApiCaller, was: Cluster | undefined, is: Cluster |
 }
 
 /**
- * Refuses a deployment that contains an object of somebody else, even if the object does not
- * change. The caller could otherwise test whether it has guessed the data of a secret.
+ * Refuses a deployment that contains an object outside the caller's scope, even if the object does
+ * not change. The caller could otherwise test whether it has guessed the data of a secret.
  */
 function checkUnchanged(write: Write, { kind, id, action }: ObjectChange): void {
   if (action !== 'none' || (kind !== 'secret' && kind !== 'config')) return

@@ -59,7 +59,10 @@ export type RpcHost = {
   readonly readClaims: (certificate: Uint8Array | string) => CertificateClaims
   readonly wallMs: () => number
   readonly view: () => View
-  /** Returns the cluster's state, including all changes that were confirmed to clients. */
+  /**
+   * Returns the cluster's state with a linearizable read, which includes all changes that were
+   * confirmed to clients.
+   */
   readonly read: () => Promise<View>
   readonly write: (request: WriteRequest) => Promise<WriteReply>
   readonly forwards: (stream: BidiStream<ForwardedWrite, ForwardOutcome>) => Promise<void>
@@ -240,11 +243,10 @@ export async function renewCertificateOf(
 }
 
 /**
- * Managers regularly check their connections to each other. This manager refuses such a check if
- * the other manager's certificate has expired by this manager's clock. The certificate was valid
- * when the connection was opened, so this clock is probably wrong, and new connections would fail.
- * If this manager is the leader, it then hands over the leadership, because it receives no
- * successful checks.
+ * Refuses another manager's periodic connection check if that manager's certificate has expired by
+ * the local clock. The certificate was valid when the connection was opened, so the local clock is
+ * probably wrong, and new connections would fail. A leader that refuses these checks hands over the
+ * leadership.
  */
 function refuseExpired(host: RpcHost, { certificate }: CallContext): void {
   if (certificate === undefined) return
@@ -277,8 +279,8 @@ async function issue(host: RpcHost, csrPem: string, wanted: Issue): Promise<Cert
   const claims = { nodeId, role, clusterId: cluster.id, notBeforeMs, notAfterMs }
   const signed = await sign(host, cluster, { csrPem, claims })
   const expiresMs = host.readClaims(signed).notAfterMs
-  // During a rotation of the root certificate, some nodes do not trust the new root yet. They can
-  // verify the certificate with the additional certificate that is appended here.
+  // During a root rotation, some nodes do not trust the new root yet. The cross-signed certificate
+  // is appended so that they can still verify the issued certificate.
   const certificatePem = `${signed.trimEnd()}\n${root.next?.crossSignedPem ?? ''}`
   await host.write({
     caller: wanted.caller,

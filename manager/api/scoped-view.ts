@@ -1,7 +1,7 @@
 /**
  * Filters the cluster's state for a caller with limited rights. Routes read only the filtered view,
- * so an object that the caller may not read does not exist for them. The view contains no join
- * tokens, keys or objects of access control.
+ * so objects that the caller may not read appear not to exist. The view contains no join tokens,
+ * keys, API tokens or roles.
  */
 import { type Cluster, emptyCluster, type Stack } from '../../proto/gen/objects.ts'
 import type { Annotations } from '../../proto/gen/specs.ts'
@@ -16,7 +16,8 @@ type Readers = { readonly [K in TableName]: (caller: ApiCaller, object: Tables[K
 const NO_LABELS: ReadonlyMap<string, string> = new Map()
 
 const MAY_READ: Readers = {
-  // Routes need the cluster's version and settings for every caller.
+  // Every caller may read the cluster object, because all routes need the cluster's version and
+  // settings.
   clusters: () => true,
   nodes: (caller) => may(caller, 'node:read'),
   services: (caller, { spec }) => may(caller, 'service:read', labelsOf(spec)),
@@ -24,7 +25,8 @@ const MAY_READ: Readers = {
     may(caller, 'service:read', task.serviceAnnotations?.labels ?? NO_LABELS),
   secrets: (caller, { spec }) => mayReadShared(caller, 'secret', spec),
   configs: (caller, { spec }) => mayReadShared(caller, 'config', spec),
-  // Every published port uses the ingress network.
+  // The ingress network is visible regardless of the caller's scope, because every published port
+  // uses it.
   networks: (caller, { spec }) =>
     mayReadShared(caller, 'network', spec) ||
     (spec?.ingress === true && may(caller, 'network:read')),
@@ -43,7 +45,10 @@ export function mayRead<K extends TableName>(
   return caller.isAdmin || MAY_READ[table](caller, object)
 }
 
-/** Secrets, configs and networks outside the caller's scope are visible if a grant names them. */
+/**
+ * Returns whether the caller may read a secret, config or network. The object must be in the
+ * caller's scope, or one of the caller's grants must name it.
+ */
 export function mayReadShared(
   caller: ApiCaller,
   kind: 'secret' | 'config' | 'network',
@@ -69,7 +74,7 @@ export function scopeView(view: View, caller: ApiCaller): View {
   if (caller.isAdmin) return view
   const scope = <K extends TableName>(name: K, table: TableView<Tables[K]>): TableView<Tables[K]> =>
     new FilteredTable(table, (object) => (mayRead(caller, name, object) ? object : undefined))
-  // A table of which the caller may read every object stays as it is, which saves time.
+  // To save time, a table is not filtered if the caller may read all of its objects.
   const isWhole = !isScoped(caller) && may(caller, 'service:read')
   return {
     ...{ index: view.index, timeMs: view.timeMs },
@@ -125,7 +130,10 @@ function withoutKeys({ rootCa, ...cluster }: Cluster): Cluster {
 
 class FilteredTable<T> implements TableView<T> {
   readonly #table: TableView<T>
-  /** Returns what the caller sees of an object, or undefined if the object is hidden. */
+  /**
+   * Returns the object in the form in which the caller may see it, or undefined if it is hidden
+   * from the caller.
+   */
   readonly #show: (object: T) => T | undefined
 
   constructor(table: TableView<T>, show: (object: T) => T | undefined) {

@@ -62,9 +62,9 @@ export const handleConfigCreate: Handle<ConfigCreate> = (view, request, { random
 }
 
 /**
- * Updates a secret. If the request contains new data and allows their replacement, a new version of
- * the secret is created, and the services that use the secret are updated to it. Otherwise only the
- * labels can be changed. The name always stays the same.
+ * Updates a secret. If the request contains new data and allows replacing the old data, a new
+ * version of the secret is created, and the services that use the secret are updated to it.
+ * Otherwise only the labels can be changed. The name always stays the same.
  */
 export const handleSecretUpdate: Handle<SecretUpdate> = (view, request, context) =>
   update(view, 'secret', request, context)

@@ -32,7 +32,10 @@ function pause(status: UpdateStatus): UpdateStatus {
     : { ...status, state: 'paused', message: 'update paused on request' }
 }
 
-/** Earlier failures still count, so the next failure may pause the update again. */
+/**
+ * Returns the status of a resumed update or rollback. Earlier task failures still count, so the
+ * next failure may pause it again.
+ */
 function resume(status: UpdateStatus): UpdateStatus {
   return isRollback(status)
     ? { ...status, state: 'rollback-started', message: 'rollback in progress' }

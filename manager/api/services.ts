@@ -139,8 +139,8 @@ export function changeSpec(
   const isOfStack = findStackName(service) !== undefined
   const spec = isOfStack ? keepEquivalent(before, complete) : complete
   if (isEqual(spec, before) && isSettled(service, keepsJob)) return []
-  // Renewed registry credentials are stored, but they are no reason to run a job again. The same
-  // applies to a build that has resulted in the same image.
+  // A job does not run again if only its registry credentials have changed, or if it was rebuilt
+  // and the image is the same. The new values are still stored.
   const isSameJob = keepsJob && isSameSpec(withoutBuild(spec), withoutBuild(before))
   const jobStatus = isSameJob
     ? service.jobStatus
@@ -211,7 +211,10 @@ export function referToVersions(
   })
 }
 
-/** Returns the service with a new spec. Its last spec that could run is kept as the previous one. */
+/**
+ * Returns the service with a new spec. The last spec that was allowed to start is kept as the
+ * previous spec, for a rollback.
+ */
 function withSpec(service: Service, spec: ServiceSpec): Service {
   const updated: Service = {
     ...service,

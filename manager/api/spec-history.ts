@@ -1,8 +1,8 @@
 /**
- * SpecHistory keeps recent specs of services in memory. If a client sends an update that is based
- * on an older version of a service, that version is needed to merge the update with newer changes.
- * Each manager collects the specs from the log entries that it applies. If they need too much
- * memory, the oldest ones are discarded first.
+ * SpecHistory caches recent specs of services in memory. If a client's update is based on an older
+ * version of a service, that version is needed for a three-way merge with newer changes. Each
+ * manager collects the specs from the log entries that it applies. If they need too much memory,
+ * the oldest ones are discarded first.
  */
 import type { Service } from '../../proto/gen/objects.ts'
 import { emptyServiceSpec, encodeServiceSpec, type ServiceSpec } from '../../proto/gen/specs.ts'
@@ -28,7 +28,7 @@ export class SpecHistory {
   readonly #formers: Former[] = []
   #bytes = 0
   /**
-   * The version of the cluster's state from which on all changes of specs are in memory. Earlier
+   * The history contains every change of a spec since this version of the cluster's state. Earlier
    * changes may be missing.
    */
   #begin = Number.POSITIVE_INFINITY

@@ -60,10 +60,10 @@ export function addRevision(draft: Draft, name: string, random: Random): void {
 }
 
 /**
- * Returns the services of a revision for a rollback. Existing services keep their present registry
- * credentials, because these may have been renewed. Removed services get those of the revision.
- * Removed jobs are left out, because they would run again when they are created. A changed job that
- * still waits for other services is left out too, because the rollback would start it.
+ * Returns the service specs of a revision for a rollback. Existing services keep their current
+ * registry credentials, which may have been renewed. Removed services get the credentials from the
+ * revision. Two kinds of jobs are left out, because the rollback would start them: removed jobs,
+ * and changed jobs that still wait for other services.
  */
 export function listFormerSpecs(view: View, { services }: Stack): readonly ServiceSpec[] {
   return services.flatMap((spec) => {
@@ -75,10 +75,10 @@ export function listFormerSpecs(view: View, { services }: Stack): readonly Servi
 }
 
 /**
- * Completes a rollback. Services do not wait for each other, because the former version has already
- * run with these dependencies. Jobs get their former settings but do not run again, because a
- * migration of a database must not be repeated with an older program. `before` is the state before
- * the rollback.
+ * Completes the rollback of a stack. Services do not wait for their dependencies, because the
+ * restored revision has already run with them. Jobs get their former settings but do not run again,
+ * because a database migration must not be repeated with an older program. `before` is the state
+ * before the rollback.
  */
 export function finishRollback(before: View, draft: Draft, name: string): void {
   for (const service of listStackServices(draft.view, name)) {

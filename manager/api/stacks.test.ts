@@ -237,7 +237,8 @@ describe('handleStackDeploy()', () => {
     deploy(store, [web('v2')])
     expect(find(store, 'web').waitsFor).toEqual(['db'])
 
-    // The version that runs is kept for a rollback, and not the one that has never started.
+    // A rollback must return to the version that is running, and not to the version that has never
+    // started.
     deploy(store, [web('v3')])
     expect(find(store, 'web').previousSpec?.task?.container?.image).toBe('v1')
   })

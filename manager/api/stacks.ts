@@ -65,8 +65,8 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
     request[TABLES[kind]].map((spec) => deployFile(draft, { kind, spec }, context)),
   )
   outcomes.push(...files.map(({ outcome }) => outcome))
-  // Services are removed before others are created, so that the new ones can publish the same
-  // ports.
+  // Pruned services are removed before new services are created, so that the new ones can publish
+  // the same ports.
   const removed = request.prune ? prune(draft, request) : []
   const services = request.services.map((spec) => withReferences(draft, spec))
   outcomes.push(...deployServices(draft, { name, services }, context), ...removed)
@@ -118,8 +118,8 @@ export function planDeployment(
 }
 
 /**
- * Returns what `changes` would do with each service, and the state that the cluster would have
- * after these changes. Nothing is stored.
+ * Returns the effect of `changes` on each service, and the state that the cluster would have
+ * afterwards. Nothing is stored.
  */
 export function planServices(view: View, changes: readonly Change[]): PlannedChanges {
   const outcomes = listChanged(changes).map(({ id, spec }) =>
@@ -140,7 +140,8 @@ function viewAfter(view: View, changes: readonly Change[]): View {
 }
 
 /**
- * What a deployment would do with each object, and the state of the cluster after this deployment.
+ * The planned action for each object of a deployment, and the state that the cluster would have
+ * afterwards.
  */
 export type PlannedChanges = {
   readonly outcomes: readonly ObjectChange[]
@@ -169,7 +170,8 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
     )
   }
   const draft = new Draft(view)
-  // If other clients have changed the stack since the last deployment, users can return to that state.
+  // The current state is first stored as a revision, so that changes made by other clients since
+  // the last deployment can be restored later.
   addRevision(draft, name, context.random)
   const stack = { name, services: listFormerSpecs(view, wanted) }
   if (stack.services.length === 0)
@@ -342,8 +344,8 @@ type StackServices = { readonly name: string; readonly services: readonly Servic
 
 /**
  * Creates or updates the services of a stack. A deployment may move a published port from one
- * service to another. To allow this, the old ports of all these services are ignored. Each service
- * is checked only against the new ports of the services that have already been updated.
+ * service to another. So the check for port conflicts ignores the old ports of these services, and
+ * uses only the new ports of those that were already updated.
  */
 function deployServices(
   draft: Draft,
@@ -424,10 +426,9 @@ function hasFailed(view: View, service: Service): boolean {
 }
 
 /**
- * The image of a service has a tag and a digest. If the request contains the same tag without a
- * digest, the client probably could not reach the registry. The current digest is then kept,
- * because all tasks would restart without it. An unchanged image also keeps its
- * platforms if the request names none.
+ * Keeps the digest of a service's image if the request has the same tag without a digest. The
+ * client probably could not reach the registry, and dropping the digest would restart all tasks. An
+ * unchanged image also keeps its platforms if the request names none.
  */
 function keepDigest({ spec: before }: Service, spec: ServiceSpec): ServiceSpec {
   const image = before?.task?.container?.image ?? ''

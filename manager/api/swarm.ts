@@ -110,8 +110,8 @@ function nextUnlockKey(
   random: Random,
 ): Uint8Array {
   if (spec?.autolockManagers !== true) {
-    // With the new settings, managers are not locked, so the unlock key is removed. As in Docker,
-    // empty settings have the same effect.
+    // If the new settings turn autolock off, the unlock key is removed. As in Docker, empty
+    // settings turn it off too.
     if (rotateUnlockKey && unlockKey.length === 0)
       throw refusal('cannot rotate because autolock is not turned on')
     return emptyCluster.unlockKey

@@ -1,8 +1,8 @@
 /**
- * TaskNews stores an event of a task in little memory. A manager keeps about three events for each
- * task that is started, and most of them are never read. With their complete text, they would need
- * three times as much memory. Therefore an event only refers to strings that the task already
- * contains, and its own text is created when a client reads the event.
+ * TaskNews is the compact form in which a manager stores an event of a task. There are about three
+ * events for each started task, and most are never read. Their complete text would need three times
+ * as much memory. So an event only refers to strings that the task already contains, and its text
+ * is created when a client reads it.
  */
 import { type HealthState, HealthStateNumber, type Task } from '../../proto/gen/objects.ts'
 import { type TaskState, TaskStateNumber } from '../../proto/gen/types.ts'

@@ -46,7 +46,7 @@ export const handleTokenCreate: Handle<TokenCreate> = (view, request, { random }
 
 function checkToken(view: View, token: Token): void {
   checkName('token', token.name)
-  // The audit log shows callers without a token under this name.
+  // The name "local" is reserved, because the audit log uses it for callers without a token.
   if (nameKey(token.name) === 'local') throw refusal('the token name "local" is reserved')
   checkSize('token', encodeToken(token), TOKEN_BYTES_MAX)
   if (findPermissions(view, token.role) === undefined) {

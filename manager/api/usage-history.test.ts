@@ -1,4 +1,7 @@
-/** Tests the history of usage and its routes: sums, gaps, both resolutions and the limits. */
+/**
+ * Tests the history of CPU and memory usage and its routes: sums, gaps, the fine and the coarse
+ * resolution, and the size limits.
+ */
 import { expect, test } from 'vitest'
 import { emptyNodeUsage, type NodeUsage } from '../../proto/gen/container-streams.ts'
 import { ApiClient } from '../../test/api-client.ts'

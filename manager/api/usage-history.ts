@@ -1,20 +1,23 @@
 /**
  * Keeps the CPU and memory usage of nodes and services for 24 hours, in a fixed amount of memory.
- * Each manager has its own history, which is not replicated and ends with the daemon.
+ * Each manager has its own history, which is not replicated and is lost when the daemon stops.
  * `node/usage/usage-collector.ts` gets the reports from the nodes.
  */
 import type { NodeUsage } from '../../proto/gen/container-streams.ts'
 import type { View } from '../store/view.ts'
 
 export const HISTORY_MS: number = 24 * 60 * 60 * 1_000
-/** Each of the two resolutions has this many points. */
+/**
+ * The number of data points in each of the two histories, one for the last hour and one for the
+ * last day.
+ */
 const POINTS = 360
 /** The last hour has one point every 10 s, and the last day has one point every 4 minutes. */
 const FINE_STEP_MS = 10_000
 const COARSE_STEP_MS = HISTORY_MS / POINTS
 /** At most this many services have a history. Each history needs 6 KB. */
 export const SERVICE_HISTORIES_MAX = 4_000
-/** A report counts as current for this time. After that, the usage of its node is unknown. */
+/** How long a node's usage report stays valid. After that, the node's usage is unknown. */
 export const REPORT_LIFE_MS = 30_000
 
 export type Load = {
@@ -34,7 +37,10 @@ export type Point = {
 
 type Report = { readonly usage: NodeUsage; readonly atMs: number }
 
-/** All times are milliseconds of a monotonic clock. */
+/**
+ * Records the CPU and memory usage of nodes and services. All times are milliseconds of a monotonic
+ * clock.
+ */
 export class UsageHistory {
   readonly #reports = new Map<string, Report>()
   readonly #series = { node: new Map<string, Series>(), service: new Map<string, Series>() }
@@ -110,7 +116,7 @@ class RingBuffer {
   readonly #stepMs: number
   readonly #cpu = new Float32Array(POINTS).fill(Number.NaN)
   readonly #memory = new Float32Array(POINTS).fill(Number.NaN)
-  /** The number of the latest interval that has samples, and the number of these samples. */
+  /** The index of the latest time interval that has samples, and how many samples it has. */
   #latest = -1
   #samples = 0
 

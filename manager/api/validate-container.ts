@@ -46,9 +46,9 @@ function checkHost(line: string): void {
 }
 
 /**
- * Checks a kernel parameter (sysctl) of a container. `shared` says whether the container uses the
- * network and the shared memory of its host. Parameters that would then change the host are
- * refused.
+ * Checks a kernel parameter (sysctl) of a container. `shared` says whether the container shares the
+ * host's network and IPC namespaces. Parameters of a shared namespace are refused, because they
+ * would change the host.
  */
 function checkSysctl(
   name: string,

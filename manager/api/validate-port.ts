@@ -18,8 +18,9 @@ const PORT_MAX = 65_535
 const INTERFACE = /^[^\s:/]{1,15}$/
 const LOOPBACK = parseSubnet('127.0.0.0/8')
 /**
- * Subnets whose addresses cannot be used for published ports: multicast and reserved addresses, and
- * link-local addresses, because several interfaces of a node can have the same one.
+ * Published ports cannot be bound to addresses in these subnets: multicast, reserved and
+ * link-local. Link-local addresses are excluded because several interfaces of a node can have the
+ * same one.
  */
 const SHARED = ['224.0.0.0/3', 'ff00::/8', 'fe80::/10'].map(parseSubnet)
 

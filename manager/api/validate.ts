@@ -56,8 +56,8 @@ const CPU_NANO_MIN = 1_000_000
 const MEMORY_BYTES_MIN = 4 * 2 ** 20
 const SWAPPINESS_MAX = 100
 /**
- * An ID for an imaginary task and node, with which the templates in a spec are tested. It has the
- * maximum length, so that the test also finds results that are too long.
+ * The ID of the dummy task and node with which the templates in a spec are test-expanded. It has
+ * the maximum length, so that results that are too long are detected too.
  */
 const TRIED_ID = 'x'.repeat(25)
 const TRIED = { id: TRIED_ID, nodeId: TRIED_ID, serviceId: TRIED_ID, slot: 1 }
@@ -95,9 +95,7 @@ export function checkSize(what: string, encoded: Uint8Array, max: number): void 
   throw refusal(`${what} of ${encoded.length} bytes is larger than ${max} bytes`)
 }
 
-/**
- * Fills in the templates in the spec for an imaginary task, so that the results can be checked too.
- */
+/** Expands the templates in the spec for a dummy task, so that the results can be validated too. */
 function withTriedTemplates({ annotations, task = emptyTaskSpec }: ServiceSpec): TaskSpec {
   if (task.container === undefined) return task
   const tried = { ...emptyTask, ...TRIED, serviceAnnotations: annotations }

@@ -28,7 +28,8 @@ export function scopeBackend(backend: Backend, caller: ApiCaller): Backend {
     listContainers: () => backend.listContainers().filter((task) => mayRead(caller, 'tasks', task)),
     listNetworks: () => backend.listNetworks().filter((each) => mayRead(caller, 'networks', each)),
     metrics: () => {
-      // The metrics name all services.
+      // The metrics contain the names of all services, so a caller that is limited to some stacks
+      // may not read them.
       checkUnscoped(caller, 'read metrics')
       return backend.metrics()
     },
@@ -66,7 +67,8 @@ function scopeHost(backend: Backend, caller: ApiCaller): Partial<Backend> {
         return volumes.create(wanted)
       },
     }),
-    // These operations share their routes with operations that need a weaker permission.
+    // Importing and saving an image need their own permission checks, because their routes also
+    // serve operations that need a weaker permission.
     images: override(images, {
       import: async (...call) => {
         checkMay(caller, 'image:update')

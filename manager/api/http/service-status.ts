@@ -21,7 +21,8 @@ export function countTasks(
 ): { readonly running: number; readonly desired: number; readonly completed: number } {
   const replicas = getReplicas(service)
   let running = 0
-  // A node counts once, even if it has both an old task and its successor.
+  // The nodes on which a global service should have a task. A node counts once, even if it has both
+  // an old task and its successor.
   const desired = new Set<string>()
   const done = new Set<number | string>()
   // All tasks of the service are counted in this one loop. It creates no lists, because it must be
@@ -31,8 +32,8 @@ export function countTasks(
     if (state === 'running' && !isReplaced(view, task)) running++
     if (isOfOldIteration(task, service)) continue
     if (replicas === undefined && isDesired(service, task, state)) desired.add(task.nodeId)
-    // Each task of a job is counted only once. If its node was lost, the task may have completed a
-    // second time on another node.
+    // Each slot of a job, or each node of a global job, counts as completed only once. If a node
+    // was lost, its task may have been run a second time on another node.
     if (state === 'complete') done.add(task.slot === 0 ? task.nodeId : task.slot)
   }
   return {
@@ -51,7 +52,10 @@ function isReplaced(view: View, { lostClusterMs, desiredState, nodeId }: Task): 
   return !isWanted(desiredState) && view.nodes.get(nodeId)?.status?.state === 'down'
 }
 
-/** A task that waits for its restart delay is desired too, so a crashing task shows as missing. */
+/**
+ * Returns whether a task counts as desired. This includes a task that waits for its restart delay,
+ * so that a crash loop shows as a missing replica.
+ */
 function isDesired({ spec }: Service, { desiredState }: Task, state: TaskState): boolean {
   if (spec?.mode?.kind === 'globalJob') return isWanted(desiredState) && state !== 'complete'
   return isWanted(desiredState)

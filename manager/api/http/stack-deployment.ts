@@ -1,6 +1,6 @@
 /**
- * Converts the deployment of a stack from and to JSON, and carries it out or plans it. The routes
- * in `routes/stacks.ts` and `routes/stack-files.ts` both use these functions.
+ * Converts the deployment of a stack from and to JSON, and either applies it or plans it as a dry
+ * run. The routes in `routes/stacks.ts` and `routes/stack-files.ts` both use these functions.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import type { ObjectChange, StackDeploy, WriteReply } from '../../../proto/gen/control.ts'
@@ -203,7 +203,7 @@ function withCredentials({ spec, registryAuth }: Deployed): ServiceSpec {
   return { ...spec, task: { ...task, container: { ...task.container, registryAuth } } }
 }
 
-/** Returns the reply for a change of a stack that the leader has stored. */
+/** Builds the HTTP reply after the leader has stored a change of a stack. */
 export async function describeReply(
   api: Api,
   name: string,

@@ -53,7 +53,7 @@ function toJson({ spec = emptyServiceSpec }: Service): unknown {
   return serviceSpec.write(spec)
 }
 
-/** A password in the arguments of a command or in the options of a volume. */
+/** Matches a password in the arguments of a command or in the options of a volume. */
 const PASSWORD = /(pass|passwd|password|secret|token)=[^,\s]+/gi
 
 /**

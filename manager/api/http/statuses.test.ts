@@ -93,9 +93,8 @@ describe('a client meets', () => {
 })
 
 /**
- * Returns a request that the API answers with the given status. This function is for two statuses
- * that most operations return for the same reason: 404 for an object that does not exist, and 503
- * on a worker.
+ * Returns a request that the API answers with the given status. It covers the two statuses that
+ * most operations return for the same reason: 404 for a missing object, and 503 on a worker.
  */
 function defaultCall(status: number): Call {
   if (status === 404) return { id: 'nothing' }

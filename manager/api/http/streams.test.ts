@@ -31,9 +31,9 @@ describe('events', () => {
 
     const all = linesOf(await client.ask(`GET /events?since=${NOW_S}&until=${NOW_S}`))
 
-    // Compares the events with the official definition. Fields that this definition does not have
-    // are removed first: `EventID` exists only in tsswarm, and the others come from early versions
-    // of Docker.
+    // Compares the events with Docker's official API definition. Fields that this definition lacks
+    // are removed first: `EventID` exists only in tsswarm, and `status`, `id` and `from` come from
+    // early versions of Docker.
     for (const { status, id, from, EventID, ...event } of all) {
       expect(EventID).toMatch(/^\d+\.\d+\.\d+$/)
       const { ID, Attributes } = Object(event['Actor'])

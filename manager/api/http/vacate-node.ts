@@ -1,7 +1,6 @@
 /**
- * If a user removes a running node by force, this file first moves its tasks to other nodes. For
- * this purpose the node is drained, with a short deadline. Without this step, the services would be
- * interrupted until their new tasks are running.
+ * Drains a running node, with a short deadline, before a user removes it by force. Without this
+ * step, its services would be interrupted until their new tasks are running on other nodes.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Node } from '../../../proto/gen/objects.ts'
@@ -36,8 +35,8 @@ export async function vacateNode(backend: Backend, id: string): Promise<void> {
       await backend.write({ kind: 'nodeUpdate', nodeUpdate: { id, version, spec } })
       break
     } catch (error) {
-      // Another user has changed the node in the meantime, so the loop reads it again and repeats
-      // the change.
+      // The error "update out of sequence" means that another client has changed the node in the
+      // meantime. The loop then reads the node again and retries.
       if (!(error instanceof SwarmError && error.message === 'update out of sequence')) throw error
     }
   }
@@ -45,9 +44,9 @@ export async function vacateNode(backend: Backend, id: string): Promise<void> {
 }
 
 /**
- * Returns the node if its tasks must be moved before it is removed. This is so if the node is
- * running and has tasks of replicated services. Tasks of other services cannot move. Managers are
- * left out, because they cannot be removed.
+ * Returns the node if it must be drained before its removal, that is, if it is running and has
+ * tasks of replicated services. Tasks of other services cannot move. Returns undefined for a
+ * manager, because managers cannot be removed.
  */
 function findOccupied(view: View, id: string): Node | undefined {
   const node = view.nodes.get(id)

@@ -27,8 +27,8 @@ export const logRoutes: readonly Route[] = [
 type Subject = Pick<LogsRequest, 'serviceId'> & {
   readonly tasks: readonly Task[]
   /**
-   * The ID of the service to which the logs belong. The details of each line then contain it.
-   * Undefined for the logs of a single container, whose details contain no IDs.
+   * The ID of the service to which the logs belong, for the details of each log line. Undefined for
+   * the logs of a single container, whose details contain no IDs.
    */
   readonly ownerId: string | undefined
   /**
@@ -125,8 +125,8 @@ async function* streamLogs(
     if (event.kind === 'gap') gaps.push(event.message)
     else yield formatLines(event, format)
   }
-  // If log lines could not be read, the client learns this only at the end, because Docker's
-  // clients stop at the first error.
+  // Missing log lines are reported only at the end of the stream, because Docker's clients stop
+  // reading at the first error.
   if (gaps.length === 0) return
   const reasons = await withNames(api.backend, gaps.join(', '))
   const warning = Buffer.from(
@@ -180,9 +180,9 @@ function formatNanoTime(ms: number, ns: number): string {
 }
 
 /**
- * Returns the ID of the task and the additional attributes of its log lines. They are the same as
- * those that Docker's log drivers store in files. The attribute `tag` is included only if the log
- * driver has an option with this name.
+ * Returns the ID of the task and the additional attributes of its log lines. These are the
+ * attributes that Docker's log drivers store in log files. The attribute `tag` is included only if
+ * the log driver has the option `tag`.
  */
 function attributesOf(task: Task): readonly [string, readonly string[]] {
   const { id, nodeId, slot, spec, serviceAnnotations } = task
@@ -205,7 +205,10 @@ function attributesOf(task: Task): readonly [string, readonly string[]] {
   return [id, attributes.map(([name, value]) => `${encode(name)}=${encode(value)}`)]
 }
 
-/** Returns -1 for all lines. For a container, Docker reads every invalid value in this way. */
+/**
+ * Parses the parameter `tail`: the number of log lines to send, or -1 for all. As in Docker, an
+ * invalid value means all lines for a container, and is refused for a service or task.
+ */
 function parseTail(text: string, isOfContainer: boolean): number {
   const lines = Number(text)
   if (/^\d+$/.test(text) && Number.isSafeInteger(lines)) return lines

@@ -1,8 +1,8 @@
 /**
- * Lists, creates and removes networks (`/networks`). These are the networks of the swarm, the
- * networks that users have created only on this node, and the three networks that every Docker host
- * has. The IDs of these three are the same as their names. A worker knows only the networks of the
- * swarm that its own tasks use.
+ * Lists, creates and removes networks (`/networks`). There are three kinds: networks of the swarm,
+ * local networks that users have created on this node, and the built-in networks `bridge`, `host`
+ * and `none`, whose IDs are their names. A worker knows only those networks of the swarm that its
+ * own tasks use.
  */
 
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -100,9 +100,9 @@ async function inspectNetwork(api: Api, ask: Ask): Promise<Answer> {
   const view = await findView(api, ask)
   const scope = ask.query.get('scope') ?? ''
   const network = findNetwork(api, view, ask.params['id'] ?? '')
-  // If a client looks for the networks `host` and `bridge` in the swarm, it finds them there, as in
-  // Docker. Clients do this before they create a service on one of these networks. For `bridge`,
-  // the creation of the service is then refused.
+  // As in Docker, a lookup with `scope=swarm` also finds the networks `host` and `bridge`. Clients
+  // make this lookup before they create a service on one of them. A service on `bridge` is refused
+  // later, when it is created.
   if (scope === 'swarm' && [HOST_NETWORK, 'bridge'].includes(network.id))
     return json({ ...toJson(api, network), Scope: scope })
   if (scope !== '' && scope !== scopeOf(network))
@@ -168,7 +168,7 @@ function listWarnings(view: View, network: Network): readonly string[] {
 
 function createLocal(api: Api, spec: NetworkSpec): Answer {
   const name = spec.annotations?.name ?? ''
-  // As in Docker, the name of a network of one node may contain spaces.
+  // As in Docker, the name of a local network may contain spaces.
   checkNetworkName(name.replace(/(?<=\S) (?=\S)/g, '-'))
   if (spec.ingress || spec.configFrom !== '')
     throw new SwarmError(
@@ -273,8 +273,8 @@ function listKnown({ backend }: Api, view: View | undefined): readonly Network[]
 }
 
 /**
- * Converts a config-only network to the TypeScript type of all other networks, so that the same
- * code can search and filter them.
+ * Converts a config-only network to the type `Network`, so that the same code can search and filter
+ * all networks.
  */
 function asNetwork({ id, name, labels }: ConfigNetwork): Network {
   const spec = { ...emptyNetworkSpec, annotations: { name, labels }, driver: CONFIG_DRIVER }

@@ -1,8 +1,8 @@
 /**
- * `GET /tsswarm/v1/openapi.json` returns a description of all requests that only tsswarm has, in
- * the format OpenAPI. It is for readers, and for programs that generate client libraries. Each
- * route contains its own description, in the field `operation`. If one of these routes has none,
- * the program does not start. `statuses.test.ts` compares the descriptions with the real replies.
+ * `GET /tsswarm/v1/openapi.json` returns an OpenAPI description of the requests that tsswarm adds
+ * to Docker's API. Each of these routes describes itself in its field `operation`. If this field is
+ * missing, the program does not start. `statuses.test.ts` compares the descriptions with the real
+ * replies.
  */
 import { assert } from '../../../../lib/assert.ts'
 import { json, type Operation, type Route } from '../route.ts'

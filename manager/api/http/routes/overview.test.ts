@@ -1,4 +1,7 @@
-/** Tests the stream that feeds the dashboard, and which rows `OverviewFeed` sends when. */
+/**
+ * Tests the stream of cluster state that the dashboard reads, including which rows `OverviewFeed`
+ * sends after a change.
+ */
 import { Readable } from 'node:stream'
 import { createGunzip } from 'node:zlib'
 import { describe, expect, test } from 'vitest'

@@ -13,7 +13,10 @@ import { newTaskErrors } from './tasks.ts'
 
 const PAUSE_MS_MIN = 200
 const PAUSE_MS_MAX = 700
-/** After each line, the stream pauses this many times as long as it took to compute the line. */
+/**
+ * Limits the CPU time of the dashboard's stream: the pause after each line is this factor times the
+ * time that the line took to compute.
+ */
 const PAUSE_FACTOR = 40
 
 const rows = {
@@ -34,7 +37,8 @@ export const overviewRoutes: readonly Route[] = [
   {
     method: 'GET',
     path: '/tsswarm/v1/overview',
-    // The caller's view contains only the objects that the caller may read.
+    // Every authenticated caller is admitted, because the reply contains only the objects that the
+    // caller may read.
     permission: 'authenticated',
     answer: showOverview,
     operation: {
@@ -71,7 +75,8 @@ export const overviewRoutes: readonly Route[] = [
 ]
 
 async function showOverview(api: Api, ask: Ask): Promise<Answer> {
-  // This refuses the request on a worker, before the headers of the reply are sent.
+  // On a worker, reading the cluster's state throws. Reading it here refuses the request before the
+  // headers of the stream are sent.
   await api.backend.read('stale')
   const isPacked = acceptsGzip(ask)
   return {
@@ -85,7 +90,10 @@ async function showOverview(api: Api, ask: Ask): Promise<Answer> {
   }
 }
 
-/** The state is read without the leader, so the dashboard also works when the quorum is lost. */
+/**
+ * Yields the JSON lines for the dashboard. They come from this manager's local state, so the
+ * dashboard also works when the quorum is lost.
+ */
 async function* streamLines(
   { backend, wallMs }: Api,
   { query }: Ask,

@@ -93,7 +93,8 @@ test('a loaded image is pinned only if other nodes can get it from this node', a
   }
 
   expect(await ask(2_377)).toMatchObject({ status: 200, body: { Descriptor: { digest } } })
-  // Managers store no port for images while one of them has the released version.
+  // Port 0 means that the node does not serve its images to other nodes. This is the case while a
+  // manager still runs an older version.
   expect(await ask(0)).toMatchObject({ status: 409 })
 })
 

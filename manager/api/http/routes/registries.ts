@@ -56,7 +56,10 @@ const HUB_ADDRESSES = ['', 'index.docker.io', 'registry-1.docker.io', HUB]
  * service. 130 stands for 1.30.
  */
 const PINNING_VERSION = 130
-/** How long a client waits until the managers know a new image of this node, in milliseconds. */
+/**
+ * How long a request waits until a newly loaded image of this node appears in the cluster's state,
+ * in milliseconds.
+ */
 const OFFERED_MS = 3_000
 
 export const registryRoutes: readonly Route[] = [
@@ -76,7 +79,10 @@ export async function pinImage(api: Api, { version }: Ask, spec: ServiceSpec): P
 
 type Pinned = { readonly spec: ServiceSpec; readonly warnings: readonly string[] }
 
-/** Adds the current digest to the image of a service, or returns a warning if there is none. */
+/**
+ * Adds the current digest to the image of a service. Returns a warning if the registry does not
+ * provide the digest.
+ */
 export async function withDigest({ backend }: Api, spec: ServiceSpec): Promise<Pinned> {
   const { task } = spec
   if (task?.container === undefined) return { spec, warnings: [] }
@@ -89,8 +95,8 @@ export async function withDigest({ backend }: Api, spec: ServiceSpec): Promise<P
     return { spec: { ...spec, task: { ...task, container } }, warnings: [] }
   } catch (error) {
     if (!(error instanceof SwarmError)) throw error
-    // This error means that a user has loaded the image into a node and that the registry does not
-    // know it. The service then uses the image without a digest.
+    // The error `already-exists` means that a user has loaded the image into this node, and that
+    // other nodes cannot fetch it by digest. The service then uses the image without a digest.
     if (error.code === 'already-exists') return { spec, warnings: [] }
     const warning = `image ${image} could not be accessed on a registry to record its digest`
     const outcome = `each node will access ${image} independently, possibly leading to different nodes running different versions of the image`
@@ -128,11 +134,11 @@ async function resolveName(backend: Backend, request: PullRequest): Promise<Reso
     if (image.isLoaded === true) await untilOffered(backend, request.image, image.digest)
     return image
   } catch (error) {
-    // This node has an image of its own with this name. Other nodes could not find it by its
-    // digest, so the request is refused.
+    // A user has loaded an image with this name into this node, but other nodes could not fetch it
+    // by its digest. So the request for the digest is refused.
     if (error instanceof SwarmError && error.code === 'already-exists') throw error
-    // The result is undefined on a worker, because a worker does not know the images of other
-    // nodes.
+    // On a worker, the read fails and `view` is undefined, because a worker does not know the
+    // images of other nodes.
     const view = await backend.read('stale').catch(() => undefined)
     const found = view && findLoadedImage(view, request.image)
     if (found === undefined) throw error
@@ -149,9 +155,9 @@ async function resolveName(backend: Backend, request: PullRequest): Promise<Reso
 }
 
 /**
- * Waits until the managers know that this node has the image, so that they can send other nodes
- * here. Throws a SwarmError `already-exists` if nodes cannot exchange images, because managers of
- * an older version are still in the cluster.
+ * Waits until the cluster's state shows that this node has the image, so that other nodes can fetch
+ * it from here. Throws a SwarmError `already-exists` if nodes cannot exchange images, because
+ * managers of an older version are still in the cluster.
  */
 async function untilOffered(backend: Backend, name: string, digest: string): Promise<void> {
   const view = await backend.read('stale').catch(() => undefined)

@@ -6,7 +6,10 @@ import { cluster, service, task } from '../../../../test/build.ts'
 
 const withImage = (image: string) => ({ container: { image } })
 
-/** Returns a cluster in which an update from `web:1` to `web:2` has begun, but has no new task. */
+/**
+ * Returns an API client for a cluster in which an update from `web:1` to `web:2` has begun but has
+ * not created a task yet.
+ */
 function newClient(state: 'updating' | 'rollback-started', clusterVersion = 3): ApiClient {
   const mode = { kind: 'replicated', replicated: { replicas: 2 } } as const
   const web = service({

@@ -1,7 +1,7 @@
 /**
- * Plans the creation or update of a service: what would change, and where its tasks would run. This
- * is a route of its own, so that a daemon that does not know plans refuses the request instead of
- * carrying it out.
+ * Answers a dry run of a service's creation or update: what would change, and where the tasks would
+ * run. The dry run has its own route, so that a daemon without this feature refuses the request
+ * instead of making the change.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { emptyServiceUpdate } from '../../../../proto/gen/control.ts'

@@ -57,8 +57,8 @@ const STATUS_VERSION = 141
 const REGISTRY_AUTH_FROM: Readonly<Record<string, number>> = { '': 0, spec: 0, 'previous-spec': 1 }
 
 /**
- * From this version of the cluster on, all managers can store in which form a client has sent a
- * spec, for example its exact durations.
+ * The first cluster version in which all managers can store how the client wrote a spec, such as
+ * durations that are not whole milliseconds.
  */
 const AS_GIVEN_VERSION = 3
 const OUT_OF_SEQUENCE = 'update out of sequence'
@@ -208,7 +208,10 @@ async function writeMerged(
   }
 }
 
-/** Returns warnings for settings that have no effect. Docker accepts them too. */
+/**
+ * Returns warnings for settings of a service that have no effect. These settings are not refused,
+ * because Docker accepts them.
+ */
 function listDoubts({ task }: ServiceSpec): readonly string[] {
   return (task?.placement?.preferences ?? [])
     .filter(({ label }) => !isLabelKey(label))

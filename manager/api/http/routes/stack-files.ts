@@ -1,8 +1,8 @@
 /**
  * Shows, plans and deploys a stack as the text of a Compose file, for clients without a Compose
- * library, such as browsers. The server reads neither its own files nor its environment for such a
- * text. The text becomes the same request as in `stacks.ts`. The Compose library is loaded on first
- * use, so that an idle daemon needs no memory for it.
+ * library, such as browsers. The Compose file cannot refer to the server's files or environment
+ * variables. It is converted to the deploy request that `stacks.ts` uses. The Compose library is
+ * loaded on first use, so that an idle daemon needs no memory for it.
  */
 import { Budget } from '../../../../lib/compose/budget.ts'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -22,7 +22,7 @@ import {
 } from '../stack-deployment.ts'
 import { withDigest } from './registries.ts'
 
-/** The main thread does nothing else while it reads a text. These two limits keep that time short. */
+/** Parsing a Compose file blocks the main thread. These two size limits keep that time short. */
 const FILE_BYTES_MAX = 256 * 1024
 const BUDGET_CHARACTERS = 800_000
 
@@ -148,7 +148,10 @@ async function answerEdit(
   )
 }
 
-/** Converts the file to a deployment for `use`. Errors about a service get its line in the file. */
+/**
+ * Converts a Compose file to a deploy request and passes it to the callback `use`. If an error
+ * concerns a service, the service's line number in the file is added to the error.
+ */
 async function withFile<T>(
   name: string,
   { file, expect, prune }: Edit,
@@ -169,8 +172,8 @@ async function withFile<T>(
 }
 
 /**
- * Adds digests to the images that the edit has changed. The other services keep their digests, so
- * an edit of one service restarts no other service.
+ * Adds digests to the images that the user has changed in the Compose file. The other services keep
+ * their digests, so editing one service restarts no other service.
  */
 async function pinNewImages(
   api: Api,

@@ -40,8 +40,8 @@ import { getStop } from './signals.ts'
 
 const PATH = '/containers/:id'
 /**
- * While unused containers are being removed, another client may start or remove one of them. These
- * are the codes of the errors that then occur.
+ * The error codes that a prune ignores. They occur if another client starts or removes a container
+ * during the prune.
  */
 const CHANGED: readonly string[] = ['already-exists', 'not-found']
 
@@ -54,8 +54,8 @@ const connection: Shape<Connection> = object<Connection>(
   {
     Container: ofConnection.some('container', text),
     EndpointConfig: ofConnection.some('endpoint', endpointRequest),
-    // With the field `Force`, clients ask to disconnect the container immediately. This always
-    // happens, so the field has no effect.
+    // With the field `Force`, clients ask to disconnect the container immediately. tsswarm always
+    // does so, so the field has no effect.
     Force: unsupported(true),
   },
 )
@@ -192,8 +192,8 @@ async function pruneContainers(api: Api, ask: Ask): Promise<Answer> {
 }
 
 async function connectContainer(api: Api, { params, body }: Ask): Promise<Answer> {
-  // The container is searched for before the rest of the request is checked. So if the container
-  // does not exist, the client gets the error about this first, as in Docker.
+  // The container is looked up before the rest of the request is checked. So, as in Docker, "no
+  // such container" takes precedence over other errors.
   const { id } = await getStandalone(api, { id: String(findMember(body, 'Container') ?? '') })
   const { endpoint } = connection.read(body ?? {}, '')
   const network = findNetwork(api, await listKnownNetworks(api), params['id'] ?? '')

@@ -46,7 +46,8 @@ async function ping({ backend }: Api): Promise<Answer> {
     contentType: 'text/plain; charset=utf-8',
     text: 'OK',
     headers: {
-      // With the value 2, old docker CLIs would use a BuildKit protocol that only they speak.
+      // The value 2 would select BuildKit, and old Docker CLIs would then use an outdated BuildKit
+      // protocol.
       'Builder-Version': '1',
       Swarm: swarm,
       ...NO_CACHE,
@@ -113,9 +114,9 @@ async function showInfo(api: Api): Promise<Answer> {
     IndexServerAddress: 'https://index.docker.io/v1/',
     Labels: [...local.engineLabels].map(([key, value]) => `${key}=${value}`),
     CgroupVersion: local.cgroupVersion,
-    // These fields are always true, because older clients show a warning of their own for each
-    // field that is false. tsswarm reports the problems of a host in the list of warnings in this
-    // reply instead.
+    // The flags for kernel features are always true, because older clients print their own warning
+    // for each flag that is false. tsswarm reports the problems of a host in the warnings of the
+    // `/info` reply instead.
     MemoryLimit: true,
     SwapLimit: true,
     CpuCfsPeriod: true,

@@ -1,6 +1,6 @@
 /**
- * Creates, lists and removes tokens and roles, and shows the certificate authority of the API
- * (docs/access.md). Only the reply to its creation contains the secret of a token.
+ * Creates, lists and removes API tokens and roles, and shows the certificate authority of the API
+ * (docs/access.md). The secret of a token is returned only once, when the token is created.
  */
 import { randomBytes } from 'node:crypto'
 import { formatApiToken } from '../../../../lib/api-token.ts'
@@ -180,7 +180,8 @@ async function createToken(api: Api, ask: Ask): Promise<Answer> {
   const nowMs = api.wallMs()
   const expiresMs = lifetimeSeconds === 0 ? 0 : nowMs + lifetimeSeconds * 1_000
   const ca = await getApiCa(api)
-  // The certificate outlasts the token. The server checks the token, and says that it has expired.
+  // The client certificate stays valid after its token has expired. So the TLS handshake still
+  // succeeds, and the server can tell the client that the token has expired.
   const client = hasCertificate
     ? await api.signer.issue(
         { usage: 'client', commonName: wanted.name, hosts: [], nowMs, notAfterMs: undefined },

@@ -1,6 +1,6 @@
 /**
- * Tests requests for volumes as clients use them: those that create, list and remove volumes, and
- * the filters. Also tests these requests on a node that is not a manager.
+ * Tests the requests that create, list, filter and remove volumes, both on a manager and on a node
+ * that is not a manager.
  */
 import { beforeEach, describe, expect, test } from 'vitest'
 import { ApiClient, filters, member, type Reply } from '../../../../test/api-client.ts'

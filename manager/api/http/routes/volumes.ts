@@ -100,8 +100,8 @@ async function pruneVolumes(api: Api, ask: Ask): Promise<Answer> {
   let reclaimed = 0
   for (const { name } of unused) {
     const bytes = await backend.volumes.measure(name).catch(ignoreRefusal)
-    // The volume cannot be removed, so it is skipped. A container may have started to use it in the
-    // meantime.
+    // A volume whose removal is refused is skipped. A container may have started to use it since
+    // the volumes were listed.
     const isRemoved = await backend.volumes.remove(name).then(() => true, ignoreRefusal)
     if (isRemoved === undefined) continue
     tellVolume(api, 'destroy', name)

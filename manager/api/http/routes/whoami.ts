@@ -1,5 +1,6 @@
 /**
- * `GET /tsswarm/v1/whoami` tells a caller what it may do. The dashboard hides the other actions.
+ * `GET /tsswarm/v1/whoami` returns the permissions of the caller. The dashboard uses them to hide
+ * actions that are not allowed.
  */
 import { VERBS } from '../../../model/access.ts'
 import { type Answer, type Api, type Ask, json, type Route } from '../route.ts'

@@ -1,7 +1,8 @@
 /**
  * Auditor decides which requests are recorded in the audit log, and what an entry contains
- * (docs/access.md). An entry has the route and the name of its object. It never has a body, a query
- * or the message of a failure, because each of them can contain secret data.
+ * (docs/access.md). An entry contains the route and the name of the affected object. It never
+ * contains a request body, a query string or an error message, because these can contain secret
+ * data.
  */
 import type { IncomingMessage } from 'node:http'
 import { isObject } from '../../../../lib/json.ts'
@@ -19,14 +20,17 @@ import { isTrusted } from './listen.ts'
 
 const TEXT_LENGTH_MAX = 300
 /**
- * How many denials of a caller are recorded in each period. Without a limit, anybody could push the
- * older entries out of the log by sending wrong tokens.
+ * The maximum number of denied requests that the audit log records per caller and period. Without a
+ * limit, anybody could push older entries out of the log by sending wrong tokens.
  */
 const DENIALS_MAX = 10
 const DENIALS_PERIOD_MS = 60_000
-/** These parameters name the object of some requests. */
+/** The query parameters in which some requests name the object that they affect. */
 const NAME_PARAMETERS = ['name', 'fromImage', 'repo', 't']
-/** These requests are part of a command that was already recorded, or change nothing. */
+/**
+ * Routes that the audit log skips, because they change nothing or are part of a command that was
+ * already recorded.
+ */
 const UNRECORDED = /\/(?:resize|plan|connection)$|^\/exec\/:id\/json$/
 
 type Denials = { startMs: number; count: number; skipped: number }
@@ -57,7 +61,10 @@ export class Auditor {
     this.#hostname = api.backend.local().hostname
   }
 
-  /** Notes the name of the request's object, before the request can remove the object. */
+  /**
+   * Saves the name of the affected object for the audit log. This happens first, because the
+   * request may remove the object.
+   */
   async describe(attempt: Attempt, api: Api, ask: Ask): Promise<void> {
     if (!isRecorded(attempt)) return
     const path = attempt.route?.path ?? ''
@@ -97,7 +104,10 @@ export class Auditor {
     })
   }
 
-  /** Returns how many denials were skipped before this one, or undefined if it is skipped too. */
+  /**
+   * Rate-limits the audit entries for a caller's denied requests. Returns undefined if this denial
+   * must not be recorded. Otherwise, returns how many earlier denials were not recorded.
+   */
   #countDenial({ tokenId }: ApiCaller): number | undefined {
     const nowMs = this.#api.wallMs()
     const denials = this.#denials.get(tokenId) ?? { startMs: nowMs, count: 0, skipped: 0 }
@@ -111,7 +121,10 @@ export class Auditor {
   }
 }
 
-/** Writes are recorded, and so are reads that enter a container or return the unlock key. */
+/**
+ * Returns whether the audit log records this request. It records writes, and reads that access the
+ * inside of a container or return the unlock key.
+ */
 function isRecorded({ route }: Attempt): boolean {
   if (route === undefined || UNRECORDED.test(route.path)) return false
   const permission = findPermission(route) ?? 'admin'

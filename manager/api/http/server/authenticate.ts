@@ -26,19 +26,24 @@ import { findAdmissionError, isTrusted } from './listen.ts'
 
 export type Gate = Pick<Api, 'backend' | 'sessions' | 'wallMs'>
 
-/** Returns the caller of a request. Throws SwarmError `unauthenticated` if there is none. */
+/**
+ * Returns the caller of a request. Throws SwarmError `unauthenticated` if the credentials are
+ * missing or invalid.
+ */
 export async function authenticate(gate: Gate, request: IncomingMessage): Promise<ApiCaller> {
   const { socket } = request
   const refusal = findAdmissionError(socket)
   if (refusal !== undefined) throw refusal
-  // No browser can connect to the local socket, and a proxy in front of it has its own rules.
+  // The same-origin check is skipped on the local Unix socket: browsers cannot connect to it, and a
+  // proxy in front of it makes its own checks.
   if (socket instanceof TLSSocket || !isTrusted(socket)) checkSameOrigin(request)
   const secret = findSessionSecret(request.headers)
   const session = secret === undefined ? undefined : gate.sessions.getIdentity(secret)
   if (session?.tokenId === '') return getLocalCaller(session.narrowedTo)
   if (session !== undefined) return getCaller(await readState(gate), session, gate.wallMs())
   const bearer = /^bearer +(\S+)$/i.exec(request.headers.authorization ?? '')?.[1]
-  // A proxy in front of a trusted listener may pass on credentials of its own, which are ignored.
+  // On the local socket and with mutual TLS, a bearer token that is not a tsswarm token is ignored,
+  // because a proxy may pass on its own credentials.
   if (isTrusted(socket) && bearer?.startsWith(TOKEN_PREFIX) !== true)
     return findForwarded(request)?.caller ?? nameAdmin(socket)
   const certificateHash = bearer === undefined ? findCertificateHash(socket) : undefined

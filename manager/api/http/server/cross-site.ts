@@ -1,6 +1,7 @@
 /**
- * Refuses requests that a page of another site makes in the user's browser. Such a page cannot read
- * the session of the dashboard, but the browser may add a client certificate by itself.
+ * Protects against cross-site request forgery (CSRF) by refusing requests from pages of other
+ * sites. Such a page cannot read the dashboard's session, but the browser may add a client
+ * certificate automatically.
  */
 import type { IncomingMessage } from 'node:http'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -23,8 +24,9 @@ function isCrossOrigin({
   if (site === 'same-origin' || site === 'none') return false
   // Other sites may link to the dashboard's page, which contains no data.
   if (site !== undefined) return !(method === 'GET' && /^\/ui\/?(?:\?|$)/.test(url))
-  // Browsers omit Sec-Fetch-Site for WebSockets and for pages without TLS. Origin is compared only
-  // for sessions, because programs such as Portainer forward it with their own Host.
+  // Browsers omit Sec-Fetch-Site for WebSockets and for pages without TLS, so Origin is compared
+  // with Host instead. This applies only to requests with a dashboard session, because proxies such
+  // as Portainer pass on Origin but change Host.
   if (headers.origin === undefined || findSessionSecret(headers) === undefined) return false
   return URL.parse(headers.origin)?.host !== headers.host
 }

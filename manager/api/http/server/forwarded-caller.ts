@@ -1,8 +1,8 @@
 /**
- * Tells a node who has sent a request that a manager forwards to it (`node-forward.ts`). The request
- * arrives on the node's local socket, where it would have the rights of an administrator. So the
- * manager adds a header with the caller's rights, which the node then enforces. Workers could not
- * look up a token themselves.
+ * Passes the identity of the caller along when a manager forwards a request to another node
+ * (`node-forward.ts`). The request arrives on that node's local socket, where it would have the
+ * rights of an administrator. So the manager adds a header with the caller's rights, and the node
+ * enforces them. Workers cannot look up tokens themselves.
  */
 import type { IncomingMessage } from 'node:http'
 import { TLSSocket } from 'node:tls'
@@ -23,7 +23,10 @@ export function formatForwarded({ caller, from }: Forwarded): string {
   return Buffer.from(JSON.stringify(json)).toString('base64url')
 }
 
-/** Returns the caller in the header. It may only be believed if the connection is trusted. */
+/**
+ * Returns the original caller of a forwarded request, from the header that the manager has added.
+ * Use the result only on a trusted connection, because any client can send this header.
+ */
 export function findForwarded({ headers, socket }: IncomingMessage): Forwarded | undefined {
   const header = headers[CALLER_HEADER]
   if (header === undefined || socket instanceof TLSSocket) return undefined

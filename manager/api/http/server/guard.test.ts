@@ -1,7 +1,8 @@
 /**
  * Calls every route over HTTPS with each kind of caller, and compares the results with
- * docs/access-table.md. After adding a route, run this file with `vitest -u` and read the changes
- * of the page. The test also tries other paths to the same routes, and ends open streams.
+ * docs/access-table.md. After adding a route, run this file with `vitest -u` and review the diff of
+ * that table. Also tests alternative paths to the same routes, and that streams end when their
+ * caller loses access.
  */
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -39,12 +40,12 @@ const folder = mkdtempSync(join(tmpdir(), 'tsswarm-guard-'))
 const socketPath = join(folder, 'api.sock')
 const world = new TokenWorld()
 const agent = new Agent({ keepAlive: true })
-/** The token of each column of the table. */
+/** The API token for each kind of caller, that is, for each column of docs/access-table.md. */
 const tokens = new Map<string, string>()
 let port = 0
 let ca = ''
 
-/** Opens a listener for tokens on a free port, and returns the port. */
+/** Starts an HTTPS listener with token authentication on a free port, and returns the port. */
 async function listenForTokens(
   watchTls: (onTls: (tls: ServerTls) => void) => () => void,
 ): Promise<number> {
@@ -68,7 +69,10 @@ async function listenForTokens(
   return chosen
 }
 
-/** Forwards to the local socket of the same server, which then has the part of the other node. */
+/**
+ * Fakes a connection to another node. It leads back to the local socket of the same server, which
+ * plays the other node.
+ */
 function connectNode(): ContainerStream {
   const { near, far } = newStreamPair<FromContainer, ToContainer>()
   const orders = far[Symbol.asyncIterator]()
@@ -136,7 +140,10 @@ function verdictOf(status: number): string {
   return status === 401 || status === 403 ? String(status) : 'yes'
 }
 
-/** Keeps the allowed requests from changing the cluster. */
+/**
+ * Makes all writes fail, so that requests that pass the permission check do not change the test
+ * cluster.
+ */
 function refuseChanges(): () => void {
   const spies = (['write', 'init', 'leave'] as const).map((name) =>
     vi.spyOn(world.backend, name).mockRejectedValue(new SwarmError('unavailable', 'not now')),

@@ -1,7 +1,7 @@
 /**
  * Guard decides whether a request may call its route, before the body is read. It gives the route
- * an `Api` that is limited to the caller's rights, and ends requests that outlive these rights.
- * It also keeps what the audit log needs to know about each request (`auditor.ts`).
+ * an `Api` that is limited to the caller's rights, and ends open requests when the caller loses
+ * these rights. It also collects the data about each request for the audit log (`auditor.ts`).
  */
 import type { IncomingMessage } from 'node:http'
 import { defined } from '../../../../lib/assert.ts'
@@ -31,7 +31,10 @@ type Held = { readonly request: IncomingMessage; readonly caller: ApiCaller }
 
 export class Guard {
   readonly #api: Api
-  /** The commands of each caller that is no administrator, so that nobody else can start them. */
+  /**
+   * The `docker exec` instances of callers that are not administrators. Each caller has a separate
+   * table, so that nobody else can start its instances.
+   */
   readonly #execs = new Map<string, ExecTable>()
   readonly #auditor: Auditor
   readonly #attempts = new WeakMap<IncomingMessage, Attempt>()
@@ -67,7 +70,10 @@ export class Guard {
     return { api: this.#scope(caller), caller }
   }
 
-  /** Makes the checks that need the body or the object of an admitted request. */
+  /**
+   * Runs the second stage of permission checks, which need the request's body or the object that it
+   * affects.
+   */
   async prepare(request: IncomingMessage, api: Api, ask: Ask): Promise<Ask> {
     const attempt = defined(this.#attempts.get(request), 'the admission of the request')
     await this.#auditor.describe(attempt, api, ask)
@@ -81,10 +87,14 @@ export class Guard {
     if (attempt !== undefined) this.#auditor.record(attempt, result)
   }
 
-  /** Closes the connection as soon as the request would no longer have the rights of `caller`. */
+  /**
+   * Watches a long-running request, and closes its connection as soon as its credentials no longer
+   * give it the rights of `caller`.
+   */
   hold(request: IncomingMessage, connection: Closable, caller: ApiCaller): void {
     if (caller === NOBODY || request.socket.destroyed) return
-    // The administrator on the local socket has no credentials that could end.
+    // The administrator on the local socket needs no periodic check, because it has no credentials
+    // that could expire or be revoked.
     if (caller === ADMIN && findSessionSecret(request.headers) === undefined) return
     this.#held.set(connection, { request, caller })
     connection.once('close', () => this.#held.delete(connection))
@@ -121,16 +131,17 @@ function rightsOf({ tokenId, isAdmin, allowed }: ApiCaller): readonly unknown[] 
 }
 
 /**
- * Checks a request that enters a container, such as `docker exec` or `docker cp`. The caller needs
- * the grants for everything that the container can use. Returns the request with the container's
- * full ID, so that the route gets the container that was checked.
+ * Checks a request that accesses the inside of a container, such as `docker exec` or `docker cp`.
+ * The caller must be allowed to use everything that the container can use. Returns the request with
+ * the container's full ID, so that the route acts on the same container that was checked.
  */
 async function checkEntry(api: Api, route: Guarded, ask: Ask): Promise<Ask> {
   const { caller, params } = ask
   if (caller.isAdmin || findPermission(route) !== 'container:exec') return ask
   if (!route.path.includes('/containers/:id')) return ask
   const task = await findContainer(api, params['id'] ?? '')
-  // A worker cannot tell to whom the networks and secrets of a container belong.
+  // A worker cannot tell which stack owns the networks and secrets of a container. So on a worker,
+  // and for standalone containers, the caller needs the grant `privileged`.
   const isKnown = findStandalone(api, task) === undefined && api.backend.local().isManager
   const needed = isKnown
     ? listNeededGrants(await api.backend.read('stale'), caller, task.spec)

@@ -35,7 +35,10 @@ export type ApiListener =
   | { readonly kind: 'unix'; readonly path: string }
   /** Mutual TLS: every client with a certificate from the CA is an administrator. */
   | (TlsPort & { readonly kind: 'tcp'; readonly tls: ServerTls })
-  /** Every client needs a token. The server gets its certificate later, and may get new ones. */
+  /**
+   * A TLS listener on which every client needs a token. `watchTls` supplies the server's
+   * certificate after the start, and again whenever it changes.
+   */
   | (TlsPort & {
       readonly kind: 'tokens'
       readonly watchTls: (onTls: (tls: ServerTls) => void) => () => void
@@ -67,7 +70,10 @@ const NODE_UNITS = ['swarm-manager', 'swarm-worker', 'swarm-ca']
 
 const CLOSE_GRACE_MS = 1_000
 
-/** Says for some connections whether their clients are administrators without a token. */
+/**
+ * Records for a socket whether it is trusted, which means that its client is an administrator
+ * without a token. Not every socket has an entry.
+ */
 const trust = new WeakMap<object, boolean>()
 
 export type Requests = {
@@ -116,7 +122,8 @@ export async function listen(
       return listenTls(server, listener)
     }
     case 'tokens': {
-      // A client certificate is optional. It counts only if a token contains its hash.
+      // A client certificate is optional. It authenticates the client only if its hash is stored
+      // with an API token.
       const optional = { requestCert: true, rejectUnauthorized: false }
       const server = createTlsServer({ ...options, ...optional }, onRequest)
       const { close } = await listenTls(server, listener)
@@ -190,7 +197,10 @@ export function findAdmissionError(socket: Socket): SwarmError | undefined {
   )
 }
 
-/** Returns whether the connection is one of the local socket or of the listener with mutual TLS. */
+/**
+ * Returns whether the connection came in on the local Unix socket or on the listener with mutual
+ * TLS. Such clients need no token.
+ */
 export function isTrusted(socket: Socket): boolean {
   return trust.get(socket) ?? !(socket instanceof TLSSocket)
 }
@@ -204,9 +214,8 @@ async function listenUnix(server: Server, path: string): Promise<void> {
   mkdirSync(dirname(path), { recursive: true, mode: FOLDER_MODE })
   await removeDeadSocket(path)
   await begin(server, () => {
-    // The umask determines the permissions of all files that this process creates. It is changed
-    // only for this call, which creates the socket file before it returns. So no other file is
-    // affected.
+    // The umask affects every file that this process creates. So it is changed only around the call
+    // of `listen`, which creates the socket file synchronously.
     const umask = process.umask(SOCKET_UMASK)
     server.listen(path)
     process.umask(umask)

@@ -17,9 +17,15 @@ import type { Admission, Guard } from './guard.ts'
 import { refuse, type Upgrade } from './takeover.ts'
 
 const HEADER = 'tsswarm-node'
-/** These headers are meant for this node. A worker must never get the credentials of a caller. */
+/**
+ * The headers that are removed before a request is forwarded. They are meant for this node, and a
+ * worker must never get the credentials of a caller.
+ */
 const OWN_HEADERS = [HEADER, CALLER_HEADER, 'expect', 'authorization', 'cookie']
-/** Nodes with an older version would give every forwarded request the rights of an administrator. */
+/**
+ * The first version in which nodes enforce the caller's rights on forwarded requests. Older nodes
+ * would give every forwarded request the rights of an administrator.
+ */
 const CALLER_VERSION = 3
 
 type Forwarding = { readonly node: string; readonly request: IncomingMessage }
@@ -71,8 +77,8 @@ export async function forwardRequest(
 }
 
 /**
- * Forwards a connection that a request turns into a two-way stream. The request itself is forwarded
- * first.
+ * Forwards an upgrade request to another node, and then pipes the connection's data in both
+ * directions.
  */
 export async function forwardConnection(
   api: Api,
@@ -86,8 +92,9 @@ export async function forwardConnection(
   let headers: readonly string[]
   try {
     const admission = await guard.admit(request, undefined)
-    // All bytes of the client reach the other node's socket. If that node did not upgrade the
-    // connection, the client could send a second request without the header that limits it.
+    // Only administrators may do this, because the client's raw bytes reach the other node's local
+    // socket. If that node refused the upgrade, the client could send a second request, without the
+    // header that limits its rights.
     checkAdmin(admission.caller, 'open a two-way stream through another node')
     guard.hold(request, connection, admission.caller)
     headers = listSent(api, request, admission.caller)
@@ -134,8 +141,8 @@ function send(
 }
 
 /**
- * Returns the names and values of the headers for the other node. These are the header with the
- * caller, and the request's headers without those that are only for this node.
+ * Returns the names and values of the headers to forward: the request's headers, except those meant
+ * only for this node, and a header that identifies the caller.
  */
 function listSent(api: Api, request: IncomingMessage, caller: ApiCaller): readonly string[] {
   const { rawHeaders, socket } = request
@@ -151,8 +158,8 @@ function formatHeaders(headers: readonly string[]): readonly string[] {
 }
 
 /**
- * Removes headers that apply only to a single connection, such as the one for the encoding of the
- * body. The connection to the client gets its own headers of this kind.
+ * Removes the hop-by-hop headers, such as `Transfer-Encoding`. The connection to the client gets
+ * its own.
  */
 function listHeaders({ rawHeaders }: IncomingMessage): string[] {
   return rawHeaders.filter((_, at) => {

@@ -1,7 +1,7 @@
 /**
- * Serves HTTP inside a connection that `tsswarm ui` has opened for a browser. The inner connection
- * is a separate object, so it has neither the trust of the local socket nor the client certificate
- * of the outer connection.
+ * Serves a browser's HTTP requests through a tunnel that `tsswarm ui` has opened to the API. The
+ * tunnelled connection is a separate socket object, so it inherits neither the administrator rights
+ * of the local socket nor the tunnel's client certificate.
  */
 import type { Server } from 'node:http'
 import { Socket } from 'node:net'
@@ -13,13 +13,15 @@ import { distrust } from './listen.ts'
 export async function serveInside(server: Server, outer: Duplex): Promise<void> {
   const [inner, bridge] = duplexPair()
   distrust(inner)
-  // With TLS, the two pipelines and the server add more than the usual ten listeners.
+  // With TLS, the two pipelines and the server add more than ten event listeners, at which Node.js
+  // would print a warning.
   outer.setMaxListeners(20)
-  // The audit log shows the address from which a request came.
+  // The tunnelled connection gets the tunnel's remote address, so that the audit log can show where
+  // a request came from.
   Object.assign(inner, { remoteAddress: outer instanceof Socket ? outer.remoteAddress : undefined })
   const closed = new Promise((resolve) => inner.once('close', resolve))
   server.emit('connection', inner)
-  // A browser may close a connection at any moment, which is no problem to report.
+  // Errors are ignored, because a browser may close its connection at any moment.
   await Promise.race([pipeline(outer, bridge), pipeline(bridge, outer), closed]).catch(
     () => undefined,
   )

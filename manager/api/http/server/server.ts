@@ -169,7 +169,10 @@ export function newApi({
   }
 }
 
-/** A listener on all addresses is named by the address at which other nodes reach this node. */
+/**
+ * Returns the URL of the listener for token authentication. If it is bound to a wildcard address
+ * such as 0.0.0.0, the URL contains the node's advertised address instead.
+ */
 function formatTokenAddress(
   { host, port }: { readonly host: string; readonly port: number },
   nodeAddr: string,
@@ -334,8 +337,8 @@ function sendMessage(api: Api, reply: FastifyReply, { status, message }: HttpErr
 }
 
 /**
- * Returns the reply of the route. After a time limit, returns an error instead. The request may
- * still take effect after this error.
+ * Waits for the route's reply, and fails with an error after a timeout. The request may still take
+ * effect after the timeout.
  */
 async function withinTime(answering: Promise<Answer>): Promise<Answer> {
   let timer: NodeJS.Timeout | undefined

@@ -1,6 +1,6 @@
 /**
  * Sends a reply as a stream: first the headers, and then the data as fast as the client reads. When
- * the client disconnects, the source of the data is told to stop.
+ * the client disconnects, an abort signal stops the source of the data.
  */
 import { once } from 'node:events'
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http'

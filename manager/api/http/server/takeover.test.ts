@@ -30,7 +30,8 @@ test('the stream flows after a body that has arrived later than its headers', as
   await new Promise((resolve) =>
     socket.write(`POST /tsswarm/v1/ui/connection HTTP/1.1\r\n${HEAD}`, resolve),
   )
-  // When the server has answered a later connection, it has also read these headers.
+  // A ping on a second connection ensures that the server has read the headers above before the
+  // body is sent.
   const other = connect(path)
   other.write(PING)
   await once(other, 'data')

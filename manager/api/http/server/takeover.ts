@@ -20,8 +20,8 @@ const BODY_BYTES_MAX = 65_536
 const NO_CHUNKS = Buffer.from('0\r\n\r\n')
 const BODY_MS = 10_000
 /**
- * How often to check whether the client is still there, in milliseconds. This finds clients that
- * have disappeared without closing the connection.
+ * The TCP keepalive time in milliseconds. Keepalive detects clients that have disappeared without
+ * closing the connection.
  */
 const KEEP_ALIVE_MS = 15_000
 
@@ -167,7 +167,8 @@ async function readBody(
   head: Buffer,
   headers: IncomingMessage['headers'],
 ): Promise<Buffer> {
-  // The library dockerode opens the session of a build with an empty body in chunks.
+  // When the client library dockerode opens a build session, it sends an empty body with chunked
+  // encoding.
   const isChunked = headers['transfer-encoding'] !== undefined
   const unsized = new SwarmError(
     'invalid-argument',
@@ -180,7 +181,8 @@ async function readBody(
   let received = head
   const timer = setTimeout(() => connection.destroy(), BODY_MS)
   try {
-    // The loop also ends the iterator, whose listener would keep later pipes from flowing.
+    // Leaving the `for await` loop also closes the iterator. If its event listener remained, a
+    // later pipe from this socket would get no data.
     if (received.length < length)
       for await (const chunk of connection.iterator({ destroyOnReturn: false })) {
         received = Buffer.concat([received, chunk])

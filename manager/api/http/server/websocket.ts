@@ -18,7 +18,10 @@ const server = new WebSocketServer({
   handleProtocols: (offered) => offered.has(PROTOCOL) && PROTOCOL,
 })
 
-/** Completes the handshake and runs the takeover. The library refuses an invalid handshake. */
+/**
+ * Completes the WebSocket handshake and runs the route's handler on the resulting stream. The
+ * WebSocket library refuses an invalid handshake.
+ */
 export async function runOverWebSocket(
   takeover: Takeover,
   { request, connection }: { readonly request: IncomingMessage; readonly connection: Duplex },

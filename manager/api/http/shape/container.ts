@@ -54,7 +54,10 @@ export type ContainerFacts = {
    */
   readonly standalone?: StandaloneContainer | undefined
   readonly bridge?: StandaloneContainers['bridge']
-  /** Undefined if the container is on another node. */
+  /**
+   * The location of the container's files on this node. Undefined if the container is on another
+   * node.
+   */
   readonly place?: ContainerPlace | undefined
 }
 

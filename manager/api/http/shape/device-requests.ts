@@ -13,17 +13,13 @@ type DeviceRequest = {
   readonly count: number
   readonly ids: readonly string[]
   /**
-   * The properties that a device must have, for example `gpu`. The outer list contains
-   * alternatives, and a device must meet only one of them. To meet an alternative, it must have all
-   * properties in its list.
+   * The capabilities that a device must have, such as `gpu`. The outer list is an OR of inner
+   * lists, and each inner list is an AND of capabilities.
    */
   readonly capabilities: readonly (readonly string[])[]
 }
 
-/**
- * The name for GPUs in the CDI files of a node. The tool `nvidia-ctk`, which creates these files,
- * uses it.
- */
+/** The CDI device kind of NVIDIA GPUs, as `nvidia-ctk` writes it into the CDI files of a node. */
 const GPU = 'nvidia.com/gpu'
 
 const of = fieldsOf<DeviceRequest>()

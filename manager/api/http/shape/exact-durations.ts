@@ -16,8 +16,8 @@ const PATHS = [
   ),
 ] as const
 /**
- * The path of the only duration that is returned even if it is 0. Docker distinguishes a restart
- * window of 0 from a missing one, although both mean the same.
+ * The path of the restart window, the only duration that replies contain even if it is 0. Docker
+ * distinguishes a window of 0 from a missing one, although both have the same effect.
  */
 const SHOWN_ZERO = 'TaskTemplate.RestartPolicy.Window'
 const MS_NANOSECONDS = 1e6

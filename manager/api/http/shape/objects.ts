@@ -1,7 +1,7 @@
 /**
- * Converts the objects of the cluster's state to Docker's JSON. The data of secrets, passwords for
- * registries and private keys are never included. Join tokens are included only if a client has
- * requested them. The results are passed to JSON.stringify, which omits fields that are undefined.
+ * Converts the objects of the cluster's state to Docker's JSON. The JSON never contains secret
+ * data, registry passwords or private keys. Join tokens are included only if a client has requested
+ * them. The results are passed to JSON.stringify, which omits fields that are undefined.
  */
 import type {
   Cluster,
@@ -53,10 +53,7 @@ export type JsonObject = Readonly<Record<string, unknown>>
 
 const ports = list(portConfig)
 
-/**
- * The time that Docker's clients expect if the real time is unknown. In Go, it is the value of a
- * time that was never set.
- */
+/** Go's zero time, which Docker's clients expect if the real time is unknown. */
 export const ZERO_TIME = '0001-01-01T00:00:00Z'
 
 /**

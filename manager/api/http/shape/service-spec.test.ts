@@ -1,7 +1,7 @@
 /**
- * Tests the conversion of service specs from and to Docker's JSON. Random specs must stay the same
- * after a conversion in both directions. Unsupported options must be refused with an error that
- * names them. Docker's clients also send many fields without a meaning, and these must be accepted.
+ * Tests the conversion of service specs from and to Docker's JSON. Random specs must survive a
+ * round trip unchanged. Unsupported options must be refused with an error that names them. Docker's
+ * clients also send many fields that have no effect, and these must be accepted.
  */
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'

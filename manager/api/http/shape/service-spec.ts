@@ -283,8 +283,8 @@ const container: Shape<ContainerSpec> = object(emptyContainerSpec, {
   CapabilityDrop: since(141, ofContainer.some('capabilityDrop', list(text))),
   Ulimits: since(141, ofContainer.some('ulimits', list(ulimit))),
   OomScoreAdj: since(146, ofContainer.some('oomScoreAdj', integer)),
-  // In Docker, the following options exist only for standalone containers. Here, services have them
-  // too, with the same names.
+  // In Docker, the following options exist only for standalone containers. In tsswarm, services
+  // have them too, with the same names.
   Privileged: since(OWN, ofContainer.some('privileged', flag)),
   Devices: since(OWN, ofContainer.some('devices', list(device))),
   ShmSize: since(OWN, ofContainer.some('shmSizeBytes', count)),
@@ -515,9 +515,9 @@ const budget: Shape<DisruptionBudget> = object(emptyDisruptionBudget, {
 })
 
 /**
- * Older clients send the networks of a service outside the task template, which is the part of the
- * spec that describes the tasks. These networks count only if the task template contains none. The
- * server then also returns them outside the task template.
+ * Older clients send the networks of a service at the top level of the spec instead of in
+ * `TaskTemplate`. These networks are used only if `TaskTemplate` has none. Replies then also show
+ * them at the top level.
  */
 const outerNetworks: Field<ServiceSpec> = {
   read: (spec, json, path) => {

@@ -20,8 +20,8 @@ import { isObject } from '../../../../lib/json.ts'
 export type Keep = (json: unknown, before: unknown, version: number) => unknown
 
 /**
- * Stands in place of an API version for fields that do not exist in Docker's API. Only tsswarm's
- * own clients know these fields.
+ * A placeholder API version that marks fields that do not exist in Docker's API. Only tsswarm's own
+ * clients know these fields.
  */
 export const OWN: number = Number.POSITIVE_INFINITY
 
@@ -109,8 +109,8 @@ function keepUnknown<T>(fields: Fields<T>): Keep {
 }
 
 /**
- * Describes a field that contains an object in JSON. In the stored data there is no such inner
- * object, and its fields belong directly to the outer one.
+ * Describes a field that is a nested object in JSON but is flattened in the stored data: its fields
+ * belong directly to the outer object.
  */
 export function group<T>(
   fields: Fields<T>,
@@ -334,8 +334,8 @@ export function choice<const V extends string>(
 }
 
 /**
- * Describes a setting that is true or false but that Docker writes as one of two words. `no` is the
- * word for false, and `yes` is the word for true. An empty string also means false.
+ * Describes a boolean that Docker writes as one of two words. The parameter `no` is the word for
+ * false, and `yes` is the word for true. An empty string also means false.
  */
 export function either(no: string, yes: string, others: readonly string[]): Shape<boolean> {
   const word = choice([no, yes], { fallback: no, unsupported: others })
@@ -402,9 +402,9 @@ function readMembers(json: unknown, path: string): ReadonlyMap<string, unknown> 
 }
 
 /**
- * Returns the fields of an object in JSON. As in Docker, a field is also recognised if the client
- * uses other capital letters: Docker's package for Python sends `Mode.replicated` instead of
- * `Mode.Replicated`. If a field occurs twice, the last one counts.
+ * Returns the fields of a JSON object. As in Docker, field names are case-insensitive: Docker's
+ * Python SDK sends `Mode.replicated` instead of `Mode.Replicated`. If a field occurs twice, the
+ * last one counts.
  */
 function readNamed<T>(
   json: unknown,
@@ -421,8 +421,8 @@ function readNamed<T>(
 }
 
 /**
- * Returns the value of the field with this name, regardless of capital letters. Returns undefined
- * if the field is missing or `json` is not an object.
+ * Returns the value of the field with this name, ignoring case. Returns undefined if the field is
+ * missing or `json` is not an object.
  */
 export function findMember(json: unknown, name: string): unknown {
   if (!isObject(json)) return undefined

@@ -154,8 +154,8 @@ const clusterFields = {
 
 /**
  * The spec of the swarm in an update. As in Docker Swarm, a missing setting becomes zero. Settings
- * that cannot be zero get their default value instead, because Docker's package for Python sends
- * only the settings that its user has chosen.
+ * that cannot be zero get their default value instead, because Docker's Python SDK sends only the
+ * settings that its user has chosen.
  */
 export const clusterSpec: Shape<ClusterSpec> = object<ClusterSpec>(
   {
@@ -194,8 +194,8 @@ function addressFields<T extends Addresses>(): {
 }
 
 /**
- * The body of a request that creates a swarm. The setting that locks the managers (autolock) can be
- * inside or outside the spec.
+ * The body of a request that creates a swarm. Clients can send the autolock setting either inside
+ * or outside the spec.
  */
 type InitBody = InitRequest & { readonly autolockManagers: boolean }
 

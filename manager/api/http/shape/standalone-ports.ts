@@ -73,9 +73,9 @@ function newPort(
 }
 
 /**
- * Returns false if the same port occurs earlier in the list. This happens when a client copies the
- * settings of an existing container, which contain each port twice, once for IPv4 and once for
- * IPv6.
+ * Filters out duplicate ports: returns false if the same port occurs earlier in the list.
+ * Duplicates occur when a client copies the settings of an existing container, which list each port
+ * once for IPv4 and once for IPv6.
  */
 function isFirst(port: PortConfig, at: number, all: readonly PortConfig[]): boolean {
   const isSame = (other: PortConfig): boolean =>

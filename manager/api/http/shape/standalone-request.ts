@@ -278,9 +278,9 @@ const hostFields: Fields<ContainerRequest> = {
   DnsSearch: into('dns', ofDns.some('search', list(text))),
   ExtraHosts: of.some('extraHosts', list(text)),
   GroupAdd: into('container', ofContainer.some('groups', list(text))),
-  // Determines whether the container shares memory with the host. In Docker, the value "shareable"
-  // allows other containers to share this memory too. tsswarm does not support this, so the value
-  // has the same effect as "private".
+  // `IpcMode` determines whether the container shares the host's IPC namespace. In Docker, the
+  // value "shareable" lets other containers join the container's own namespace. tsswarm does not
+  // support this, so the value has the same effect as "private".
   IpcMode: into('container', {
     ...ofContainer.some('ipcHost', either('private', 'host', ['none'])),
     read: (value, json, path) =>

@@ -236,8 +236,8 @@ function newCommand(
   const isOwn = entrypoint !== undefined && entrypoint.length > 0
   const chosen = entrypoint ?? image.entrypoint
   const words = command.length > 0 || isOwn ? command : image.command
-  // If the entrypoint is an empty string, the container has no entrypoint, not even that of the
-  // image. Docker's client sends this for `--entrypoint ""`.
+  // If the entrypoint is an empty string, the container has no entrypoint, and the image's
+  // entrypoint is not used either. Docker's client sends this for `--entrypoint ""`.
   const found = { entrypoint: chosen.length === 1 && chosen[0] === '' ? [] : chosen, words }
   if (found.entrypoint.length + words.length > 0) return found
   throw refusal('no command specified')
@@ -303,8 +303,9 @@ export function newEndpoint(
 }
 
 /**
- * Returns the links on the default network, whose containers must exist. On other networks, a link
- * is only a further name, which belongs to the endpoint.
+ * Returns the container's links (`--link`) on the default network. The linked containers must
+ * exist. On user-defined networks, a link is only an alias and is stored with the network endpoint
+ * instead.
  */
 function newLinks(
   { links, endpoints, networkMode }: ContainerRequest,
@@ -323,7 +324,10 @@ function parseLink(link: string): readonly [name: string, alias: string] {
   return [name.replace(/^\//, ''), alias.replace(/^.*\//, '')]
 }
 
-/** Whether a container with this value of `--network` has no network links of its own. */
+/**
+ * Returns whether `--network` is `host`, `none` or `container:NAME`. Such a container gets no
+ * network interfaces of its own.
+ */
 function isSharedMode(networkMode: string): boolean {
   return /^(?:host|none|container:.*)$/.test(networkMode)
 }
@@ -397,9 +401,9 @@ function pick(json: unknown, defaults: JsonObject, options: readonly string[]): 
 }
 
 /**
- * Runs a check that was written for the specs of services. If it fails, the name of the wrong field
- * is removed from the error message. This name exists only in specs of services, and would confuse
- * a user who creates a container.
+ * Runs a check that was written for service specs. If it fails, the field path is removed from the
+ * error message. The path refers to a service spec, and would confuse a user who creates a
+ * container.
  */
 function withoutPath(check: () => void): void {
   try {

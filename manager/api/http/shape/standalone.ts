@@ -182,8 +182,8 @@ function endpointToJson(
 }
 
 /**
- * Older clients expect the container's address on the default network in separate fields. This
- * function returns these fields.
+ * Returns the top-level fields in which older clients expect the container's address on the default
+ * network.
  */
 function defaultNetworkToJson(bridge: JsonObject | undefined): JsonObject {
   const names = ['EndpointID', 'Gateway', 'IPAddress', 'IPPrefixLen', 'MacAddress']

@@ -17,9 +17,9 @@ const FIELDS_BEFORE_SUBJECT = 4
 type TlsInfo = { TrustRoot: string; CertIssuerSubject: string; CertIssuerPublicKey: string }
 
 /**
- * The data of recent root certificates. All nodes trust the same one or two root certificates.
- * Without this table, a request for thousands of nodes would parse them again for each node, and
- * block the manager for a second.
+ * A cache of parsed root certificates. All nodes trust the same one or two. Without the cache,
+ * listing thousands of nodes would parse them again for each node, and block the manager for a
+ * second.
  */
 const known = new Map<string, TlsInfo | undefined>()
 const KNOWN_MAX = 8
@@ -47,15 +47,13 @@ function readInfo(rootPem: string): TlsInfo | undefined {
       CertIssuerPublicKey: key.toString('base64'),
     }
   } catch {
-    // A node has reported a root certificate that cannot be read. Users then see the same as for a
-    // node that has reported none.
+    // A root certificate that cannot be parsed is treated as if the node had reported none.
     return undefined
   }
 }
 
 /**
- * Returns the subject of the certificate in its binary form. The fields before the subject are
- * skipped (RFC 5280, 4.1).
+ * Returns the DER-encoded subject of an X.509 certificate, by skipping the fields that precede it.
  */
 function subjectOf(certificate: Buffer): Buffer {
   const signed = enter(certificate, 0)
@@ -66,8 +64,8 @@ function subjectOf(certificate: Buffer): Buffer {
 }
 
 /**
- * Returns the position of the first byte inside the sequence that begins at `at`. A certificate
- * consists of such nested sequences in the binary format DER.
+ * Returns the offset at which the contents of a DER sequence begin. `at` is the offset of the
+ * sequence's header.
  */
 function enter(der: Buffer, at: number): number {
   if (der[at] !== SEQUENCE) throw new RangeError('no sequence where a certificate has one')
