@@ -1,6 +1,6 @@
 /**
- * Simulates the processes that a runtime starts in containers on request. It has a few commands
- * that write, read, wait and end like real ones, and records the requests.
+ * Simulates the processes that a runtime starts inside containers, as for `docker exec`. It
+ * provides a few fake commands that read, write, wait and exit, and it records the requests.
  */
 import { open } from 'node:fs/promises'
 import { posix } from 'node:path'
@@ -34,8 +34,9 @@ import {
 import { emptyPlatform, emptyResources } from '../proto/gen/types.ts'
 
 /**
- * A simulated process. `cat` returns its input, `say OUT ERR CODE` writes both strings and ends,
- * `sleep` waits for a signal, and `flood` writes until it is stopped. Other commands are not found.
+ * A simulated process. `cat` echoes its input. `say OUT ERR CODE` writes OUT to stdout and ERR to
+ * stderr, and exits with CODE. `sleep` waits for a signal, and `flood` writes until it is stopped.
+ * Any other command fails as not found.
  */
 export class TestProcess implements Session {
   readonly pid = 4_711
@@ -43,8 +44,8 @@ export class TestProcess implements Session {
   readonly sizes: TerminalSize[] = []
   readonly attached: Attach[] = []
   /**
-   * Number of pieces that clients have read from the output of the simulated command `flood`, which
-   * writes until it is stopped.
+   * The number of output chunks that clients have read from the fake command `flood`, which writes
+   * endlessly.
    */
   taken = 0
   isClosed = false
@@ -88,7 +89,7 @@ export class TestProcess implements Session {
   }
 
   async endInput(): Promise<void> {
-    // The input of a container's first process never ends, even if an attached client ends its own
+    // The stdin of a container's main process stays open, even if an attached client closes its own
     // input.
     if (this.attached.length > 0) return
     this.#isInputEnded = true
@@ -128,9 +129,8 @@ const FIRST: Exec = {
 }
 
 /**
- * Simulates access to the inside of containers. Their files are in a folder of the test, where the
- * production code reads and writes them. At each request, the reported CPU time is one second
- * higher.
+ * Fakes the inspection of containers. Their files live in a temporary folder, which the production
+ * code reads and writes. The reported CPU time grows by one second with each request.
  */
 class TestInspection implements ContainerInspection {
   readonly #root: string
@@ -253,11 +253,11 @@ const DESCRIPTION: RuntimeDescription = {
  */
 export class TestContainers {
   readonly processes: TestProcess[] = []
-  /** The signals that the containers' first processes have received. */
+  /** The signals that the containers' main processes have received. */
   readonly signals: number[] = []
   /** Owner and group of each file that clients have written, as `uid:gid`. */
   readonly owners: string[] = []
-  /** Whether the containers' first processes ignore all signals. */
+  /** Whether the containers' main processes ignore all signals. */
   isDeaf = false
   readonly stops: (Stop & { readonly taskId: string })[] = []
   readonly streams: ContainerStreams

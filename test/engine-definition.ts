@@ -54,16 +54,16 @@ const BESIDE: readonly RegExp[] = [
   /^GET \/networks\/\{id\}\.Warnings$/,
 ]
 
-/** Error statuses that every operation may return (docs/docker-api.md). */
+/** Error statuses that any API operation may return (docs/docker-api.md). */
 const STATUSES_OF_ALL = [400, 413, 414, 500, 501, 503]
 /**
- * Error statuses that are allowed for single operations, although Docker's API definition does not
- * list them.
+ * Additional error statuses that tsswarm may return for specific operations, although Docker's API
+ * definition does not list them.
  */
 const STATUSES_BESIDE: Readonly<Record<string, readonly number[]>> = {
   'GET /containers/{id}/top': [409],
-  // In tsswarm, this request also returns status 409 if the image was loaded by hand. Docker does
-  // not use this status here.
+  // Unlike Docker, tsswarm answers this image lookup with status 409 if the image was loaded by
+  // hand.
   'GET /distribution/{name}/json': [404, 409],
   // Status 404 is returned if a filter names an image that does not exist.
   'GET /images/json': [404],
@@ -78,8 +78,8 @@ const STATUSES_BESIDE: Readonly<Record<string, readonly number[]>> = {
   'POST /exec/{id}/resize': [409],
   'POST /networks/create': [409],
   'POST /swarm/unlock': [400, 401, 409],
-  // This request copies files into a container. tsswarm answers it with status 409 if the container
-  // is stopped, because its files cannot be changed then. Docker does not use this status here.
+  // Unlike Docker, tsswarm refuses to copy files into a stopped container, with status 409. The
+  // files of a stopped container cannot be changed.
   'PUT /containers/{id}/archive': [409],
 }
 
@@ -134,7 +134,10 @@ export class EngineDefinition {
     return objectOf(objectOf(objectOf(this.#root['paths'])[path])[method.toLowerCase()])
   }
 
-  /** Returns the problems of a reply: its status, its headers if given, and its body. */
+  /**
+   * Validates a reply's status, body and (if given) headers against Docker's API definition, and
+   * returns the violations.
+   */
   checkReply(operation: string, { status, body, headers }: CheckedReply): readonly string[] {
     const response = objectOf(this.getOperation(operation)['responses'])[String(status)]
     if (response === undefined)
@@ -151,7 +154,10 @@ export class EngineDefinition {
     ]
   }
 
-  /** Returns the problems of a value that should match the named definition. */
+  /**
+   * Validates a value against the schema with this name in Docker's API definition, and returns the
+   * violations.
+   */
   checkDefinition(name: string, value: unknown): readonly string[] {
     return this.#check({ $ref: `#/definitions/${name}` }, value, name)
   }

@@ -1,6 +1,6 @@
 /**
- * The tests that cover each field in docs/docker-api.md. `docker-api-doc.test.ts` checks that every
- * field of the page is here and that the tests exist.
+ * Maps each field in docs/docker-api.md to the tests that cover it. `docker-api-doc.test.ts` checks
+ * that no field is missing here and that the tests exist.
  */
 
 type FieldTest = { readonly file: string; readonly test: string }

@@ -40,7 +40,9 @@ export class TestImages implements LocalImages {
   ) => AsyncIterable<PullEvent> | Iterable<PullEvent> = () => [
     { kind: 'done', digest: 'sha256:new', isNew: false },
   ]
-  /** All requests to push an image, and the events that answer them. */
+  /**
+   * The recorded requests to push an image. The events with which a push answers are defined below.
+   */
   readonly pushes: (PullRequest & { readonly signal: AbortSignal })[] = []
   pushEvents: readonly PushEvent[] = []
   readonly imports: (ImportRequest & { readonly archive: string })[] = []

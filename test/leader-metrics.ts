@@ -1,4 +1,4 @@
-/** Creates the inputs for the metrics of a leader that has received the usage of every node. */
+/** Creates test data for a leader's metrics, as if every node had reported its resource usage. */
 import { UsageHistory } from '../manager/api/usage-history.ts'
 import type { View } from '../manager/store/view.ts'
 import type { MetricsSource } from '../node/metrics.ts'

@@ -1,6 +1,6 @@
 /**
- * Tests that each end-to-end test file has its own networks. Otherwise, the remains of one file
- * could make another one fail.
+ * Checks that no two end-to-end test files use the same network addresses. Otherwise, the leftovers
+ * of one file could make another one fail.
  */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -8,8 +8,8 @@ import { expect, test } from 'vitest'
 
 const FOLDER = join(import.meta.dirname, 'e2e')
 /**
- * The lowest network number that end-to-end tests may use. The network number determines the
- * addresses of a cluster's hosts. The numbers below this one belong to `./quickstart`.
+ * The lowest network number that end-to-end tests may use; lower ones are reserved for
+ * `./quickstart`. A network number determines the addresses of a cluster's hosts.
  */
 const FIRST = 78
 

@@ -69,7 +69,7 @@ export class OpenApiDocument {
   }
 }
 
-/** Changes schemas so that objects may only have the members that their schema lists. */
+/** Makes the schemas strict, so that an object may have only the members that its schema lists. */
 function closed(json: unknown): Json {
   const text = JSON.stringify(json, (_name, value: unknown) =>
     typeof value === 'object' && value !== null && 'properties' in value && 'type' in value

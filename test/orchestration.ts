@@ -66,8 +66,8 @@ export function newLoops(): readonly Loop[] {
 const NO_IDS: ReadonlySet<string> = new Set()
 
 /**
- * Returns an input for a control loop. It says that only the given tasks have changed since the
- * control loop last ran.
+ * Returns the input that tells a control loop that only the given tasks have changed since its last
+ * run.
  */
 export function changedTasks(tasks: readonly string[]): Changed {
   const ids = {
@@ -110,14 +110,17 @@ export class Orchestration {
   /** Called after each change with the states of the store before and after it. */
   watch: ((before: View, after: View) => void) | undefined
   /**
-   * Whether the simulated nodes immediately prepare tasks that may not run yet. If this is false,
-   * the test itself must report when such a task is prepared.
+   * Whether the simulated nodes immediately report held-back tasks (desired state ready) as
+   * prepared. If false, the test must report this itself.
    */
   isPreparing = true
   readonly #newLoops: () => readonly Loop[]
   #loops: ControlLoops
 
-  /** `loops` creates the control loops. A test can pass those of a real leader, with its scheduler. */
+  /**
+   * `loops` creates the control loops to run. A test can pass a real leader's loops, to use the
+   * real scheduler instead of the simple one.
+   */
   constructor(world: World, seed: number | string = 1, loops: () => readonly Loop[] = newLoops) {
     this.#newLoops = loops
     this.#loops = new ControlLoops(loops())
@@ -145,8 +148,8 @@ export class Orchestration {
   }
 
   /**
-   * Finds all tasks that their nodes still have to prepare, and reports that they are prepared.
-   * Returns false if there were none.
+   * Reports every task that is waiting for its node to prepare it as prepared. Returns false if
+   * there was no such task.
    */
   #prepare(): boolean {
     const held = [...(this.isPreparing ? this.view.tasks.by('desired', 'ready') : [])].filter(
@@ -166,7 +169,8 @@ export class Orchestration {
   }
 
   /**
-   * Advances the cluster time. When a timer of a control loop is due, the loops run at that time.
+   * Advances the cluster time by `ms`. On the way, the control loops run whenever one of their
+   * timers is due.
    */
   advance(ms: number): void {
     const end = this.now + ms
@@ -186,8 +190,7 @@ export class Orchestration {
   }
 
   /**
-   * Simulates a change of the leader. The new leader's control loops have no data from earlier
-   * runs.
+   * Simulates a leader change: the control loops are created anew and lose their in-memory state.
    */
   changeLeader(): void {
     this.#loops = new ControlLoops(this.#newLoops())
@@ -211,7 +214,7 @@ export class Orchestration {
     )
   }
 
-  /** Reports a task's state as the node's agent does, with additional fields of the status. */
+  /** Reports a task's state as its agent would. `more` sets further fields of the status. */
   report(taskId: string, state: TaskState, more: Partial<TaskStatus> = {}): void {
     const task = this.getTask(taskId)
     const before = task.status ?? emptyTaskStatus
@@ -293,8 +296,8 @@ export class Orchestration {
 }
 
 /**
- * Checks that the state of a task only advances, that the task keeps its node, and that the fields
- * from its creation do not change.
+ * Checks the invariants of a task: its state only advances, it keeps its node, and the fields set
+ * at its creation never change.
  */
 function checkTask(before: Task | undefined, after: Task): void {
   const state = getState(after)

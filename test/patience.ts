@@ -1,7 +1,7 @@
 /**
- * Raises the default time limit of `vi.waitFor` and `vi.waitUntil`, which is one second. On a busy
- * machine, a process may stand still for longer than that. `vitest.config.ts` loads this file before
- * each test file, and sets the limit of `expect.poll`.
+ * Raises the default timeout of `vi.waitFor` and `vi.waitUntil` from one second, because a process
+ * on a busy machine may stall for longer. `vitest.config.ts` loads this file before each test file,
+ * and itself sets the timeout of `expect.poll`.
  */
 import { vi } from 'vitest'
 

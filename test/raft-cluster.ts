@@ -28,7 +28,7 @@ import type { TraceEvent } from '../manager/raft/trace.ts'
 export type NodeOptions = Partial<Omit<Config, 'storage' | 'trace'>> & {
   readonly voters?: readonly number[]
   readonly learners?: readonly number[]
-  /** The terms of the entries that the node's log contains at the start, from index 1 on. */
+  /** The node's initial log, given as the term of each entry from index 1 on. */
   readonly terms?: readonly number[]
   readonly hardState?: Partial<HardState>
   /**
@@ -60,7 +60,7 @@ export class TestNode {
   readonly raw: RawNode
   readonly storage: MemoryStorage
   readonly trace: TraceEvent[] = []
-  /** The contents, as strings, of all entries that the node has applied, except empty ones. */
+  /** The data of each non-empty entry that the node has applied, as text. */
   readonly applied: string[] = []
   readonly reads: ReadState[] = []
   /** All batches of work (Readies) that the node has processed. */
@@ -148,8 +148,8 @@ export class TestNode {
   }
 
   /**
-   * Makes this node the leader with the votes of all other nodes. None of them has acknowledged the
-   * leader's first entry yet.
+   * Makes this node the leader with the votes of all other nodes. Afterwards, no follower has yet
+   * acknowledged the new leader's first entry.
    */
   lead(): readonly Message[] {
     this.raw.campaign()
@@ -308,9 +308,7 @@ export function storageAt(
   return storage
 }
 
-/**
- * Creates a waiting read request for a test. All such requests are equal except for their index.
- */
+/** Creates a pending read request for a test. Only its index varies. */
 export function emptyRead(index: number): WaitingRead {
   return { request: emptyMessage, index }
 }

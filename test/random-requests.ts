@@ -1,8 +1,8 @@
 /**
- * Random requests to the HTTP API, generated with fast-check. They are based on requests that
- * succeed (`api-calls.ts`). JSON members, parameters and parts of paths from the official
- * definition are added to them, with values that are valid, nearly valid or invalid. Requests are
- * plain data, so that the test can print a failing one completely.
+ * Generates random requests to the HTTP API with fast-check. Each one starts from a successful
+ * request in `api-calls.ts`, and adds JSON members, parameters and path segments from Docker's API
+ * definition. Their values are valid, nearly valid or invalid. Requests are plain data, so that a
+ * test can print a failing one completely.
  */
 import fc from 'fast-check'
 import { CALLS, type Ids } from './api-calls.ts'
@@ -68,8 +68,8 @@ const WORDS = [
 const NUMBERS = [0, 1, 2, 3, 50, 1_000_000, 2 ** 31, 2 ** 32, 2 ** 53, -1]
 
 /**
- * Returns a generator of requests. `ids` are the ids of commands in containers, which the server
- * chose when the test created them.
+ * Returns a generator of random requests. `ids` contains the exec ids that the server assigned
+ * while the test was set up.
  */
 export function newRandomRequests(
   definition: EngineDefinition,
@@ -79,8 +79,8 @@ export function newRandomRequests(
   return fc.oneof(
     ...operations.map((operation) => ({
       arbitrary: newRequest(definition, operation, ids),
-      // Operations that are not implemented are drawn rarely, because they are refused before their
-      // input is read.
+      // Unimplemented operations are chosen rarely, because the server refuses them without reading
+      // their input.
       weight: operation in CALLS ? 8 : 1,
     })),
   )

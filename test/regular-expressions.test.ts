@@ -1,9 +1,8 @@
 /**
- * Tests that each regular expression in the code of a node is fast, even for long strings. If its
- * running time grew faster than the length of the string, one long string from a client, an image
- * or a registry could stop the thread: `/\/+$/` takes minutes for a million slashes. For each
- * expression, the test creates long strings that repeat a matching part and end with a character
- * that does not match.
+ * Checks the regular expressions of the daemon for catastrophic backtracking (ReDoS). With a
+ * superlinear expression, one long string from a client, an image or a registry could block the
+ * thread: `/\/+$/` takes minutes for a million slashes. The test feeds each expression long strings
+ * that repeat a matching part and end with a character that does not match.
  */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -19,8 +18,8 @@ const ROOT = join(import.meta.dirname, '..')
 const EXEMPT = /(?:\.test|^proto\/(?:emit|generate|proto-file)|^proto\/gen\/.*)\.ts$/
 const LENGTH = 40_000
 /**
- * Time limit for one text. With quadratic time, a match takes over a second; with linear time,
- * under a millisecond.
+ * The time limit for matching one long string. A quadratic expression takes over a second, and a
+ * linear one under a millisecond.
  */
 const TIMEOUT_MS = 500
 /**
@@ -43,8 +42,8 @@ function listExpressions(source: string): readonly Found[] {
 }
 
 /**
- * Returns short strings that the expression may match: its characters, one of each character class,
- * and its sequences of letters.
+ * Returns fragments from which slow inputs can be built: the pattern's literal characters, one
+ * character of each class, and its words.
  */
 function listPieces(pattern: string): readonly string[] {
   const plain = pattern.replaceAll(/\\[dDsSwWbB]|\\0|\\[nrt]/g, (code) => SAMPLES[code] ?? '')

@@ -1,7 +1,6 @@
 /**
- * Lists the fields that specs may have in a cluster of version 2, and the values of their enums.
- * Every supported release of tsswarm can read them. Newer fields are listed in
- * `manager/model/spec-versions.ts`.
+ * Lists the spec fields and enum values that exist in cluster version 2. Every supported release of
+ * tsswarm can read them. Newer fields are listed in `manager/model/spec-versions.ts`.
  */
 
 /**

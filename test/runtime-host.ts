@@ -1,6 +1,6 @@
 /**
- * Simulates the host on which a container runtime works, for tests of code that needs only one or
- * two functions of the host. The test provides these functions; all others fail.
+ * A stub of the host interface that a container runtime uses, for tests of code that needs only one
+ * or two of its functions. The test provides these functions; all others fail.
  */
 import type { Host } from '../agent/runtime/containerd/host.ts'
 import { SwarmError } from '../lib/errors.ts'

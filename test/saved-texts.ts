@@ -1,7 +1,6 @@
 /**
- * Encodes a text file in the different ways in which editors save it: with other character
- * encodings or other line ends. A program that reads the file must get the same text from each of
- * them.
+ * Encodes a text in the character encodings and line endings that editors may use when saving. A
+ * program that reads the file must get the same text from each variant.
  */
 
 /**

@@ -1,10 +1,13 @@
 /**
- * Simulates the sessions between agents and managers. The dispatchers, the agents and the code that
- * decides which nodes are alive are the real ones; a simple list of log entries replaces Raft. A
- * random seed decides the faults: streams break, lose, repeat and reorder messages; managers lag,
- * restart from an old copy or are cut off; leaders change, agents crash, and container runtimes
- * fail. During the run, the rules of docs/sessions.md are checked. `settle` ends all faults and
- * checks that the cluster then reaches a stable, correct state.
+ * Simulates the sessions between agents and managers. The dispatchers, the agents and the failure
+ * detection are the real code; a simple list of log entries replaces Raft. A random seed decides
+ * the faults:
+ * - Streams break, and lose, repeat or reorder messages.
+ * - Managers lag, restart from an old copy or are cut off, and the leader changes.
+ * - Agents crash, and container runtimes fail.
+ *
+ * The rules of docs/sessions.md are checked during the run. `settle` ends all faults and checks
+ * that the cluster converges to a correct state.
  */
 
 import { Agent, type AgentNow, type AgentOutput } from '../agent/agent.ts'

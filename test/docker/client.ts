@@ -1,9 +1,8 @@
 /**
- * Finds the docker CLIs of this machine, and runs command lines in a shell in which `docker` is one
- * of them. The output of each command line is first recorded with a real Docker Engine. It is later
- * compared with the output of the same command line when tsswarm is the server. The CLI uses
- * version 1.41 of the API in both cases, because its requests and its output depend on the version,
- * and the recorded Engine supports no newer one.
+ * Finds the docker CLIs installed on this machine, and runs shell commands with a chosen one as
+ * `docker`. Tests use this to record a command's output with a real Docker Engine, and later to
+ * compare it with the output under tsswarm. Both runs use API version 1.41, because the CLI's
+ * requests and output depend on the version, and the recorded Engine supports no newer one.
  */
 import { execFile, execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, realpathSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -22,7 +21,7 @@ const FOLDER = join(import.meta.dirname, 'transcripts')
 const ROOT = await newSigner().createRoot(Date.now())
 
 export type Client = {
-  /** The client's version without its last number, for example `20.10`. */
+  /** The major and minor version of the docker CLI, for example `20.10`. */
   readonly version: string
   readonly path: string
 }

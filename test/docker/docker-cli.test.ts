@@ -1,7 +1,7 @@
 /**
- * Tests the unmodified docker CLI with the HTTP API on a socket: its commands and their output. The
- * API uses the production handlers and control loops. These tests are skipped if the docker CLI is
- * not installed.
+ * Runs the unmodified docker CLI against tsswarm's HTTP API on a socket, and checks the output of
+ * its commands. The API uses the production handlers and control loops. These tests are skipped if
+ * the docker CLI is not installed.
  */
 import { execFile } from 'node:child_process'
 import { accessSync, constants, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -77,9 +77,9 @@ describe.runIf(isInstalled)('docker', { timeout: 60_000 }, () => {
       return plan.out.trim().split('\n')
     }
     try {
-      // Docker's client does not send the order in which services start. So after the first
-      // deployment with Docker's client, the plan of tsswarm's client contains this order as a
-      // change. The second deployment with Docker's client does not remove the order again.
+      // `docker stack deploy` does not send the dependencies between services, so the first
+      // `tsswarm stack plan` shows them as a change. Once tsswarm has deployed them, a second
+      // `docker stack deploy` must not remove them.
       expect(await both()).toEqual([
         '~ service shop_api',
         '    Dependencies: nothing -> {"Service":"shop_db","Condition":"started"}',

@@ -1,8 +1,8 @@
 /**
  * Starts two real Docker Engines, `alpha` and `beta`, to record their output. Each has its own
- * network, host name and mounts, and a link connects them, so the machine's networks stay
- * unchanged. Both run in one process namespace and end when their input stream closes, even if the
- * recording program is killed.
+ * network namespace, host name and mounts, so the machine's networks stay unchanged. A virtual link
+ * connects the two. They share a PID namespace and exit when its stdin closes, so they end even if
+ * the recording program is killed.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -100,8 +100,8 @@ export class Engines {
   }
 
   /**
-   * Makes the Docker Engine leave its swarm. The request is repeated, because the engine gives up
-   * if its tasks end slowly.
+   * Makes the Docker Engine leave its swarm. The request is retried, because it fails if the
+   * Engine's tasks stop slowly.
    */
   async #leaveSwarm(name: string): Promise<void> {
     await waitFor(`${name} to be in no swarm`, WAIT_MS, async () => {

@@ -1,7 +1,8 @@
 /**
- * `npm run docker:record [-- NAME…]` runs all transcripts, or the named ones, with each docker CLI
- * of this machine against two real Docker Engines, and stores the output. It needs root on Linux,
- * `dockerd` and `busybox-static`. Only the command lines of a transcript are written by hand.
+ * `npm run docker:record [-- NAME…]` records the output of the transcripts (scripted sessions of
+ * the docker CLI), either all or the named ones. It runs their hand-written command lines with each
+ * installed docker CLI against two real Docker Engines. It needs root on Linux, `dockerd` and
+ * `busybox-static`.
  */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,9 +1,13 @@
 /**
- * Reads and writes transcripts of the docker CLI. A transcript starts with the versions of the
- * recording and contains command lines with their output from a real Docker Engine (`npm run
- * docker:record`). Lines of output start with two spaces, errors with `!`, an exit status other
- * than 0 with `=`, and the output of another client version with `@ 20.10`. Values that differ
- * between runs are replaced, and JSON is written with one value per line.
+ * Reads and writes transcripts: docker CLI commands with the output that `npm run docker:record`
+ * recorded from a real Docker Engine. A transcript starts with the versions used for the recording.
+ * Below each command, a prefix marks the kind of line:
+ * - two spaces: standard output
+ * - `!`: standard error
+ * - `=`: an exit status other than 0
+ * - `@ 20.10`: the start of the output of another CLI version
+ *
+ * Values that differ between runs are masked, and JSON is written with one value per line.
  */
 
 /** The output of a command. Each item is a line of the transcript. */
@@ -81,11 +85,11 @@ export function formatSteps(steps: readonly Step[]): string {
 }
 
 /**
- * A permitted difference between the outputs of Docker Engine and tsswarm. Usually the field
- * `engine` contains a part of a line from Docker Engine, and the field `tsswarm` contains what
- * tsswarm prints instead. If `engine` starts with `…`, everything before this part of the line is
- * replaced too. If `engine` has the form `$ docker …`, the field `tsswarm` contains the complete
- * output of that command.
+ * A permitted difference between the outputs of Docker Engine and tsswarm. `engine` has one of
+ * three forms:
+ * - A part of a line of the Engine's output. `tsswarm` is what tsswarm prints in its place.
+ * - The same with a leading `…`. The text before that part of the line is replaced too.
+ * - A command, `$ docker …`. `tsswarm` is tsswarm's complete output for that command.
  */
 export type Difference = { readonly engine: string; readonly tsswarm: readonly string[] }
 
@@ -174,8 +178,8 @@ const CHANCE: readonly (readonly [RegExp, string])[] = [
   [/\b[0-9a-z]{25}\b/g, '<id>'],
   [/(^|\.)[0-9a-z]{12}(?=$| {2}|@)/gm, '$1<id>'],
   [/\b10\.\d+\.\d+\.\d+\b/g, '<address>'],
-  // Values that differ between runs are replaced, which changes the widths of columns. So the space
-  // between two columns is always reduced to two characters.
+  // Masking IDs and times changes the column widths of tables, so the gap between two columns is
+  // normalised to two spaces.
   [/(\S) {2,}(?=\S)/g, '$1  '],
   [/[ \t]+$/gm, ''],
   // Progress lines are removed, because their number depends on timing.

@@ -15,7 +15,7 @@ import {
   WITH_CONTAINERS,
 } from './transcripts.ts'
 
-/** The first version of the docker CLI that uses version 1.50 of the API. */
+/** The oldest version of the docker CLI that speaks API version 1.50. */
 const FIRST_OF_NEWEST = 28.2
 const runs = listRuns()
 const overApi = runs.filter(({ name }) => !WITH_CONTAINERS.includes(name))

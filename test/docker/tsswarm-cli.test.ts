@@ -1,7 +1,7 @@
 /**
- * Compares the output of `tsswarm` with the output of the installed docker CLI at the same daemon.
- * Lists must have the same columns, contents, order, filters and templates, and other commands must
- * write the same text. docs/cli.md lists the differences.
+ * Runs `tsswarm` and the installed docker CLI against the same daemon and compares their output.
+ * List commands must agree in columns, contents, order, filters and templates. Other commands must
+ * print the same text. docs/cli.md lists the differences.
  */
 import { writeFileSync } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'

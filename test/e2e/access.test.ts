@@ -50,7 +50,10 @@ function writeStack(settings: string): string {
   return path
 }
 
-/** Calls a gRPC method with the token. The node may also refuse by closing the connection. */
+/**
+ * Calls a gRPC method on a node's port with a user's API token, and returns whether the call
+ * reached the method. A closed connection counts as a refusal.
+ */
 async function callNodePort(path: string, certificate: object): Promise<'refused' | 'reached'> {
   const options = { ...certificate, rejectUnauthorized: false }
   const session = connect(`https://${cluster.host(1).address}:2377`, options)
@@ -62,7 +65,7 @@ async function callNodePort(path: string, certificate: object): Promise<'refused
   const isReached = await new Promise<boolean>((resolve) => {
     call.on('response', (headers) => resolve(headers['grpc-status'] !== GRPC_UNIMPLEMENTED))
     call.on('error', () => resolve(false)).on('close', () => resolve(false))
-    // These five bytes are an empty message.
+    // Five zero bytes are the gRPC frame of an empty message.
     call.end(Buffer.alloc(5))
   })
   session.destroy()

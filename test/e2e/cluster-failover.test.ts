@@ -10,8 +10,8 @@ import { asJson, type Cluster, listConfigs, openCluster, Writer } from './cluste
 
 const WAIT_MS = 60_000
 /**
- * How long the leader stalls. The time is long enough to lose the leadership, but too short for the
- * leader's node to count as down.
+ * How long the test stalls the leader: long enough for it to lose the leadership, but too short for
+ * its node to be marked as down.
  */
 const STALL_MS = 8_000
 let cluster: Cluster
@@ -37,8 +37,8 @@ beforeEach(async () => {
 afterAll(() => cluster.close())
 
 /**
- * Starts a client that creates configs through the managers that are not the leader. Resolves when
- * it has created some.
+ * Starts a client that keeps creating configs through the followers. Resolves once the first few
+ * writes are acknowledged.
  */
 async function startWriter(): Promise<Writer> {
   const writer = new Writer(others, `w${++writerCount}`)
@@ -76,8 +76,8 @@ async function expectNothingLost(writer: Writer): Promise<void> {
     const found = await listConfigs(cluster, host)
     expect(written.filter((name) => !found.has(name))).toEqual([])
   }
-  // On a busy machine a node can count as down for a moment. Its tasks then get replacements, which
-  // are removed again.
+  // On a busy machine, a node may briefly be marked as down. Its tasks then get temporary
+  // replacements, so the test waits until those are gone.
   await vi.waitFor(async () => expect(await cluster.listAllContainers()).toEqual(containers), {
     timeout: 60_000,
     interval: 500,
@@ -129,8 +129,8 @@ test.each(['SIGTERM', 'SIGKILL'] as const)(
     const before = await cluster.untilRunning(leader, 'web', 3)
 
     await Promise.all(cluster.hosts.map((host) => cluster.end(host, signal)))
-    // On a busy machine a node can count as down for a moment. Its tasks then get replacements, which
-    // are removed again.
+    // On a busy machine, a node may briefly be marked as down. Its tasks then get temporary
+    // replacements, so the test waits until those are gone.
     await vi.waitFor(async () => expect(await cluster.listAllContainers()).toEqual(containers), {
       timeout: 60_000,
       interval: 500,
@@ -141,8 +141,8 @@ test.each(['SIGTERM', 'SIGKILL'] as const)(
 
     expect(await listConfigs(cluster, leader)).toEqual(configs)
     expect(await cluster.untilRunning(leader, 'web', 3)).toEqual(before)
-    // On a busy machine a node can count as down for a moment. Its tasks then get replacements, which
-    // are removed again.
+    // On a busy machine, a node may briefly be marked as down. Its tasks then get temporary
+    // replacements, so the test waits until those are gone.
     await vi.waitFor(async () => expect(await cluster.listAllContainers()).toEqual(containers), {
       timeout: 60_000,
       interval: 500,

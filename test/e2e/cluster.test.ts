@@ -1,7 +1,7 @@
 /**
- * Tests a cluster of three managers and a worker with containers on four hosts: services, daemons
- * that end, a power cut, and changes of nodes. All tests share one cluster. Each test uses its own
- * service and reverts its changes.
+ * Tests a cluster of three managers and a worker that runs containers on four hosts. The tests
+ * cover services, stopped daemons, a power cut and node updates. They share one cluster, so each
+ * test uses its own service and reverts its changes.
  */
 import { spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
@@ -178,8 +178,8 @@ test('no line of a container is lost while daemon and keeper are killed', async 
   expect(numbers.length).toBeGreaterThan(30_000)
   expect(numbers).toEqual(numbers.map((_, at) => at))
   expect(containerdPid(worker)).toBe(containerd)
-  // On a busy machine the node can count as down for a moment. Its tasks then get replacements,
-  // which are removed again.
+  // On a busy machine, the node may briefly be marked as down. Its tasks then get temporary
+  // replacements, so the test waits until those are gone.
   await vi.waitFor(async () => expect(await cluster.listContainers(worker)).toEqual(before), {
     timeout: WAIT_MS,
     interval: 500,
@@ -204,8 +204,8 @@ test('tasks of a host without power are replaced, and do not run twice when it r
     nodes.some((node) => node.id === id && node.state === 'down'),
   )
   const others = cluster.hosts.slice(0, 3)
-  // The task of the lost node stays in the list for a while. It could still be running, and would
-  // continue if the node returned soon.
+  // Only tasks on other nodes are counted. The task of the down node stays listed for a while,
+  // because it would continue if its node returned soon.
   const replaced = await waitFor('replacements elsewhere', WAIT_MS, async () => {
     const tasks = await cluster.listTasks(first, 'moved')
     const running = tasks.filter(
@@ -217,8 +217,8 @@ test('tasks of a host without power are replaced, and do not run twice when it r
   await cluster.start(worker)
   await cluster.untilReady(first, 4)
 
-  // The replacement is expected after 13 s. The limit is higher, because other tests may run on
-  // this machine at the same time.
+  // The tasks of a down node are normally replaced after 13 s. The limit is higher, because other
+  // tests may load this machine at the same time.
   expect(replacedMs).toBeLessThan(20_000)
   const kept = before.filter((task) => task.nodeId !== id)
   for (const task of kept) expect(identities(replaced)).toContain(identities([task])[0])
@@ -300,8 +300,8 @@ test('all managers report the same events, and none is missed during a restart',
   await cluster.untilReady(first, 4)
   await remove('told')
 
-  // There can be events of more tasks than the service has replicas. On a busy machine, a node may
-  // lose its connection for a while, so that its tasks are replaced. Tasks of the previous test may
+  // The events may mention more tasks than the service has replicas. On a busy machine, a node may
+  // lose its connection long enough for its tasks to be replaced. Tasks of the previous test may
   // also end during this test.
   const count = (events: string, what: string) => events.split(what).length - 1
   const tasksOf = (events: string, action: string) =>

@@ -1,8 +1,8 @@
 /**
- * Clusters for end-to-end tests. Their hosts are simulated in the same way as those of the
- * quickstart, but have their own folder and network. So tests can run while a quickstart is
- * running. Tests use the HTTP API with Docker's types and wait for conditions. The file also
- * contains functions that observe containers, metrics and links without the API.
+ * Starts clusters for end-to-end tests. The hosts are simulated as in the quickstart, but have
+ * their own folder and network, so tests can run next to a quickstart. The methods call the HTTP
+ * API with Docker's types and wait for conditions. Further functions observe containers, metrics
+ * and links without the API.
  */
 import { execFile } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
@@ -80,8 +80,8 @@ export class Cluster {
   // The following methods start and end daemons, cut links and simulate power cuts.
 
   /**
-   * Starts the daemon on the host. If `program` is given, it is the launcher of another version of
-   * tsswarm.
+   * Starts the daemon on the host. To run another version of tsswarm, pass the path of its launcher
+   * as `program`.
    */
   start(host: Host, program?: string): Promise<void> {
     return startDaemon(this.state, host, program)
@@ -210,7 +210,10 @@ export class Cluster {
     })
   }
 
-  /** Waits until the service has exactly this number of tasks that are running and should run. */
+  /**
+   * Waits until exactly `count` tasks of the service are running and have the desired state
+   * running.
+   */
   untilRunning(host: Host, service: string, count: number): Promise<readonly TaskView[]> {
     return waitFor(`${count} running tasks of ${service}`, CONVERGE_MS, async () => {
       const tasks = await this.listTasks(host, service).catch(() => [])
@@ -350,8 +353,9 @@ export type ClusterOptions = Size & {
 }
 
 /**
- * Starts a cluster. Each test file has its own `number`, so several files can run at the same time.
- * The last `strangers` hosts run a daemon but are not members of the cluster.
+ * Starts a cluster. Each test file passes its own `number`, so that several files can run at the
+ * same time. The option `strangers` is the number of hosts, at the end of the list, that run a
+ * daemon but do not join the cluster.
  */
 export async function openCluster(
   number: number,
@@ -421,9 +425,8 @@ async function form(cluster: Cluster, members: readonly Host[], managers: number
 }
 
 /**
- * Runs an update, which reads an object and then writes it. If the object has changed between these
- * two steps, the update is repeated. This can happen even without other users, because managers
- * themselves also change the objects of nodes and of the swarm.
+ * Runs a read-modify-write `update`, and retries it after a version conflict. Conflicts occur even
+ * with a single client, because the managers also update the node and swarm objects.
  */
 export async function inSequence(update: () => Promise<void>): Promise<void> {
   for (let attempt = 1; ; attempt++) {

@@ -424,7 +424,8 @@ test('a container’s root cannot reach the host', async () => {
 
   expect(shown).toContain('finished')
   expect(shown).not.toContain('BROKE')
-  // Like Docker, the runtime hides files behind empty files, and folders behind empty folders.
+  // Like Docker, the runtime masks sensitive paths: a masked file or folder appears empty in the
+  // container.
   expect(masked.split('\n').filter((line) => line !== '0')).toEqual([])
 })
 
@@ -678,8 +679,8 @@ test('links that are placed during a copy to a volume do not redirect it', async
   for (const name of names) writeFileSync(join(folder, 'from', name), 'overwritten')
   writeFileSync(join(folder, 'victim'), 'as it was')
 
-  // During a copy, the test tries to place a symbolic link in the target folder. If the copy ends
-  // before a link could be placed, the test starts another copy.
+  // Races the copy by planting symbolic links in its target folder. If the copy finishes before a
+  // link is planted, the test retries with a new copy.
   const reason = await until(async () => {
     const to = mkdtempSync(join(folder, 'to-'))
     const copying = copyInto(world.host, { from: join(folder, 'from'), to, room: `${to}.room` })
@@ -844,8 +845,8 @@ test('secrets and configs are files in memory until the container ends', async (
   expect(readFileSync(join(folder, '0'), 'utf8')).toBe(`${value}\n`)
   await runtime.stop(task)
   await until(() => !existsSync(folder) || undefined)
-  // The container has printed the secret value. So the value may be in the logs, but in no other
-  // file of the host.
+  // The container has printed the secret, so the secret may appear in the container's logs. It must
+  // be in no other file of the host.
   const found = await world.host.run(['grep', '-rlF', value, world.paths.stateDirectory])
   expect(
     found.stdout
@@ -883,8 +884,8 @@ test('a container gets the hosts, DNS, groups, sysctls, limits and OOM score of 
 
 test('an init forwards signals and reaps orphans', async () => {
   const task = await run(
-    // The background shell ends before its child process. The container's process 1 must then reap
-    // this child.
+    // The subshell exits before its background child, so the container's PID 1 must reap the
+    // orphan.
     'trap "echo got term; exit 3" TERM; (sleep 0.1 & echo $! > /pid) ; cat /proc/1/comm; ' +
       'while [ -e /proc/$(cat /pid) ]; do sleep 0.1; done; echo reaped; while :; do sleep 0.1; done',
     { init: true, stopGraceMs: 30_000 },
@@ -962,9 +963,8 @@ test('devices are added by path and by CDI name with their edits', async () => {
   const tryOut = (path: string, device: Partial<Device>): Promise<string> =>
     outputOf(
       `echo $ACME $(cat /acme/name); (: < ${path}) && echo read; (: > ${path}) && echo write`,
-      // With the capability SYSLOG, the container is permitted to read the kernel log. If it still
-      // cannot open the device of the kernel log, the reason must be the container's rule for this
-      // device.
+      // The test device is the kernel log, which needs the capability SYSLOG. With this capability
+      // granted, only the device's cgroup rule can deny access.
       { capabilityAdd: ['SYSLOG'], devices: [{ ...emptyDevice, ...device }] },
     )
 
@@ -1018,8 +1018,8 @@ test('a container can share the PID and IPC namespaces of its node, and is pinne
   expect(shared).toBe(host.stdout.trim())
   expect(own.split('\n').slice(2)).toEqual(['1024', 'Cpus_allowed_list:\t0'])
   expect(await exitOf(parent)).toMatchObject({ exitCode: 143 })
-  // The child process must have ended too. The kernel does not end it by itself, because the
-  // container has no PID namespace of its own.
+  // The container's child process must be gone too. The container shares the host's PID namespace,
+  // so the kernel does not kill the child when the main process exits.
   expect(() => readCgroup(parent, 'pids', 'cgroup.procs', 'cgroup.procs')).toThrow('ENOENT')
 })
 
@@ -1119,7 +1119,7 @@ test('logs are followed while the container runs, to its last line', async () =>
 })
 
 test('a container writes directly into the keeper’s pipe, with any user', async () => {
-  // A single large write fills the pipe, however fast the keeper reads.
+  // One write of 1 MiB is sure to fill the pipe, no matter how fast the keeper drains it.
   const flood = 'dd if=/dev/zero bs=1M count=1 >&2 2>/dev/null'
   const script = `readlink /proc/self/fd/1; ${flood}; echo again >/dev/stdout; sleep 1000`
   const task = await run(script, { user: '1234' })
@@ -1130,8 +1130,8 @@ test('a container writes directly into the keeper’s pipe, with any user', asyn
   })
   const pipes = join(world.paths.pipeDirectory, task.id)
   expect(said).toEqual([join(pipes, 'stdout'), 'again'])
-  // If a pipe was full, the keeper enlarges its buffer. The number 1032 is F_GETPIPE_SZ, which asks
-  // the kernel for the buffer's size.
+  // The keeper enlarges a pipe that has been full. The script reads each pipe's size with
+  // `fcntl(F_GETPIPE_SZ)`, whose number is 1032.
   const ask = 'for (@ARGV) { open F, "+<", $_; print fcntl(F, 1032, 0), " " }'
   const argv = ['perl', '-e', ask, join(pipes, 'stdout'), join(pipes, 'stderr')]
   await until(async () => (await world.keeper.run(argv)).stdout === '65536 1048576 ')
@@ -1178,8 +1178,8 @@ test('an archive that is added to the folder later is imported', async () => {
 
 test('containers are listed although their records do not fit into one message', async () => {
   const client = newContainerdClient(world.host.facts.containerdAddress)
-  // The records of these 20 containers are as large as those of about 2,000 ordinary containers, so
-  // they do not fit into one message.
+  // These 20 containers have as much metadata in containerd as about 2,000 ordinary ones, so their
+  // list does not fit into one gRPC message.
   const ids = Array.from({ length: 20 }, (_, at) => `large${String(at).padStart(20, '0')}`)
   const spec = { ...emptyAny, typeUrl: 'test', value: new Uint8Array(2 ** 20) }
   const runtimeName = { name: 'io.containerd.runc.v2', options: undefined }
@@ -1297,9 +1297,7 @@ test('a killed shim is reported as lost', async () => {
   await until(() => isGone(container.pid) || undefined)
 })
 
-/**
- * Whether the process has ended. A process counts as ended even if its parent has not reaped it.
- */
+/** Whether the process has exited. A zombie counts as exited. */
 function isGone(pid: number): boolean {
   const path = `/proc/${pid}/status`
   return !existsSync(path) || /^State:\s+[ZX]/m.test(readFileSync(path, 'utf8'))

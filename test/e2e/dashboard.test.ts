@@ -1,6 +1,6 @@
 /**
- * Uses the dashboard in Chromium as a person would, on a cluster with real containers. Elements are
- * found by their roles and names, so the tests also check what a screen reader gets.
+ * Tests the dashboard in Chromium, on a cluster with real containers. Elements are located by their
+ * ARIA roles and names, so the tests also check what a screen reader sees.
  */
 import type { Browser, Locator, Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
@@ -20,12 +20,16 @@ let cluster: Cluster
 let browser: Browser
 let page: Page
 const links: DashboardLink[] = []
-/** Exceptions, dialogs and violations of the Content-Security-Policy in any page. */
+/**
+ * The exceptions, browser dialogs and Content-Security-Policy violations that have occurred on any
+ * page.
+ */
 const incidents: string[] = []
 
 beforeAll(async () => {
   cluster = await openCluster(CLUSTER, { hosts: 2, managers: 1 })
-  // Chromium aborts its requests when a network link appears, so it starts after the cluster.
+  // Chromium aborts its requests whenever a network interface appears. The cluster creates
+  // interfaces, so the browser starts after it.
   browser = await launchBrowser()
   await create({
     ...serviceSpec({ name: 'web', replicas: 2, command: ['sh', '-c', TALKER] }),

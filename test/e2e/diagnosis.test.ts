@@ -65,8 +65,8 @@ function first(): TestHost {
 }
 
 /**
- * Returns the size of the largest packet that arrives in each direction between the hosts. The
- * packets use a temporary network.
+ * Probes the path MTU over a temporary network. Returns the size of the largest packet that arrives
+ * in each direction between the hosts.
  */
 async function probe(): Promise<readonly number[]> {
   const members = hosts.map(({ address }, at) => ({
@@ -101,9 +101,9 @@ test('full-size packets pass, unless a link has a smaller MTU or VXLAN is blocke
   expect(ip('netns')).not.toContain(`ts-${hash}-`)
 
   ip('-n', bridge, 'link', 'set', name, 'mtu', '1400')
-  // The largest packet now has 1354 bytes. These are the 1400 bytes that the network link permits,
-  // minus 50 bytes for the header of the overlay network, plus 4 bytes that a bridge accepts for a
-  // VLAN tag. Only this direction is checked, because the link does not limit the other one.
+  // The largest packet has 1354 bytes: the link's MTU of 1400, minus 50 for the overlay header,
+  // plus 4 that a bridge allows for a VLAN tag. The MTU limits only one direction, so only that one
+  // is checked.
   expect((await probe())[0]).toBe(1_354)
   ip('-n', bridge, 'link', 'set', name, 'mtu', '1500')
 

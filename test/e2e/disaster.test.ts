@@ -21,7 +21,8 @@ let written: readonly string[] = []
 beforeAll(async () => {
   await cluster.form()
   const leader = await cluster.leader()
-  // The leader is lost, so the surviving follower may not know that its last entries are committed.
+  // The test kills the leader and keeps a follower, because a follower may not know that its last
+  // entries are committed.
   survivor = cluster.hosts.find((host) => host !== leader) ?? cluster.host(1)
   gone = cluster.hosts.filter((host) => host !== survivor)
 })
@@ -131,8 +132,8 @@ test('force-new-cluster is refused while there is a quorum', async () => {
 test('a manager with an old copy of its directory refuses to start and names the remedy', async () => {
   const leader = await cluster.leader(survivor)
   const old = cluster.hosts.find((host) => host !== leader) ?? cluster.host(1)
-  // The test also copies the file `log.mark`, which names the newest record of the log. If only the
-  // log were old, the manager would notice the difference between the two.
+  // The backup includes `log.mark`, the file that names the newest record of the log. If only the
+  // log were restored, the manager would detect the old copy from the mismatch with this file.
   const copied = ['raft', 'identity/log.mark']
   const copy = join(cluster.folder, 'copy')
   const copyAll = (from: string, to: string): void => {
@@ -160,7 +161,8 @@ test('a manager with an old copy of its directory refuses to start and names the
 test('managers that never return can be removed', async () => {
   for (const host of gone) await cluster.end(host, 'SIGKILL')
   const ls = { ...survivor, netns: '', metrics: '', flags: [] }
-  // The surviving manager refuses the command until it notices that there is no leader.
+  // The surviving manager refuses `force-new-cluster` until it notices that it has no leader, so
+  // the command is retried.
   await waitFor('force-new-cluster', BACK_IN_SERVICE_MS, () =>
     mustTsswarm(ls, 'init', '--force-new-cluster').catch(() => undefined),
   )

@@ -12,9 +12,9 @@ const WAIT_MS = 120_000
 const SECOND = 1_000_000_000
 const STOP_AFTER_MS = 10_000
 /**
- * For tasks that must never run twice: the time from the disconnection of their host to the start
- * of their replacement. After 10 s, the managers consider the node down. Then they wait for another
- * 25.667 s, until the agent is guaranteed to have stopped the old task.
+ * The time from a host's disconnection to the replacement of a fenced task (one that must never run
+ * twice). The managers mark the node as down after 10 s. They then wait another 25.667 s, until the
+ * agent is guaranteed to have stopped the old task.
  */
 const FENCE_MS = 25_667 + 10_000
 
@@ -47,10 +47,7 @@ async function end(name: string, tasks: readonly TaskView[]): Promise<void> {
   )
 }
 
-/**
- * Checks repeatedly whether a replacement of the task is running, and returns when this is the
- * case. Calls `look` before each check.
- */
+/** Polls until a replacement of the task is running. Calls `look` before each poll. */
 async function untilReplaced(
   name: string,
   task: TaskView,

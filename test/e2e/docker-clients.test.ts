@@ -152,8 +152,8 @@ describe('programs in', () => {
   })
 
   /**
-   * Runs the program and returns its results, one value per line. Values that differ between runs
-   * are left out.
+   * Runs the test program of a Docker client library against `socket`. Returns its output with one
+   * value per line, and masks the values that differ between runs.
    */
   async function call(
     [program, ...args]: readonly [string, string],
@@ -166,8 +166,8 @@ describe('programs in', () => {
   }
 
   /**
-   * Replaces the names and addresses of nodes and the process ids, because they differ between the
-   * two clusters.
+   * Masks node names, node addresses and process ids, because they differ between the tsswarm
+   * cluster and Docker's swarm.
    */
   function withoutHosts(text: string): string {
     const hosts = cluster.hosts.map(({ address }) => address)

@@ -133,8 +133,8 @@ test('a link with a smaller MTU between the hosts is found', async () => {
   const { exitCode, stdout } = await tsswarm(first, ['doctor'])
 
   expect(exitCode).toBe(1)
-  // The link allows 1400 bytes. The overlay network needs 50 of them for its header, and a bridge
-  // accepts four more bytes for a VLAN tag.
+  // The expected size is the link's MTU of 1400 bytes, minus 50 for the overlay header, plus 4 that
+  // a bridge allows for a VLAN tag.
   expect(stdout).toContain(`packets of more than 1354 bytes do not get to ${first.name}`)
   expect(stdout).toContain('--opt com.docker.network.driver.mtu=1354')
 }, 120_000)

@@ -68,7 +68,7 @@ async function readUntil(connection: Duplex, text: string): Promise<string> {
   throw new Error(`"${text}" did not come: ${all}`)
 }
 
-/** Types into the child's input, and waits until its output contains `text`. */
+/** Writes `typed` to the child process's stdin, and waits until its stdout contains `text`. */
 async function show(child: ChildProcess, typed: string, text: string): Promise<void> {
   child.stdin?.write(typed)
   let all = ''
@@ -153,7 +153,10 @@ test('a client that does not read blocks the command and uses no memory', async 
   )
 })
 
-/** Runs a container of a new service until the script has ended. The ended container is kept. */
+/**
+ * Creates a service whose container runs the script once, and waits until it exits. The exited
+ * container is kept.
+ */
 async function runOnce(name: string, flags: readonly string[], script: string): Promise<void> {
   const settings = ['--detach', '--restart-condition', 'none', '--name', name, ...flags]
   const constraint = ['--constraint', `node.hostname==${runner.name}`]
@@ -436,8 +439,8 @@ test('a shell continues when the leader dies, and ends with its node’s daemon'
   await cluster.createService(leader, { name: 'shell', constraints })
   const config = { AttachStdin: true, Tty: true, ConsoleSize: [24, 80], Cmd: ['sh'] }
   const { connection, path } = await start(here, config, 'shell')
-  // The terminal prints everything that is typed, but does not expand variables. So the expanded
-  // value can only come from the shell.
+  // The terminal echoes the typed text without expanding variables. So an expanded value in the
+  // output proves that the shell ran the command.
   const say = async (word: string): Promise<void> => {
     connection.write(`echo "${word} $KEPT"\n`)
     await readUntil(connection, `${word} 42`)

@@ -1,8 +1,8 @@
 /**
- * Simulates the firewall firewalld in a host's namespace: a shortened copy of the ruleset of
- * version 1.3 with the default zone `public`, and a `firewall-cmd` that puts interfaces into the
- * zone `trusted`. The real program needs a system bus, and its installation would change the
- * firewall of this machine.
+ * Simulates firewalld in a host's network namespace. It provides a shortened copy of the ruleset of
+ * firewalld 1.3 with the default zone `public`, and a fake `firewall-cmd` that puts interfaces into
+ * the zone `trusted`. The real firewalld needs D-Bus, and installing it would change this machine's
+ * firewall.
  */
 import { execFileSync } from 'node:child_process'
 import { chmodSync, writeFileSync } from 'node:fs'
@@ -38,8 +38,8 @@ table inet firewalld {
 }
 `
 /**
- * A pattern for interface names ends with `+` in firewalld and with `*` in nftables, so this
- * program converts it.
+ * The fake `firewall-cmd`. It converts the wildcard in interface names from firewalld's `+` to the
+ * `*` of nftables.
  */
 const PROGRAM = `#!/bin/sh
 set -eu

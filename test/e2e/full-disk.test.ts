@@ -25,7 +25,10 @@ beforeAll(async () => {
 
 afterAll(() => cluster?.close())
 
-/** Shrinks the disk and fills the rest. Returns a function that makes space again. */
+/**
+ * Shrinks the file system of the state directory and fills its free space. Returns a function that
+ * frees space again.
+ */
 function fillDisk(): () => void {
   const { stateDirectory } = host
   const resize = (size: string): void =>
@@ -64,7 +67,8 @@ test('a daemon that starts on a full disk reports it, keeps its containers, and 
 
 test('a host that boots with a full disk runs its tasks when there is space again', async () => {
   const before = await cluster.untilRunning(host, 'web', 2)
-  // The power cut unmounts everything below the state directory, so a second mount keeps the disk.
+  // The simulated power cut unmounts the state directory's file system. A bind mount elsewhere
+  // keeps its contents, so that it can be mounted again.
   const kept = join(cluster.state.place.folder, 'disk')
   execFileSync('mount', ['--mkdir', '--bind', '--make-private', host.stateDirectory, kept])
   cluster.cutPower(host)

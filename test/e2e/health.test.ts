@@ -261,7 +261,8 @@ describe('a cluster', () => {
   })
 
   test('a task that becomes unhealthy is stopped, failed and replaced', async () => {
-    // The shell ends when it gets the stop signal, so that there is an exit code to report.
+    // The container becomes unhealthy after 8 s. Its shell ignores SIGTERM, so it is killed after
+    // the grace period and exits with code 137.
     const command = ['sh', '-c', 'touch /tmp/ok; (sleep 8; rm /tmp/ok) & while :; do sleep 1; done']
     const spec = specWith(
       { name: 'turns', command, stopGraceMs: 500 },

@@ -60,8 +60,8 @@ async function serve({ blobs, manifest }: BuiltImage): Promise<string> {
 }
 
 /**
- * Returns the image with a changed config or manifest. The digests match the changed data, so only
- * the false values are wrong.
+ * Returns a copy of the image with a tampered config or manifest. The digests are recomputed, so
+ * that only the tampered values are wrong.
  */
 function retell(
   image: BuiltImage,
@@ -93,8 +93,8 @@ async function expectNothingLeft(image: BuiltImage): Promise<void> {
   expect(await host.ctr('snapshots', 'list')).not.toContain('unpack-')
   expect(await host.ctr('content', 'active')).not.toContain('blob-')
   const kept = await host.ctr('content', 'list')
-  // Parts that the valid image `good:1` also contains, such as the lowest layer, may remain in
-  // containerd. All other parts of the hostile image must be gone.
+  // Blobs that are shared with the valid image `good:1`, such as the base layer, may remain in
+  // containerd. All other blobs of the hostile image must be gone.
   const { blobs: good } = newImage('good:1', '')
   for (const name of image.blobs.keys()) if (!good.has(name)) expect(kept).not.toContain(name)
 }
@@ -219,8 +219,8 @@ test('a deeply nested manifest is refused', async () => {
 })
 
 /**
- * Maximum growth of memory in MB. It is much less than the unpacked data, but much more than a
- * correct implementation needs.
+ * The maximum growth of memory use, in MB. It is far below the size of the unpacked image, but far
+ * above what a correct implementation needs.
  */
 const GROWTH_MB_MAX = 128
 
@@ -288,8 +288,8 @@ function hardLink(path: string, target: string): ImageFile {
 }
 
 /**
- * Returns an image with two files of 5 GB that contain only zeros. The compressed layer is small:
- * it repeats the same piece, because several gzip files in a row are a valid gzip file.
+ * Returns a decompression bomb: an image with two 5 GB files of zeros. Its small layer repeats one
+ * compressed chunk, which works because concatenated gzip streams are valid gzip.
  */
 function newBomb(): BuiltImage {
   const piece = gzipSync(Buffer.alloc(64 << 20))

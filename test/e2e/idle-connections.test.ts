@@ -1,7 +1,7 @@
 /**
- * Tests that silent connections do not disturb managers. A container opens a thousand connections
- * to each port of each manager, and opens closed ones again, while managers restart. Except during
- * elections, the swarm must always have a leader and accept writes.
+ * Tests that idle connections do not disturb managers. A container holds a thousand connections to
+ * each port of each manager, and reopens any that close, while the managers restart. Except during
+ * elections, the swarm must have a leader and accept writes.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -44,8 +44,8 @@ afterAll(() => {
 })
 
 /**
- * A program that opens the connections. It prints a line when all of them have been open at the
- * same time. It opens closed connections again.
+ * A script that holds many idle connections to the managers and reopens any that close. It prints a
+ * line once all of them are open at the same time.
  */
 const SCRIPT = `const [addresses, ports, count] = JSON.parse(process.argv[1])
   let left = addresses.length * ports.length * count

@@ -1,7 +1,7 @@
 /**
- * A host for tests of images. It runs registries on loopback addresses, servers in front of them
- * that modify the traffic, and containers of the served images. Each container uses a new runtime
- * on the same containerd.
+ * A host for tests of images. It runs registries on loopback addresses, proxies that tamper with
+ * their traffic, and containers of the served images. Each container uses a new runtime on the same
+ * containerd.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -32,8 +32,8 @@ import { type ContainerSpec, emptyContainerSpec, emptyTaskSpec } from '../../pro
 import { openTestHost, type TestHost } from './keeper-host.ts'
 
 /**
- * Handles a request before it reaches a registry. The function either answers the request itself,
- * or returns the number of bytes that are forwarded from the registry's answer.
+ * Intercepts a request to a registry. The function either answers the request itself, or returns
+ * how many bytes of the registry's response the proxy forwards.
  */
 export type Meddle = (request: IncomingMessage, response: ServerResponse) => 'answered' | number
 
@@ -108,8 +108,8 @@ ${extra}
   }
 
   /**
-   * Starts a server that passes requests to `registry`, unless `meddle` handles them. Returns the
-   * server's address as `host:port`.
+   * Starts a proxy that forwards requests to `registry`, unless the interceptor `meddle` answers
+   * them. Returns the proxy's address as `host:port`.
    */
   startFront(registry: string, meddle: Meddle): Promise<string> {
     return this.serve((request, response) => {

@@ -38,8 +38,8 @@ function newLargeImage(name: string, noise: readonly Uint8Array[], Cmd: string[]
 }
 
 /**
- * Returns the part of the image that the request's URL names by its digest. For other URLs, it
- * returns the image's manifest.
+ * Returns the blob whose digest is in the request's URL. For other URLs, it returns the image's
+ * manifest.
  */
 function bytesFor(image: BuiltImage, url = ''): Uint8Array {
   return image.blobs.get(url.split('/').at(-1) ?? '') ?? image.manifest.bytes
@@ -83,8 +83,8 @@ test('a pull continues after a restart of its registry at 60 %', async () => {
 
   expect(restarted).toBeDefined()
   expect(said).toBe(`${hash('sha256', Buffer.concat(noise))}  -`)
-  // When the registry dies, only the data in transit is lost. If the download started again from
-  // the beginning, the registry would send 1.6 times the size of the image.
+  // The download must resume after the registry's crash, so that only the data in transit is sent
+  // twice. A restart from the beginning would transfer 1.6 times the size of the image.
   expect(sentBytes / sizeBytes).toBeLessThan(1.35)
 })
 

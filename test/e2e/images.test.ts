@@ -226,8 +226,8 @@ test('a service on all nodes uses a private registry with its certificate and lo
   await cluster.untilRunning(leader, 'private', 2)
   const stored = JSON.stringify(await cluster.call(leader, 'GET', '/services/private'))
   expect(stored).toContain(`${locked}/app:1@${image.manifest.digest}`)
-  // The first 39 bytes of the credentials, which are then encoded in base64, as clients send them.
-  // As 39 is a multiple of three, the complete credentials begin with the same base64 text.
+  // Clients send registry credentials in base64. The test encodes only their first 39 bytes: 39 is
+  // a multiple of three, so the result is a prefix of the full base64 text.
   const secret = Buffer.from(`{"username":"${name}","password":"${password}"`).subarray(0, 39)
   const kept = cluster.hosts.map((host) => host.stateDirectory)
   const search = ['-rlF', secret.toString('base64url'), ...kept]

@@ -129,8 +129,8 @@ done
 }, 180_000)
 
 /**
- * A container that records its signals. After its stop signal, it needs a second to end. This is
- * only possible if nothing else stops it in the meantime.
+ * The script of a container that logs the signals it receives. After its stop signal, SIGUSR1, it
+ * takes one second to exit. It logs `done` only if nothing kills it during that second.
  */
 const POLITE = `trap "echo TERM >>/notes/$0" TERM
 trap "echo USR1 >>/notes/$0; sleep 1; echo done >>/notes/$0; exit" USR1

@@ -62,7 +62,8 @@ test.for([
 
   const demote = (): Promise<void> => cluster.updateNode(asked, id, { Role: 'worker' })
   await demote().catch((error: unknown) => {
-    // A demoted leader may give up its role before its answer has reached the other manager.
+    // A leader that demotes itself may step down before its reply reaches the manager that
+    // forwarded the request. The outcome is then unknown, so the test retries.
     if (role === 'leader' && String(error).includes('outcome unknown')) return demote()
     throw error
   })

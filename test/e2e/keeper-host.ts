@@ -62,8 +62,8 @@ export async function openTestHost(log: Log = silentLog): Promise<TestHost> {
 }
 
 /**
- * Removes the host's cgroups in all hierarchies. Processes that have just ended may still be in a
- * cgroup and delay its removal.
+ * Removes the host's cgroups in all hierarchies. The removal may be delayed by processes that have
+ * just exited and are still in a cgroup.
  */
 async function removeCgroups(name: string): Promise<void> {
   const root = '/sys/fs/cgroup'

@@ -1,8 +1,8 @@
 /**
- * Kills a keeper, the helper process that stores the output of containers, at a moment in which no
- * output is lost. The keeper needs some microseconds between reading a piece of output and storing
- * it, and a kill in this time would lose the piece (docs/keeper.md). `npm run bench -- keeper`
- * measures how rarely a kill at a random moment loses output.
+ * Kills a keeper, the helper process that stores the output of containers, without losing output.
+ * The keeper needs a few microseconds between reading a chunk of output and storing it, and a kill
+ * in this window would lose the chunk (docs/keeper.md). `npm run bench -- keeper` measures how
+ * often a kill at a random moment loses output.
  */
 import { readFileSync } from 'node:fs'
 import { vi } from 'vitest'
@@ -16,7 +16,7 @@ const CALLS: ReadonlyMap<string, readonly string[]> = new Map([
   ['arm64', ['22', '68', '64']],
 ])
 
-/** Pauses the process. Resolves when it does not run any more. */
+/** Suspends the process, and resolves once it has stopped. */
 export async function pause(pid: number): Promise<void> {
   process.kill(pid, 'SIGSTOP')
   const isPaused = (): boolean => readFileSync(`/proc/${pid}/stat`, 'utf8').includes(') T ')

@@ -12,7 +12,10 @@ import { KeeperClient } from '../../node/host/keeper-client.ts'
 import { type HostPaths, openHostPaths } from '../../node/keeper/host-paths.ts'
 import { isGone } from './cluster.ts'
 
-/** Repeats every interval after 50 ms, and lets a minute pass at each signal SIGUSR2. */
+/**
+ * Code that speeds up the keeper's time: every `setInterval` fires after at most 50 ms, and each
+ * SIGUSR2 advances the clock by one minute.
+ */
 const FAST_CLOCK = `
 const every = setInterval
 globalThis.setInterval = (run, ms) => every(run, Math.min(ms, 50))
@@ -57,7 +60,7 @@ test('the log of a running containerd is rotated, and containerd writes to the n
 
   appendFileSync(path, Buffer.alloc(bytes, 'x\n'))
   await vi.waitFor(() => expect(statSync(`${path}.1`).size).toBeGreaterThan(bytes), PATIENCE)
-  // After this signal, containerd writes the stacks of its threads to its log.
+  // SIGUSR1 makes containerd dump its stack traces into its log.
   kill(containerd, 'SIGUSR1')
 
   await vi.waitFor(() => expect(readFileSync(path, 'utf8')).toContain('stack dump'), PATIENCE)

@@ -1,8 +1,8 @@
 /**
- * Tests the keeper, the daemon's helper process for output, ports and names, on a real kernel as
- * root. The host is a network namespace with its own keeper and a link to another namespace, the
- * "internet". Containers are not needed: a process that writes into a pipe produces the output, and
- * a namespace replaces the container.
+ * Tests the keeper, the daemon's helper process for container output, published ports and DNS, on a
+ * real kernel as root. The host is a network namespace with its own keeper and a link to another
+ * namespace, the "internet". No containers run: a plain process writes the output into a pipe, and
+ * a network namespace stands in for the container.
  */
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process'
 import {
@@ -61,8 +61,8 @@ const INTERNET_ADDRESS = '198.51.100.1'
  */
 const KILLS = 4
 /**
- * The maximum time for which no keeper runs, and the maximum time for a single write. Both usually
- * take less than a second, but longer on a busy machine.
+ * The limit both for the keeper's downtime and for the duration of a single write by a task. Each
+ * usually takes less than a second, but longer on a busy machine.
  */
 const OUTAGE_MAX_MS = 2_000
 
@@ -285,9 +285,9 @@ test('tasks reach the outside but not each other, and published ports keep the c
   const published = port?.publishedPort ?? 0
   expect(published).toBeGreaterThan(0)
   expect(await call(INTERNET, HOST_ADDRESS, published)).toBe(INTERNET_ADDRESS)
-  // If the host itself or one of its tasks calls the published port, the called task may see the
-  // gateway's address instead of the caller's. This has one of two reasons: the keeper forwards the
-  // connection, or the address was replaced so that the answers pass through the host.
+  // When the host or one of its tasks calls the published port, the server may see the gateway's
+  // address instead of the caller's. Either the keeper proxies the connection, or source NAT makes
+  // the replies pass through the host.
   const gateway = address.replace(/\d+$/, '1')
   expect(await call(HOST, '127.0.0.1', published)).toBe(gateway)
   expect(await call(HOST, '::1', published)).toBe(gateway)
@@ -544,8 +544,8 @@ test('processes outlive daemon and keeper, and their exits are known', async () 
 })
 
 /**
- * Returns the names that the task at `address` can look up: 100 tasks of the service "web" with the
- * virtual IP 10.0.1.2.
+ * Returns the DNS table for the task at `address`. It contains the service "web" with the virtual
+ * IP 10.0.1.2 and 100 tasks.
  */
 function namesFor(address: string, nameServers: readonly string[]): NameTable {
   const tasks = Array.from({ length: 100 }, (_, i) => ({

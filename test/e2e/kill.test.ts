@@ -1,7 +1,7 @@
 /**
- * Kills, pauses and disconnects real managers and damages their disks, with one round of each fault
- * of `npm run e2e:kill`. Clients record their requests during this time. No acknowledged write may
- * be lost, and the recorded history must be linearizable.
+ * Kills, pauses and disconnects real managers and damages their disks. It runs one round for each
+ * kind of fault in `npm run e2e:kill`, while clients record their requests. No acknowledged write
+ * may be lost, and the recorded history must be linearizable.
  */
 import { expect, test } from 'vitest'
 import { type Round, runRounds } from './kill/rounds.ts'

@@ -1,7 +1,7 @@
 /**
  * Tests macvlan networks on real kernels, as root. The tasks of two hosts get addresses in the
- * hosts' own local network. Which addresses a host may assign is set in a config-only network on
- * that host. This machine is the router of the local network.
+ * hosts' own LAN. On each host, a config-only network defines the addresses that the host may
+ * assign. This machine is the router of the LAN.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,7 +1,7 @@
 /**
- * Runs processes in network namespaces, for tests of real networks. Servers tell each caller the
- * address from which they see the call, and clients return this answer. A namespace can also be the
- * host of a keeper, the daemon's helper process.
+ * Runs processes in network namespaces, for tests of real networks. Each test server replies with
+ * the client's source address as the server sees it, and the client functions return this reply. A
+ * namespace can also be the host of a keeper, the daemon's helper process.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
@@ -55,8 +55,8 @@ export function firstLine(child: ChildProcess): Promise<string> {
 }
 
 /**
- * Starts a TCP server that tells each caller its address, at the beginning and after each message.
- * The server runs until `endServers` is called.
+ * Starts a TCP server that replies with the client's source address, on connect and after each
+ * message. The server runs until `endServers` is called.
  */
 export async function serve(namespace: string, port: number, name = ''): Promise<void> {
   const script = `require('net').createServer((s) => {
@@ -68,8 +68,8 @@ export async function serve(namespace: string, port: number, name = ''): Promise
 }
 
 /**
- * Starts a UDP server that tells each caller its address. The answer comes from the address that
- * the routes of the namespace select.
+ * Starts a UDP server that replies with the client's source address. The namespace's routes choose
+ * the address from which the reply is sent.
  */
 export async function serveUdp(namespace: string, port: number): Promise<void> {
   const script = `const s = require('dgram').createSocket('udp4')
@@ -135,8 +135,7 @@ export async function openUdp(
 }
 
 /**
- * Starts a name server that gives the address 192.0.2.7 for every name. It runs until `endServers`
- * is called.
+ * Starts a DNS server that resolves every name to 192.0.2.7. It runs until `endServers` is called.
  */
 export async function serveNames(namespace: string): Promise<void> {
   const script = `const s = require('dgram').createSocket('udp4')

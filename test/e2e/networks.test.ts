@@ -222,9 +222,8 @@ function ip4Of(namespace: string): string {
 }
 
 /**
- * Opens connections to all addresses again and again, until the returned function is called. That
- * function returns the number of successful connections and the errors of the failed ones. A failed
- * connection is not repeated.
+ * Connects to all addresses in a loop, without retrying failed connections. Returns a function that
+ * stops the loop and reports the number of successes and the errors.
  */
 function startLoad(
   addresses: readonly string[],

@@ -1,8 +1,8 @@
 /**
- * Creates a copy of this tree that is one version newer, for tests of upgrades. It has the next
- * cluster version, a new field in the description of nodes, and a new field in configs that is
- * written only when all managers have that version. Each edit replaces a string that must occur
- * exactly once in its file.
+ * Creates a copy of the source tree that acts as the next version, for upgrade tests. The copy has
+ * the next cluster version, a new field in node descriptions, and a new field in configs that is
+ * written only once all managers are upgraded. Each edit replaces a string that must occur exactly
+ * once in its file.
  */
 import { execFileSync } from 'node:child_process'
 import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'

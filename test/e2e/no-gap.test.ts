@@ -23,8 +23,8 @@ beforeAll(async () => {
 afterAll(() => cluster.close())
 
 /**
- * Calls a published port continuously, through one of the given hosts after another, until the test
- * ends the calls.
+ * Calls a published port continuously, on the given hosts in round-robin order, until the test
+ * stops it.
  */
 class Callers {
   readonly #calls: Promise<string | undefined>[] = []
@@ -149,7 +149,7 @@ test('a drained node’s task ends when the next one serves', async () => {
   await cluster.updateNode(cluster.host(1), before?.nodeId ?? '', { Availability: 'active' })
 })
 
-/** Ways in which a user makes a task leave its node. Each function receives the id of this node. */
+/** The user actions that move a task off its node. Each function receives the id of that node. */
 const MOVES: Readonly<Record<string, (nodeId: string) => Promise<unknown>>> = {
   'another label of the node': (nodeId) =>
     cluster.updateNode(cluster.host(1), nodeId, { Labels: { zone: 'b' } }),
@@ -205,8 +205,8 @@ test('a dead node is removed, and new tasks start', async () => {
 })
 
 test('a running node is removed by force after its tasks have moved', async () => {
-  // The tasks of these services may be unable to move to another node, because the image of `typo`
-  // does not exist and `bound` has a constraint. So both services are removed before the node.
+  // The services `typo` and `bound` are removed before the node, because their tasks may be unable
+  // to move: the image of `typo` does not exist, and `bound` has a placement constraint.
   for (const name of ['typo', 'bound'])
     await cluster.insist(cluster.host(1), 'DELETE', `/services/${name}`)
   const leaving = await cluster.nodeOf(cluster.host(1), cluster.host(2))

@@ -28,8 +28,8 @@ import {
 export type OverlayHosts = {
   readonly hosts: readonly ToldHost[]
   /**
-   * The state that `tell` sends to the hosts. `ports` are the published ports of the service "web",
-   * and `nameServers` maps task ids to name servers.
+   * The network state that the test, acting as a manager, sends to the hosts with `tell`. `ports`
+   * are the published ports of the service "web", and `nameServers` maps task ids to name servers.
    */
   readonly told: {
     members: readonly Member[]

@@ -95,8 +95,8 @@ test('a virtual IP spreads connections over serving tasks, keeps the caller’s 
   await setServing(['t12'])
   for (let time = 0; time < 5; time++) expect(await callWeb()).toBe('2 10.9.0.2')
   expect(await talk()).toBe('1 10.9.0.2')
-  // The kernel remembers to which task it sent the client's earlier datagrams. Until it forgets
-  // this, it sends new datagrams there too, and they are lost.
+  // Until its conntrack entry is gone, the kernel still sends this client's datagrams to the old
+  // task. So the test resends until one reaches the new task.
   await vi.waitFor(() => {
     send('after')
     expect(third).toContain('after')
@@ -227,8 +227,8 @@ test('127.0.0.11 resolves the names of a task’s networks over UDP and TCP', as
   expect(lookUp(task, 'web')).toContain('10.9.0.200')
   expect(lookUp(task, 't2')).toContain('10.9.0.2')
   expect(() => lookUp(stranger, 't2')).toThrow()
-  // The same name is now requested over TCP. The query consists of the length of the message and
-  // the message itself. The answer must end with the address of `web`.
+  // The same DNS query over TCP, in hexadecimal: a length prefix and then the message. The answer
+  // must end with the address of `web`.
   const question = '0015000101000001000000000000037765620000010001'
   const script = `require('net').connect(53, '127.0.0.11', function () { this.write('${question}', 'hex') })
     .on('data', (answer) => { console.log(answer.toString('hex')); process.exit() })`
@@ -440,7 +440,8 @@ function lookUp(namespace: string, name: string): string {
 }
 
 /**
- * Returns the task's link to its host. It is always the last link of a task, which is eth1 here.
+ * Returns the addresses on the link between a task and its host. This link is always the task's
+ * last interface, which is eth1 here.
  */
 function routedLink(namespace: string): {
   readonly address: string

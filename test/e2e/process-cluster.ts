@@ -32,7 +32,7 @@ export type ProcessHost = {
 
 export type ManagerView = {
   readonly nodeId: string
-  /** The address of the manager; empty if the node is a worker. */
+  /** The node's address as a manager; empty if the node is a worker. */
   readonly address: string
   readonly role: string
   readonly state: string
@@ -80,7 +80,7 @@ export class ProcessCluster {
     return host
   }
 
-  /** Starts all daemons and creates a cluster in which all of them are managers with a vote. */
+  /** Starts all daemons and joins them into a cluster of voting managers. */
   async form(): Promise<void> {
     await Promise.all(this.hosts.map((host) => this.start(host)))
     const [first, ...others] = this.hosts

@@ -1,7 +1,8 @@
 /**
- * Tests that a real Prometheus finds nodes, services and tasks of tsswarm. It uses its discovery
- * for Docker Swarm with the production API, and must find the same labels as with Docker. The file
- * also tests the alert rules and the queries of the Grafana dashboard in `deploy/monitoring`.
+ * Tests that a real Prometheus discovers the nodes, services and tasks of tsswarm. Its Docker Swarm
+ * service discovery runs against the production API and must find the same labels as with Docker.
+ * The file also tests the alert rules and the queries of the Grafana dashboard in
+ * `deploy/monitoring`.
  */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'

@@ -94,9 +94,8 @@ test('UDP callers reach another task when theirs stops serving', async () => {
   await setServing(['t2', 't3'])
   await setServing(['t3'])
 
-  // The kernel remembers to which task it sent the client's earlier datagrams, and for a while it
-  // also sends new ones there. The test therefore sends datagrams until one of them reaches the
-  // other task.
+  // Until its conntrack entry is gone, the kernel still sends this client's datagrams to the old
+  // task. So the test resends until one reaches the new task.
   const arrived = (): readonly string[] => {
     send('after')
     return after
@@ -160,7 +159,7 @@ test('in mode host a port is refused if the node lacks the address, and follows 
   await expect(open({ interface: 'vip1' })).rejects.toThrow(
     'interface "vip1", which has no address',
   )
-  // The address is added to the host only now, because the host needs it only when it opens the
+  // The host gets the address only now, because it does not need the address before it opens the
   // port.
   ip('-n', first.namespace, 'address', 'add', '198.18.246.41/32', 'dev', 'eth0')
   await open({ address: '198.18.246.41' })

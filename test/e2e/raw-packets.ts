@@ -24,9 +24,10 @@ def packet_socket(link):
 `
 
 /**
- * Python program that claims the addresses of another task, the victim. Until it is killed, it
- * sends forged answers, queries and advertisements to all neighbours. It must run for more than a
- * second, because kernels trust a confirmed neighbour for that time.
+ * A Python program that spoofs the addresses of another task, the victim. Until it is killed, it
+ * sends forged replies, requests and advertisements to all neighbours. It must run for more than a
+ * second, because the kernel does not overwrite a neighbour entry that was confirmed within the
+ * last second.
  */
 const LIE = `${COMMON}
 BROADCAST = b'\\xff' * 6
@@ -115,8 +116,8 @@ while True:
 export type Neighbour = { readonly mac: string; readonly addresses: readonly string[] }
 
 /**
- * Sends false information to the neighbours of a task: the victim's IPv4 and IPv6 addresses seem to
- * belong to this task.
+ * Poisons the neighbour caches of a task's neighbours, so that the victim's IPv4 and IPv6 addresses
+ * seem to belong to this task.
  */
 export async function lieToNeighbours(
   namespace: string,

@@ -24,8 +24,8 @@ beforeAll(async () => {
 afterAll(() => cluster.close())
 
 /**
- * Creates a config and returns its name. A manager whose log is incomplete does not show this
- * config.
+ * Creates a config and returns its name. The config serves as a marker: a manager that does not
+ * list it has an incomplete log.
  */
 async function write(): Promise<string> {
   const name = `config-${++configCount}`

@@ -18,7 +18,7 @@ import { KeeperClient } from '../../node/host/keeper-client.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import manifest from '../../package.json' with { type: 'json' }
 
-/** The only programs of the host that the released command `tsswarm` can use in these tests. */
+/** The only host programs that the released `tsswarm` command may run in these tests. */
 const COMMANDS = ['sh', 'readlink', 'dirname', 'flock', 'sleep', 'chrt', 'nice', 'true']
 
 const folder = mkdtempSync('/var/tmp/tsswarm-release-')

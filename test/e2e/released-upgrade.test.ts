@@ -34,8 +34,8 @@ beforeAll(async () => {
   released = makeReleasedTree(RELEASED)
   cluster = await openCluster(33, { hosts: 3, managers: 3, program: released })
   const first = cluster.host(1)
-  // The heartbeat period is increased, because a daemon on a slow machine may need longer for its
-  // restart than a node may be silent by default.
+  // The test raises the heartbeat period. On a slow machine, a daemon's restart may otherwise take
+  // so long that its node is marked as down.
   const swarm = asJson(await cluster.call(first, 'GET', '/swarm'))
   const spec = { ...asJson(swarm['Spec']), Dispatcher: { HeartbeatPeriod: 30_000_000_000 } }
   const version = String(asJson(swarm['Version'])['Index'])
@@ -107,8 +107,8 @@ async function expectAllToWork(): Promise<void> {
 }
 
 /**
- * Returns the results of each task of the service `web`: what it finds with DNS, over HTTP and in
- * its files.
+ * Runs a check inside each task of the service `web`, and returns what the task sees through DNS,
+ * over HTTP and in its files.
  */
 async function lookFromTasks(): Promise<readonly string[]> {
   const web = await cluster.listTasks(cluster.host(1), 'web')

@@ -1,9 +1,9 @@
 /**
- * Tests a rolling update while the leader is killed repeatedly. A service has 12 replicas that end
- * slowly, and the update replaces three of them at a time. At any moment, at most three slots may
- * be without a container. If new tasks start first, at most three slots may have two containers.
- * The test reads the running containers from the kernel, and the reported ones from the managers
- * (docs/task-model.md).
+ * Tests a rolling update while the leader is killed repeatedly (docs/task-model.md). The service
+ * has 12 replicas that stop slowly, and the update replaces three at a time. So at most three slots
+ * may be without a container at any moment. With `start-first`, at most three slots may have two
+ * containers. The test checks these limits both in the kernel's process list and in the task states
+ * that the managers report.
  */
 import { readdirSync, readFileSync } from 'node:fs'
 import { afterAll, beforeAll, expect, test } from 'vitest'
@@ -94,9 +94,9 @@ class Watch {
   }
 
   /**
-   * Stops the observation. Returns the largest number of slots without a running task, and the
-   * largest number of additional tasks in slots, that were seen at one moment. `runs` was counted
-   * from the processes on the test machine, and `said` from the managers' answers.
+   * Stops the observation. Returns the peak number of slots without a running task, and the peak
+   * number of extra tasks. `runs` is based on the real processes, and `said` on the managers'
+   * answers.
    */
   async stop(): Promise<{ readonly runs: Count; readonly said: Count }> {
     this.#isOver = true
@@ -136,7 +136,8 @@ class Watch {
       if (state === 'running' && isWanted) serving.push(slot)
       if (state === 'running' || (isWanted && !ENDED.has(state))) present.push(slot)
     }
-    // A manager that has just started may not have received the service yet.
+    // An empty task list is not counted, because a manager that has just started may not have
+    // received the service yet.
     if (tasks.length > 0) this.#said.push(countSlots(serving, present))
   }
 }

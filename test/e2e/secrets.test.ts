@@ -58,8 +58,8 @@ test('a secret’s value is only in the memory of its container and of managers'
   ]
   expect(await listFilesWith(value, folders)).toEqual([contentOf(task)])
   expect(listProcessesTold(value)).toEqual([])
-  // The manager must have the secret's value in its memory. This proves that the test can find a
-  // secret in the memory of a process.
+  // Positive control: the manager must have the secret in its memory, which proves that the search
+  // of process memory works.
   expect(isInMemory(manager.pid, value)).toBe(true)
   expect(isInMemory(stranger.pid, value)).toBe(false)
   for (const host of cluster.hosts) expect(await listAnswersWith(value, host)).toEqual([])
@@ -73,9 +73,8 @@ test('a secret’s value is only in the memory of its container and of managers'
 })
 
 describe('a core of the command line', () => {
-  // The test runs once with a normal core dump, which must not contain the secret. It runs again
-  // with a dump of all memory, which must contain the secret. This proves that the search can find
-  // it.
+  // The test runs twice. A normal core dump must not contain the secret. As a positive control, a
+  // dump of all memory must contain it.
   const filters = [
     ['has nothing of what it was given', undefined, false],
     ['would have it, were its memory in there', '0x33', true],
@@ -87,8 +86,8 @@ describe('a core of the command line', () => {
     const script = 'ulimit -c unlimited; exec "$0" secret create key -'
     const child = spawn('sh', ['-c', script, TSSWARM], { cwd: CORES, env: environment() })
     const ended = new Promise((resolve) => child.on('exit', (_code, signal) => resolve(signal)))
-    // The input is larger than the pipe's buffer. So when everything is written, the program must
-    // have read the beginning, which contains the value.
+    // The input is larger than the pipe's buffer. So once the write completes, the program must
+    // have read the secret at the start of the input.
     await new Promise((resolve) => child.stdin.write(value + '\n'.repeat(1 << 20), resolve))
     const own = `/proc/${child.pid}/coredump_filter`
     if (filter === undefined) expect(readFileSync(own, 'utf8')).toBe('00000000\n')
@@ -156,7 +155,10 @@ test('docker secret, docker config and docker events work at a daemon', async ()
   )
 })
 
-/** Creates a service that uses one secret or config. Its task runs on the host `user`. */
+/**
+ * Creates a service that uses one secret or config. Its task is placed on the host that this file
+ * calls `user`.
+ */
 async function createUser(name: string, data: string, kind = 'secret'): Promise<void> {
   const object = asJson(await cluster.call(manager, 'GET', `/${kind}s/${data}`))
   const spec = serviceSpec({ name, constraints: [`node.hostname==${user.name}`] })
@@ -216,8 +218,8 @@ async function outputOf(child: ChildProcess, input: string): Promise<string> {
 }
 
 /**
- * Returns the forms in which the value may be stored: as it is, and in base64. The base64 text
- * depends on the position of the value in a longer text, so there are three variants.
+ * Returns the strings to search for: the plain value and its base64 encodings. There are three
+ * encodings, because base64 depends on the value's offset modulo 3 in a longer text.
  */
 function formsOf(value: string): readonly string[] {
   const encoded = [0, 1, 2].map((before) =>

@@ -10,8 +10,8 @@ import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 
 const PORT = 8_086
 /**
- * Time after which a call counts as failed. Even a busy machine answers sooner, but a silent node
- * never does.
+ * The timeout of a call. It is long enough for a busy machine, so that only calls to the silent
+ * node fail.
  */
 const PATIENCE_MS = 4_000
 /**
@@ -19,7 +19,7 @@ const PATIENCE_MS = 4_000
  * would need ten seconds to notice the failure.
  */
 const HARM_MS = 2_000
-/** Maximum time until other nodes use a node again that has returned. */
+/** The maximum time after a node's return until the other nodes send traffic to it again. */
 const RETURN_MS = 5_000
 
 let cluster: Cluster

@@ -14,11 +14,17 @@ const WAIT_MS = 60_000
 const REGISTRY_PORT = 5_000
 const run = promisify(execFile)
 
-/** Containers that end at once, and updates that are monitored briefly, keep the tests short. */
+/**
+ * A Compose fragment that keeps the tests short: containers stop without a grace period, and
+ * updates are monitored for only one second.
+ */
 const QUICK =
   'x-quick: &quick { stop_grace_period: 0s, deploy: { update_config: { monitor: 1s } } }'
 
-/** The database stores each migration as a line. The web service shows them with its own settings. */
+/**
+ * The files of a sample project. Its database stores each migration as a line, and its web service
+ * shows these lines together with its own settings.
+ */
 const PROJECT = {
   '.env': 'GREETING=hello\nPORT=8083\n',
   'password.txt': 'one',
@@ -92,7 +98,10 @@ async function stack(
 
 const containing = (text: string): unknown => expect.stringContaining(text)
 
-/** Requests a page as a program on the host would. The result is empty if nobody answers. */
+/**
+ * Requests a page from the host's network, as a local program would. Returns an empty string if no
+ * server answers.
+ */
 async function fetchOn(host: Host, address: string): Promise<string> {
   const args = [
     `--net=/run/netns/${host.netns}`,

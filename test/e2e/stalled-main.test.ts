@@ -1,6 +1,6 @@
 /**
- * Tests a daemon whose main thread hangs forever. The thread for consensus must then end the
- * process, so that the daemon can be restarted.
+ * Tests a daemon whose main thread hangs forever. The consensus thread must then end the process,
+ * so that the daemon can be restarted.
  */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -10,8 +10,8 @@ import { kill } from '../../deploy/quickstart/processes.ts'
 import { isGone, openCluster } from './cluster.ts'
 
 /**
- * The maximum time for which the test waits for the end of the process. The process must end 30 s
- * after its main thread has stopped, but a busy machine may need longer.
+ * How long the test waits for the daemon to exit. The daemon must exit 30 s after its main thread
+ * hangs, but a busy machine may need longer.
  */
 const WAIT_MS = 90_000
 

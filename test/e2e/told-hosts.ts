@@ -82,8 +82,8 @@ export function namesOf({ hash }: HostPaths): readonly string[] {
 }
 
 /**
- * Connects to the keeper (the helper process) of a simulated host. Returns this connection, and the
- * object with which a daemon controls the host.
+ * Connects to the keeper (the helper process) of a simulated host. Returns the connection and the
+ * interface through which a daemon controls the host.
  */
 async function openHost(
   namespace: string,

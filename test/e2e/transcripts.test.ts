@@ -1,7 +1,7 @@
 /**
- * Runs the command lines of the transcripts of the docker CLI that need containers, and compares
- * the output with the recorded output of a real Docker Engine. `test/docker/transcripts` contains
- * the recordings, and docs/docker-api.md lists the permitted differences.
+ * Replays the transcripts (recorded sessions of the docker CLI) that need containers, and compares
+ * the output with that of a real Docker Engine. `test/docker/transcripts` contains the recordings,
+ * and docs/docker-api.md lists the permitted differences.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -17,7 +17,8 @@ import { type Cluster, openCluster } from './cluster.ts'
 
 const OPTIONS = {
   ...{ hosts: 1, managers: 1 },
-  // A Docker Engine cannot pin a loaded image to its digest, so the recordings contain no digests.
+  // With image exchange, tsswarm would pin a loaded image to its digest. Docker Engine cannot do
+  // that, so the recorded output contains no digests.
   flags: ['--image-exchange', 'off'],
   prepare: async ({ stateDirectory }: Host): Promise<void> =>
     writeFileSync(join(stateDirectory, '..', 'images', 'web.tar'), newImageArchive()),

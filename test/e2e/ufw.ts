@@ -23,20 +23,18 @@ const RULES = `*filter
 COMMIT
 `
 
-/** Has the effect of `ufw enable`: the host neither accepts nor forwards new connections. */
+/** Simulates `ufw enable`: the host neither accepts nor forwards new connections. */
 export function enableUfw(namespace: string): void {
   restore(namespace, CHAINS)
   reloadUfw(namespace)
 }
 
-/**
- * Has the effect of `ufw reload`: rules that other programs have added to ufw's chains disappear.
- */
+/** Simulates `ufw reload`: rules that other programs have added to ufw's chains disappear. */
 export function reloadUfw(namespace: string): void {
   restore(namespace, RULES)
 }
 
-/** Has the effect of `ufw disable`: the firewall and its chains are removed. */
+/** Simulates `ufw disable`: the firewall and its chains are removed. */
 export function disableUfw(namespace: string): void {
   const argv = [`--net=/run/netns/${namespace}`, 'nft', 'delete', 'table', 'ip', 'filter']
   execFileSync('nsenter', argv)

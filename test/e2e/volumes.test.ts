@@ -1,6 +1,6 @@
 /**
- * Tests volumes with a real daemon and every installed version of the docker CLI. Each version uses
- * another version of the API, and the command `prune` has different meanings in them.
+ * Tests volumes with a real daemon and every installed version of the docker CLI. Each CLI uses a
+ * different API version, and the meaning of `volume prune` depends on that version.
  */
 import { execFile } from 'node:child_process'
 import { existsSync, readFileSync, realpathSync } from 'node:fs'

@@ -15,7 +15,7 @@ import { type ManagerView, ProcessCluster } from './process-cluster.ts'
 const DAY_MS = 24 * 3_600_000
 const FAR_MS = 100 * DAY_MS
 /**
- * How long the test watches the nodes. The time is longer than the one after which a silent node is
+ * How long the test watches the nodes. This is longer than the timeout after which a silent node is
  * marked as down.
  */
 const WATCH_MS = 40_000
@@ -77,7 +77,7 @@ test('a single manager renews its own certificate after it has expired', async (
     new X509Certificate(
       readFileSync(join(manager.stateDirectory, 'identity', 'node.pem')),
     ).validToDate.getTime()
-  // With this clock, the certificates that the manager signs have already expired.
+  // The manager's clock is set so far back that the certificates it signs have already expired.
   setWallClock(manager, -2 * FAR_MS)
   const swarm = asJson(await cluster.call(manager, 'GET', '/swarm'))
   const spec = asJson(swarm['Spec'])

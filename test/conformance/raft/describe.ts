@@ -191,8 +191,8 @@ export function describeProgress(view: ProgressView): string {
 }
 
 /**
- * Formats a membership change as protobuf prints it. A change of the older type v1 is printed
- * without nested fields.
+ * Formats a membership change (ConfChange) in protobuf's text format. The older ConfChange v1 holds
+ * a single change, so it is printed without nested fields.
  */
 export function describeConfChange(type: EntryType, change: ConfChangeV2): string {
   const fields = change.changes.map((single) => {
@@ -234,8 +234,8 @@ const ESCAPES: Readonly<Record<string, string>> = {
 }
 
 /**
- * Quotes bytes as a string literal of the programming language Go. Only ASCII text and unprintable
- * characters are supported.
+ * Formats bytes as a quoted Go string literal. It supports only ASCII text and unprintable
+ * characters.
  */
 function quote(bytes: Uint8Array): string {
   let text = ''

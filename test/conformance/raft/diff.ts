@@ -1,11 +1,11 @@
 /**
- * Shows the differences of two texts line by line, by their longest common subsequence. It is only
- * suitable for small texts, because its memory use is the product of their lengths.
+ * Computes a line diff of two texts from their longest common subsequence. It suits only small
+ * texts, because its memory use grows with the product of their lengths.
  */
 
 /**
- * Returns the lines of both texts. Common lines are unchanged, missing ones start with `-`, and
- * additional ones start with `+`.
+ * Returns a line diff. A line that is only in `expected` starts with `-`, a line that is only in
+ * `actual` starts with `+`, and common lines are unchanged.
  */
 export function diffLines(expected: string, actual: string): string {
   const a = expected.replace(/\n$/, '').split('\n')
@@ -30,9 +30,8 @@ export function diffLines(expected: string, actual: string): string {
 }
 
 /**
- * Returns a function of two line numbers. The function compares the rest of the first text from
- * line `i` with the rest of the second text from line `j`, and returns the length of their longest
- * common subsequence.
+ * Returns a lookup function for two line numbers `i` and `j`. It gives the length of the longest
+ * common subsequence of the first text from line `i` on and the second text from line `j` on.
  */
 function longestCommon(
   a: readonly string[],

@@ -1,8 +1,8 @@
 /**
- * The environment in which etcd's interaction tests run: nodes with their storage, one ordered
- * queue of messages in flight, and the work of the local storage threads. The state machine of a
- * node concatenates the data that it applies and remembers the result after each entry. A node's
- * snapshot is always the newest result. All steps are printed as etcd prints them.
+ * The simulated cluster on which etcd's interaction tests run. It has nodes with their storage, one
+ * ordered queue of messages in flight, and a work queue for each storage thread. A node's state
+ * machine just concatenates the data of the entries that it applies, and its latest state serves as
+ * the snapshot. Each step is printed in etcd's format.
  */
 import { defined } from '../../../lib/assert.ts'
 import { newSeededRandom } from '../../../lib/random.ts'
@@ -60,7 +60,10 @@ export type Delivery = {
 /** A node's storage. Its snapshot is always the newest state of the node's state machine. */
 class LiveStorage implements Storage {
   readonly memory: MemoryStorage = new MemoryStorage()
-  /** The state after each applied entry, oldest first. It is never empty. */
+  /**
+   * The state of the node's state machine after each applied entry, oldest first. The list is never
+   * empty.
+   */
   readonly history: Snapshot[]
 
   constructor(first: Snapshot) {
@@ -180,8 +183,8 @@ export class Environment {
   }
 
   /**
-   * Prints the node's pending work (its Ready), and carries it out or passes it to the node's
-   * threads.
+   * Prints the node's pending Raft work (its Ready), and either carries it out or queues it for the
+   * node's storage threads.
    */
   processReady(id: number): void {
     const member = this.#member(id)
@@ -233,8 +236,8 @@ export class Environment {
   }
 
   /**
-   * Delivers or drops the queued messages to the member `to`, and prints each of them. If `type` is
-   * given, only messages of this type are included. Returns the number of these messages.
+   * Delivers or drops the queued messages for the node `to`, prints them, and returns their count.
+   * If `type` is given, messages of other types stay in the queue.
    */
   deliver({ to, isDropped, type }: Delivery): number {
     const isMeant = (message: Message): boolean =>
@@ -258,8 +261,8 @@ export class Environment {
   }
 
   /**
-   * Lets these nodes work, delivers their messages and runs their storage threads, until none of
-   * them has anything left to do.
+   * Processes the Readies, incoming messages and storage threads of the given nodes until all of
+   * them are idle.
    */
   stabilize(ids: readonly number[]): void {
     const members = ids.map((id) => this.#member(id))

@@ -1,6 +1,6 @@
 /**
- * Collects the output of a command: text, and log lines of the chosen level, indented in nested
- * sections. With the level `none`, only errors appear, as in etcd's interaction tests.
+ * Collects the output of a test command: plain text and the log lines of the chosen level, indented
+ * in nested sections. At the level `none`, only errors appear, as in etcd's interaction tests.
  */
 import type { LogLine } from './log-lines.ts'
 

@@ -1,7 +1,7 @@
 /**
- * Runs etcd's data files about quorums: the commands `committed` and `vote`, with one or two groups
- * of voters. Each result is also computed in other ways, for example with a second algorithm or
- * with the two groups exchanged. If the results differ, the different ones are printed.
+ * Runs etcd's quorum test files, which use the commands `committed` and `vote` on a simple or a
+ * joint configuration. Each result is cross-checked, for example with a second algorithm or with
+ * the two halves of a joint configuration swapped. Results that disagree are printed.
  */
 import {
   type AcknowledgedIndex,
@@ -127,8 +127,8 @@ function listMajorityNotes(
 }
 
 /**
- * Returns the highest log index that a majority of the voters has reached. Unlike the Raft core, it
- * simply counts the voters for each index.
+ * Returns the highest log index that a majority of the voters has reached. As a cross-check of the
+ * Raft core's algorithm, it simply counts the voters for each index.
  */
 function countSupporters(voters: readonly number[], indexes: ReadonlyMap<number, number>): number {
   if (voters.length === 0) return Number.POSITIVE_INFINITY

@@ -1,8 +1,8 @@
 /**
- * Runs one data file. The name of the file's folder says which kind of test it contains. The output
- * of each case is compared with the expected one, and all differences are reported. The option
- * `behaviour` ignores lines that begin with a log level, and treats an output without other lines
- * as `ok`.
+ * Runs one of etcd's test data files. The name of the file's folder determines the kind of test.
+ * Each case's output is compared with the expected output, and all differences are reported. With
+ * the option `behaviour`, log lines are ignored, and an output that has only log lines counts as
+ * `ok`.
  */
 import { basename, dirname, resolve } from 'node:path'
 import { newConfChange } from './confchange.ts'

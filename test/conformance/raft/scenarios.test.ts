@@ -1,6 +1,6 @@
 /**
- * Tests that the tests named in the table of scenarios.md exist. If a test is renamed or removed,
- * its row must change too.
+ * Checks that every test listed in the table of scenarios.md exists. If you rename or remove such a
+ * test, update its row.
  */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'

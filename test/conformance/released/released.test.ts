@@ -1,8 +1,7 @@
 /**
- * Tests that this version works with everything that was made for a released version. It must open
- * that version's state directories completely: keys, log, snapshots and objects. The API must show
- * each object as the released version did. All commands, flags and routes of the released version
- * must still exist, but there may be new ones.
+ * Tests backward compatibility with released versions. The current code must read their state
+ * directories completely: keys, log, snapshots and objects. The API must show each object as the
+ * released version did. Commands, flags and routes may be added, but none may be removed.
  */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -28,8 +27,8 @@ import { FOLDER, listReleases, readJson, unpackHost } from './released.ts'
 const TEXTS = ['description', 'summary', 'version']
 const HOSTS = ['h1', 'h2', 'h3']
 /**
- * The kinds of objects whose lists are identical on all hosts of a cluster. All other data differs
- * from host to host.
+ * The API lists that are identical on all hosts of a cluster. All other recorded data differs from
+ * host to host.
  */
 const LISTS = ['configs', 'networks', 'nodes', 'secrets', 'services', 'tasks']
 
@@ -48,8 +47,8 @@ describe.each(releases)('%s', (release) => {
 
   test.each(HOSTS)('every object on %s is unchanged', async (name) => {
     const { store, nodeId } = openState(unpackHost(release, name, folder))
-    // The store does not tell which manager is the leader, so the test takes the leader from the
-    // expected data.
+    // The store does not record which manager is the leader, so the test reads the leader from the
+    // released version's recorded node list.
     const leader = listObjects(readJson(release, 'expected/nodes.json')).find(
       ({ ManagerStatus: status }) => Reflect.get(Object(status), 'Leader') === true,
     )
@@ -95,8 +94,8 @@ describe.each(releases)('%s', (release) => {
 })
 
 /**
- * Lists the expected values that are missing or different. Messages for people may change, and
- * lists may have new elements.
+ * Lists the expected values that are missing from `found` or differ there. Human-readable messages
+ * may change, and lists may gain elements.
  */
 function* listMissing(wanted: unknown, found: unknown, path: string): Generator<string> {
   if (Array.isArray(wanted)) {

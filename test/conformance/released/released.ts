@@ -1,6 +1,6 @@
 /**
- * Reads the data that released versions wrote and served. It is in `shared/released` alongside the
- * repository, with one folder per version, named after its commit.
+ * Reads the state directories and API replies that were recorded from released versions. They are
+ * in `shared/released` next to the repository, with one folder per version, named after its commit.
  */
 import { execFileSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync } from 'node:fs'

@@ -151,8 +151,8 @@ export class Clients {
   }
 
   /**
-   * Lists all configs. The test treats each config as a register (a single value that clients read
-   * and write). The list counts as a read of all registers at the same moment.
+   * Lists all configs. For the linearizability check, each config is a register, and the list
+   * counts as an atomic read of all registers.
    */
   async #list(host: Host): Promise<true | undefined> {
     const calls = this.#registers.map(({ name }) => ({
@@ -218,7 +218,7 @@ function answerOf({ status, body }: ApiAnswer): Answer {
     : { kind: 'unknown' }
 }
 
-/** Whether the connection was refused. In this case, the request was not carried out. */
+/** Whether the error is a refused connection, which proves that the request had no effect. */
 function wasNeverSent(error: unknown): boolean {
   const code = error instanceof Error && 'code' in error ? error.code : ''
   return code === 'ECONNREFUSED' || code === 'ENOENT'

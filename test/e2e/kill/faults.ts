@@ -52,7 +52,9 @@ export type World = {
 
 export type Fault = {
   readonly name: string
-  /** Causes the fault and reverts it after a while. Returns a short description. */
+  /**
+   * Injects the fault and reverts it after a while. Returns a short description of what happened.
+   */
   readonly inject: (world: World) => Promise<string>
 }
 
@@ -104,8 +106,8 @@ async function killAll(world: World): Promise<string> {
 }
 
 /**
- * Pauses the leader's process until clients of the other managers can write again. Meanwhile,
- * clients send reads to the paused leader, which answers them when it continues.
+ * Pauses the leader's process until the other managers accept writes again. Meanwhile, clients send
+ * reads to the paused leader. When it resumes, it must not answer them with stale data.
  */
 async function pauseLeader(world: World): Promise<string> {
   const { clients, leader } = world
@@ -271,8 +273,8 @@ function findLastSegment({ stateDirectory }: Host): string {
 }
 
 /**
- * Returns the offset at which the last record of the log ends. Only zeros follow it, and no sector
- * of a record consists of zeros.
+ * Returns the offset at which the last record of the log ends. It can be found because only zeros
+ * follow it, whereas every sector of a record has a non-zero byte.
  */
 function findEnd(path: string): number {
   const bytes = readFileSync(path)

@@ -1,18 +1,19 @@
 /**
- * Checks the requests that clients have recorded while a fault was tested: no acknowledged write
- * may be lost, and every register must be linearizable. A register is an object into which clients
- * write unique labels. Lost writes are found without a search. Each update names the label that it
- * replaced, so a chain leads from the last label back to the creation, and this chain must contain
- * all acknowledged updates. The search in `test/sim/checkers` finds outdated reads and all other
- * violations.
+ * Checks the history that clients recorded during a fault: no acknowledged write may be lost, and
+ * every register must be linearizable. A register is an object into which clients write unique
+ * labels.
+ *
+ * Each update names the label that it replaced, so the labels form a chain back to the object's
+ * creation. An acknowledged update that is missing from this chain was lost. The linearizability
+ * checker in `test/sim/checkers` finds stale reads and all other violations.
  */
 import type { History, Register } from '../../sim/checkers/history.ts'
 import { checkHistory } from '../../sim/checkers/registers.ts'
 
 export type Judgement = {
   /**
-   * The number of acknowledged updates. `lost` lists the acknowledged writes that were lost, each
-   * with the name of the object and the label that was written.
+   * The number of acknowledged updates. The next field, `lost`, names the object and the label of
+   * each acknowledged write that was lost.
    */
   readonly updates: number
   readonly lost: readonly string[]
@@ -21,8 +22,8 @@ export type Judgement = {
 }
 
 /**
- * Checks the recorded requests of all clients and their answers. Before this call, all clients must
- * have stopped writing, and each object that they wrote must then have been read once more.
+ * Checks the recorded history for lost writes and linearizability. Before this call, all clients
+ * must stop writing, and each written object must then be read one last time.
  */
 export function judgeHistory(history: History): Judgement {
   const calls = [...history.registers.values()].flatMap((register) => register.calls)

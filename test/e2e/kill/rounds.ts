@@ -23,7 +23,10 @@ const SETTLE_MS = 90_000
  * could be lost.
  */
 const WRITES_AROUND = 20
-/** Number of characters at the end of a daemon's log that are printed if the cluster is broken. */
+/**
+ * If the cluster does not recover, this many characters are printed from the end of each daemon's
+ * log.
+ */
 const LOG_END_CHARACTERS = 1_500
 
 export type Round = {
@@ -38,9 +41,7 @@ export type Round = {
   /** The longest time in which the cluster acknowledged no write, in milliseconds. */
   readonly gapMs: number
   readonly lost: readonly string[]
-  /**
-   * All mistakes that were found: violations of linearizability, and nodes that behaved wrongly.
-   */
+  /** All problems found in the round: violations of linearizability, and nodes that misbehaved. */
   readonly violations: readonly string[]
   /**
    * Whether the test must end after this round, because the cluster has not recovered from the
@@ -56,8 +57,8 @@ export type Plan = {
   readonly faults?: readonly string[] | undefined
   readonly tell: (number: number, round: Round) => void
   /**
-   * The network addresses of the cluster follow from this number. Runs with different numbers can
-   * take place at the same time.
+   * Determines the network addresses of the cluster. Runs with different numbers can take place at
+   * the same time.
    */
   readonly number: number
 }
@@ -151,8 +152,8 @@ async function runRound(setting: Setting): Promise<Round> {
 }
 
 /**
- * Waits until all managers are available and accept writes. Returns false if that takes too long.
- * Problems are reported to `note`.
+ * Waits until all managers are available and accept writes. Returns false on a timeout. Problems
+ * are passed to the callback `note`.
  */
 async function becomeWhole(
   cluster: Cluster,

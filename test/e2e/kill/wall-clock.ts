@@ -1,16 +1,12 @@
 /**
- * Changes the wall clock of a single daemon. All processes of a machine share the real clock, so
- * only the time that the daemon reads is changed: a module that Node.js loads first adds an offset
- * from a file to `Date`. OpenSSL and the file system still use the real time. Production code has
- * no support for this.
+ * Shifts the wall clock of a single daemon. All processes of a machine share the real clock, so a
+ * preloaded module patches `Date` instead and adds an offset that it reads from a file. OpenSSL and
+ * the file system still use the real time. The production code has no hook for this.
  */
 import { rmSync, writeFileSync } from 'node:fs'
 import type { Host } from '../../../deploy/quickstart/cluster.ts'
 
-/**
- * A file contains the offset by which the daemon's clock is wrong. The daemon reads this file at
- * this interval, in milliseconds.
- */
+/** The interval at which the daemon rereads the file with its clock offset. */
 const LOOK_MS = 100
 const ENDING = '.clock'
 
@@ -33,7 +29,7 @@ globalThis.Date = class extends System {
 if (path !== '') { look(); setInterval(look, ${LOOK_MS}).unref() }
 `
 
-/** The environment variables of daemons whose clock can be changed. */
+/** The environment variables that let a test shift a daemon's clock. */
 export const CLOCK_ENVIRONMENT: Readonly<Record<string, string>> = {
   NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(PRELOAD)}`,
 }
