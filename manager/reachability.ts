@@ -13,9 +13,9 @@ import type { MemberState } from './consensus/consensus-interface.ts'
 const VERSION = 3
 const PROBE_INTERVAL_MS = 1_000
 /**
- * If a member has sent no probe for this time, it is considered unable to reach this manager. The
- * time is half of the default time after which silent nodes are marked as down. So a leader that
- * cannot be reached notices this before it wrongly marks nodes as down.
+ * A member that has sent no probe for this long is considered unable to reach this manager. This is
+ * half of the default timeout after which silent nodes are marked as down, so an unreachable leader
+ * notices its problem before it wrongly marks nodes as down.
  */
 const SILENT_MS = 5_000
 
@@ -26,7 +26,7 @@ export class Reachability {
   readonly #time: LivedTime
   /**
    * The current time, in milliseconds. Like all times in this class, it comes from the clock
-   * LivedTime, which does not count the time in which this process was suspended.
+   * `LivedTime`, which stands still while this process is suspended.
    */
   #nowMs: number
   #sentMs = Number.NEGATIVE_INFINITY
@@ -49,8 +49,8 @@ export class Reachability {
   tick(nowMs: number, clusterVersion: number): boolean {
     this.#nowMs = this.#time.at(nowMs)
     if (clusterVersion < VERSION) {
-      // Before this cluster version, managers do not send probes. So the absence of probes does not
-      // mean that this manager is unreachable.
+      // Managers in a cluster of an older version send no probes, so missing probes must not count
+      // as a sign that this manager is unreachable.
       this.#probedMs.clear()
       return false
     }

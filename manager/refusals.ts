@@ -4,7 +4,10 @@
  */
 import { SwarmError } from '../lib/errors.ts'
 
-/** The answer to a request from another manager that wrongly regards this manager as the leader. */
+/**
+ * The error for a request that another manager has forwarded here, although this manager is not the
+ * leader.
+ */
 export function newNotLeader(): SwarmError {
   return new SwarmError('unavailable', 'this manager is not the leader', { retriable: true })
 }
@@ -33,7 +36,9 @@ export function newLeaderChanged(): SwarmError {
   )
 }
 
-/** The error of a manager that is about to stop or to become a worker. */
+/**
+ * The error for a request that arrives while this manager is about to stop or to become a worker.
+ */
 export function newStopping(): SwarmError {
   return new SwarmError('unavailable', 'this node stops being a manager', { retriable: true })
 }

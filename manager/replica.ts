@@ -58,9 +58,9 @@ export class Replica {
   }
 
   /**
-   * Encodes more of the snapshot, until this round of the main loop has used up its time. Returns
-   * the snapshot when it is complete, and undefined before that. The consensus thread writes it to
-   * disk.
+   * Encodes the next part of the snapshot, until the time budget of this round of the main loop is
+   * spent. Returns the finished snapshot for the consensus thread to write to disk, or undefined if
+   * it is not finished yet.
    */
   saveSnapshot(isOver: () => boolean): ToConsensus | undefined {
     const store = this.#snapshot?.run(isOver)

@@ -25,8 +25,8 @@ export class SnapshotJob {
   }
 
   /**
-   * Continues to save the snapshot until this round of the main loop has used up its time. Returns
-   * the whole snapshot when it is complete, and undefined before that.
+   * Saves the next part of the snapshot, until the time budget of this round of the main loop is
+   * spent. Returns the whole snapshot when it is complete, and undefined before that.
    */
   run(isOver: () => boolean): Uint8Array | undefined {
     do {

@@ -22,8 +22,8 @@ export function reconcileVersions({ view }: Round): Outcome {
 }
 
 /**
- * Throws an error if the node's version is too old for a manager of this cluster. A node that has
- * not reported its version yet is accepted.
+ * Throws an error if the node's software is too old for it to become a manager of this cluster. A
+ * node that has not reported its version yet is accepted.
  */
 export function refuseOldVersion(view: View, nodeId: string): void {
   const [cluster] = view.clusters.list()

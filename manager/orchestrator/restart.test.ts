@@ -248,8 +248,8 @@ test('a stopping task on a node that announced its return is awaited until the n
 })
 
 /**
- * Simulates that the newest task fails as soon as it may run, and repeats this until no successor
- * is created. Returns the total number of tasks.
+ * Simulates a crash loop: the newest task fails as soon as it may run, until the restart policy
+ * allows no more restarts. Returns the total number of tasks.
  */
 function crash(world: Orchestration, pauseMs: number): number {
   for (let count = 1; count < 20; count++) {
@@ -264,8 +264,8 @@ function crash(world: Orchestration, pauseMs: number): number {
 test.each([
   [{ maxAttempts: 3, delayMs: 0 }, 1_000, 4],
   [{ maxAttempts: 1, delayMs: 0 }, 1_000, 2],
-  // Each restart takes 4 s. So a window of 10 s never contains three restarts, but a window of 15 s
-  // does.
+  // The task fails every 4 s. A restart window of 10 s never holds three attempts, so the restarts
+  // go on forever. A window of 15 s does, so they stop.
   [{ maxAttempts: 3, delayMs: 0, windowMs: 10_000 }, 4_000, Number.POSITIVE_INFINITY],
   [{ maxAttempts: 3, delayMs: 0, windowMs: 15_000 }, 4_000, 4],
 ])('with policy %j a task that fails every %i ms is made %i times', (policy, pauseMs, expected) => {

@@ -88,9 +88,9 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   }
   for (const id of changed.ids.tasks) touch(view.tasks.get(id))
   for (const id of changed.ids.nodes) for (const task of view.tasks.by('node', id)) touch(task)
-  // Some tasks were created but may not start yet. A change of their service, or of the node on
-  // which another task of their slot runs, can allow them to start. Their slots are therefore
-  // checked after each such change.
+  // A held-back task has been created but may not start yet. A change of its service, or of a node
+  // that runs another task of its slot, can unblock it. So its slot is checked after each such
+  // change.
   const { nodes, services } = changed.ids
   if (nodes.size > 0 || services.size > 0)
     for (const task of [...view.tasks.by('desired', 'ready'), ...view.tasks.by('lost', 'lost')])
@@ -108,8 +108,8 @@ function lookAtService({ view }: Round, serviceId: string): Look {
 }
 
 /**
- * Returns whether the slot of this task must be checked. This is unnecessary if the task is running
- * as it should.
+ * Returns whether a change of this task requires a check of its slot. A task that runs as it should
+ * requires none.
  */
 function concerns(view: View, task: Task): boolean {
   if (task.desiredState !== 'running' || isMissing(task)) return true
@@ -132,14 +132,14 @@ function lookAtSlot(round: Round, key: string): Look {
       nextMs = earlier(nextMs, getReplaceMs(round, slot, task))
     else {
       const replaced = replaceTask(round, slot, { task, loss })
-      // The task is kept for now and has no successor, because its node may return. The slot must
-      // be checked again when the time limit for the return has passed.
+      // The task's node is down but may return, so the task has not been replaced. Check the slot
+      // again when the deadline for the node's return has passed.
       if (replaced.length === 0) nextMs = earlier(nextMs, getGiveUpMs(round.view, task))
       changes.push(...replaced)
     }
   }
-  // If changes were found up to here, only these are returned. After they were applied, the slot is
-  // checked again, because it may need more changes.
+  // Return the changes found so far and skip the remaining steps. The slot is checked again after
+  // the changes have been applied.
   if (changes.length > 0) return { changes, nextMs }
   const missing = lookAtMissing(round, service, tasks)
   nextMs = earlier(nextMs, missing.nextMs)
@@ -149,12 +149,12 @@ function lookAtSlot(round: Round, key: string): Look {
 }
 
 /**
- * Returns the cluster time from which a task that has ended is replaced. Usually this is at once,
- * and the successor waits for the restart delay. There are two exceptions:
- * - If the task failed before it was allowed to start, its own delay must be over. Otherwise the
- *   failed preparations would follow each other without any delay.
- * - If the task is the second in a row that ended with its host or runtime, the delay passes before
- *   the successor is created. A successor with a delay of its own would count as a restart attempt.
+ * Returns the cluster time at which an ended task gets its successor. Usually the successor is
+ * created at once and then waits for the restart delay. There are two exceptions:
+ * - The task failed during its preparation, before it was allowed to start. Its own delay must pass
+ *   first, or failed preparations would repeat in a tight loop.
+ * - The task is the second in a row that ended with its host or runtime. The delay passes before
+ *   the successor is created, because a delayed successor would count as a restart attempt.
  */
 function getReplaceMs({ view, now }: Round, { tasks }: SlotView, task: Task): number {
   if (isHeld(task)) return task.startAfterMs
@@ -237,9 +237,9 @@ export function replaceTask(
 }
 
 /**
- * Returns whether an update has created this task, and the task has failed before it could be
- * started, while an old task of the slot is still running. In this case, the old task continues,
- * and the failed task gets no successor. `update-failures.ts` decides how the update continues.
+ * Returns whether this is an update's new task that failed before it could start, while the old
+ * task of the slot still runs. The old task then keeps running, and the failed task is not
+ * restarted. `update-failures.ts` decides how the update continues.
  */
 function isPreparedInVain(view: View, { service, tasks }: SlotView, task: Task): boolean {
   return (
@@ -253,8 +253,8 @@ function isPreparedInVain(view: View, { service, tasks }: SlotView, task: Task):
 }
 
 /**
- * Returns whether the task may be kept for now. This is possible if the task may still be running
- * on its lost node and the node may return in time.
+ * Returns whether a task on an unreachable node need not be shut down yet, because it may still be
+ * running there and the node may return in time.
  */
 function mayBeKept({ view, now }: Round, service: Service, task: Task): boolean {
   const node = view.nodes.get(task.nodeId)
@@ -269,9 +269,10 @@ function mayBeKept({ view, now }: Round, service: Service, task: Task): boolean 
 }
 
 /**
- * Returns whether the task moves to another node. There are two possible reasons: its node is
- * drained, or a change of the node no longer allows the task there (`enforcer.ts`) and the service
- * has a disruption budget. Such a task gets a successor regardless of the restart policy.
+ * Returns whether the task is being moved to another node, in which case it gets a successor
+ * regardless of the restart policy. A task is moved if its node is drained. It is also moved if its
+ * node has changed and no longer permits it (`enforcer.ts`), and the service has a disruption
+ * budget.
  */
 function isOnTheMove({ view }: Round, { service, tasks }: SlotView, { task, loss }: Lost): boolean {
   if (loss === 'drained' && isMoved(service)) return true
@@ -290,9 +291,9 @@ function countInRowAfter(service: Service, task: Task, loss: Loss): number {
 }
 
 /**
- * A new task is held back until its restart delay is over and its slot is free. Decides whether the
- * newest such task may start now. If another up-to-date task of the slot may already run, the new
- * task is not needed and ends.
+ * Decides whether the slot's newest held-back task (desired state `ready`) may start. It starts
+ * when its restart delay is over and no other task blocks the slot. It is shut down as redundant if
+ * the slot already has an up-to-date task with the desired state `running`.
  */
 function lookAtHeld(round: Round, { service, tasks }: SlotView): Look {
   const held = tasks.findLast((task) => isHeld(task) && !isTerminal(getState(task)))
@@ -303,8 +304,8 @@ function lookAtHeld(round: Round, { service, tasks }: SlotView): Look {
   if (running.some((task) => !isDirty(task) && !isLeaving(round.view, service, task)))
     return { changes: endTasks([held], 'shutdown', round.now) }
   if (waitsForRoom(round.view, held)) return NOTHING
-  // Some services permit an old task to continue until the new one is running. The new task may
-  // then start beside the old one, but only if its node has already prepared it.
+  // If the service lets old and new tasks overlap, a running old task does not block the start of
+  // the new one. This applies only after the new task's node has prepared it.
   const isLetBe = (task: Task): boolean =>
     running.includes(task) &&
     isPrepared(held) &&

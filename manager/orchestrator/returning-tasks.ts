@@ -77,9 +77,9 @@ function decideFate(
 }
 
 /**
- * Returns whether the task is outdated and an update is going to replace it anyway. While the update
- * is paused or waits for other services, tasks with the new spec may be unable to start. The
- * outdated task is then still needed.
+ * Returns whether the task is outdated and an update is about to replace it. Returns false while
+ * the update is paused or waits for other services, because tasks with the new spec may be unable
+ * to start, so the outdated task is still needed.
  */
 export function isToBeUpdated(task: Task, service: Service, node: Node): boolean {
   const isHalted = isWaiting(service) || isPaused(findCurrentStatus(service))

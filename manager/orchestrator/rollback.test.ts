@@ -377,14 +377,13 @@ describe.each([
       update: { parallelism: 2, failureAction: 'rollback', order: 'start-first' },
     })
     for (const task of story.tasks('old')) story.report(task, 'failed')
-    // The successors of the failed tasks have not started yet.
+    // Let the restart delay pass, so that the successors of the failed tasks may start.
     story.advance(5_000)
     for (const task of story.tasks('old')) story.report(task, 'starting')
     expect([story.tasks('old').length, story.running()]).toEqual([2, 0])
     story.update()
-    // This change concerns only the settings for updates, so the previous spec describes the same
-    // tasks as the current one. After a rollback, the successor of a failed task therefore remains
-    // up to date.
+    // Change only the update settings, so that the previous spec describes the same tasks as the
+    // current one. A task with the new spec is therefore still up to date after a rollback.
     story.configure({ delayMs: 1_000 })
     story.advance(100)
 

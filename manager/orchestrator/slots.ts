@@ -24,14 +24,14 @@ import { shouldRestart } from './restart-policy.ts'
  */
 export const STOP_WAIT_MS: number = MINUTE_MS
 /**
- * A new task waits until the old task of its slot has stopped. If the old task has a long stop
- * grace period, the wait ends at the latest this long after the grace period.
+ * A new task waits for the old task of its slot to stop. If the old task has a long stop grace
+ * period, the wait times out after that period plus this margin.
  */
 const STOP_MARGIN_MS = 10 * SECOND_MS
 
 /**
- * If no node has had room for a new task for this time, the search for a node counts as hopeless.
- * From then on, the old task of the slot no longer waits for the new one.
+ * How long an update waits for the scheduler to find a node for a new task. After this timeout, the
+ * placement counts as hopeless, and the slot's old task no longer waits for the new one.
  */
 export const PLACE_WAIT_MS: number = 30 * SECOND_MS
 
@@ -81,9 +81,9 @@ export function isMissing(task: Task): boolean {
 }
 
 /**
- * Returns whether the slot can stay as it is, without a new task. This is the case if it has a task
- * that should run now or later, or if its newest task has ended and the restart policy permits no
- * successor. Tasks with the desired state `remove` do not count.
+ * Returns whether the slot needs no new task. That is so if one of its tasks should run now or
+ * later, or if its newest task has ended and the restart policy permits no restart. Tasks with the
+ * desired state `remove` are ignored.
  */
 export function isFilled(tasks: readonly Task[], now: number): boolean {
   return listWanted(tasks).length > 0 || findFinished(tasks, now) !== undefined
@@ -102,17 +102,16 @@ export function findFinished(tasks: readonly Task[], now: number): Task | undefi
 }
 
 /**
- * Returns the cluster time from which another task may run in the slot, because the given tasks no
- * longer block it. Returns 0 if they do not block the slot now, and undefined if the time is not
- * known yet. A task blocks its slot until it has ended. If the task was already ordered to stop,
- * this time is limited. There are exceptions if the task's node cannot report its end:
+ * Returns the cluster time at which the given tasks stop blocking their slot, so that another task
+ * may start in it. Returns 0 if the slot is free now, and undefined if the time is not known yet.
+ *
+ * A task blocks its slot until it has ended. If it was ordered to stop, the wait has a timeout.
+ * Special rules apply if the task's node is unreachable:
  * - If the node is down or was removed, the task does not block the slot.
- * - If the node has announced its return, the task blocks the slot until the node has returned or
- *   is down.
- * - If the task is fenced, which means that its agent stops it without contact to the managers, it
- *   blocks the slot until it is guaranteed to have ended (`lost-tasks.ts`).
- * - If the task is missing, which means that it was replaced because its node was down, it does not
- *   block the slot.
+ * - If the node has announced its return, the task blocks the slot until the node is back or down.
+ * - A fenced task (one that its agent stops on losing contact with the managers) blocks the slot
+ *   until it has certainly ended (`lost-tasks.ts`).
+ * - A task that was already replaced because its node was down does not block the slot.
  */
 export function getFreeMs(view: View, tasks: readonly Task[]): number | undefined {
   let freeMs = 0
@@ -148,16 +147,16 @@ export function isPrepared(task: Task): boolean {
 }
 
 /**
- * Returns whether the scheduler has found no node with room for the task. In this case, the task's
- * status contains the reason.
+ * Returns whether the scheduler has tried and failed to find a node for the task. The status of
+ * such a task contains the reason.
  */
 export function isUnplaced(task: Task): boolean {
   return getState(task) === 'pending' && task.status?.error !== ''
 }
 
 /**
- * Returns the cluster time, in milliseconds, from which the search for a node for this task counts
- * as hopeless. From then on, the old task of the slot no longer waits for the new one.
+ * Returns the deadline, in cluster time, for finding a node for this new task. After the deadline,
+ * the slot's old task no longer waits for the new one.
  */
 export function getHopelessMs(task: Task): number {
   return task.createdClusterMs + PLACE_WAIT_MS

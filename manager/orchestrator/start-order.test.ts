@@ -291,7 +291,7 @@ function on(name: string, part: Partial<ServiceDependency> = {}): ServiceDepende
   return { ...emptyServiceDependency, service: name, condition: 'healthy', ...part }
 }
 
-/** Gives the service another image, as the request handler does. */
+/** Changes the image of a service, in the same way as the API's handler for service updates. */
 function change(world: Orchestration, id: string, image: string): void {
   const before = world.getService(id)
   const made = service({

@@ -44,31 +44,34 @@ export function newStartOrderReconciler(): Reconcile {
   })
 }
 
-/** Returns the ids of changed services, and of those that wait if a change may concern them. */
+/**
+ * Returns the ids of the services to check in this round: those that have changed, and those that
+ * wait for a dependency that may have changed.
+ */
 function listTouched({ view, changed }: Round, waiting: ReadonlySet<string>): Iterable<string> {
   if (changed.all) return [...view.services.list()].map((service) => service.id)
   return new Set([...changed.ids.services, ...listConcerned({ view, changed }, waiting)])
 }
 
 /**
- * `waiting` contains the ids of services that wait for other services. Returns those of them that
- * the recent changes may concern.
+ * Returns the waiting services that must be checked again, because one of their dependencies may
+ * have changed. `waiting` contains the ids of all services that wait for a dependency.
  */
 export function listConcerned(
   { view, changed }: Pick<Round, 'view' | 'changed'>,
   waiting: ReadonlySet<string>,
 ): Iterable<string> {
   if (waiting.size === 0) return []
-  // After a change of services or nodes, all services that wait for another one are checked,
-  // because it is not known which of them are affected. A removed service can no longer be found by
-  // its name, and a changed node can concern any global service.
+  // If any service or node has changed, check all services that wait for a dependency. The affected
+  // ones cannot be singled out: a removed service can no longer be looked up by name, and a changed
+  // node can affect any global service.
   const isVague = changed.ids.services.size + changed.ids.nodes.size > 0
   const changedIds = new Set([...changed.ids.tasks].map((id) => view.tasks.get(id)?.serviceId))
   const isAwaited = (id: string): boolean =>
     (view.services.get(id)?.waitsFor ?? []).some((name) =>
       changedIds.has(findByName(view, name)?.id),
     )
-  // All of them are checked, because they can wait for each other.
+  // If one waiting service is affected, check all of them, because they can depend on each other.
   return isVague || [...waiting].some(isAwaited) ? waiting : []
 }
 
@@ -90,10 +93,10 @@ export function findByName(view: View, name: string): Service | undefined {
 }
 
 /**
- * Whether the other service has reached the state that the dependency asks for. An optional
- * dependency is also met if the other service cannot reach that state at present. `waitsFor`
- * contains the services for which the service is still waiting. If one of the others was removed in
- * the meantime, the service does not wait for it again.
+ * Returns whether a dependency has reached the required condition. An optional dependency also
+ * counts as met while its service is stuck. A dependency whose service was removed counts as met if
+ * it is optional, or if it is no longer in `waitsFor`, the list of dependencies that are still
+ * awaited.
  */
 function isMet(
   round: Round,
@@ -117,7 +120,8 @@ function isMet(
   if (!isGlobal(service)) return slots.filter(isFine).length >= countWanted(service)
   const nodeIds = new Set(slots.filter(isFine).map(({ nodeId }) => nodeId))
   const suitable = [...round.view.nodes.list()].filter((node) => mayStart(service, node))
-  // If no node satisfies the constraints, the service has no tasks, like one with 0 replicas.
+  // A global service whose constraints match no node has no tasks. A dependency on it counts as
+  // met, like a dependency on a service with 0 replicas.
   if (suitable.length === 0)
     return ![...round.view.nodes.list()].some((node) => matchesPlacement(service, node))
   return suitable.every(({ id }) => nodeIds.has(id))
@@ -147,7 +151,10 @@ export function newCurrentTest({ view }: Round, service: Service): (task: Task) 
   return (task) => !isDirty(task)
 }
 
-/** Whether a task of the service has trouble, or one of another service that it has to wait for. */
+/**
+ * Returns whether the service is stuck: one of its current tasks has failed or cannot be scheduled,
+ * or it waits for a required dependency that is stuck or does not exist.
+ */
 function isStuck(round: Round, service: Service): boolean {
   if (isWaiting(service))
     return listAwaited(service).some(({ service: name, optional }) => {
@@ -158,7 +165,7 @@ function isStuck(round: Round, service: Service): boolean {
   return tasks.filter(newCurrentTest(round, service)).some(hasTrouble)
 }
 
-/** Whether the task has failed, or finds no node. */
+/** Returns whether the task has failed or cannot be scheduled on any node. */
 function hasTrouble(task: Task): boolean {
   const state = getState(task)
   return isUnplaced(task) || (isTerminal(state) && state !== 'complete' && state !== 'shutdown')

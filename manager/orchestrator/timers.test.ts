@@ -1,4 +1,4 @@
-/** Tests that the class Timers gives the same results as a simple map. */
+/** Tests the class `Timers` by comparing its results with a simple model that uses a map. */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { earlier, Timers } from './timers.ts'

@@ -33,9 +33,8 @@ export function chooseSlots(works: Works, { config, now, budget, room }: Limits)
   const due = works.filter((work) => work.kind === 'due' && !isGoing(work))
   const occupied = works.filter((work) => work.busyUntilMs > now && !due.includes(work))
   const beside = occupied.filter(isOldServing).length
-  // The number of slots that are being replaced and have no running task. Slots whose old task is
-  // still running are not counted. Otherwise, they would delay the repair of other slots that have
-  // no running task.
+  // Count only the slots that are being replaced and have no running task. If slots with a running
+  // old task counted too, they would delay the repair of slots that are down.
   const down = occupied.filter(({ isOldUp }) => !isOldUp).length
   const idle = take(
     due.filter(({ isServing, isOldUp }) => !isServing && !isOldUp),
@@ -69,9 +68,8 @@ export function chooseSlots(works: Works, { config, now, budget, room }: Limits)
 }
 
 /**
- * Returns whether the slot was already being replaced when the spec changed again, and has no
- * running task now. In this case, the replacement continues immediately. If a task is running in
- * the slot, the slot has to wait for its turn like all others.
+ * Returns whether the slot's replacement continues without waiting for its turn. This applies if
+ * the spec changed again in the middle of the replacement, and the slot has no running task.
  */
 function isGoing({ kind, busyUntilMs, isServing }: SlotWork): boolean {
   return kind === 'due' && busyUntilMs === Infinity && !isServing
@@ -94,10 +92,11 @@ function endForPrepared(
 }
 
 /**
- * Returns the slots in which the new task is prepared and the old one may end now. With the order
- * `start-first`, the old task may end first only if no node has room for both. This is allowed in
- * one slot at a time, and only while no other slot is being replaced, because the end of another
- * old task may free enough room.
+ * Returns the slots whose new task is prepared and whose old task may end now.
+ *
+ * A start-first update stops an old task early only if no node has room for both tasks. It does so
+ * for one slot at a time, and only while no other slot is being replaced, because the end of that
+ * slot's old task may free enough room.
  */
 function listPrepared(works: Works, { config, now }: Pick<Limits, 'config' | 'now'>): Works {
   const prepared = works.filter(({ kind }) => kind === 'prepared')
@@ -123,9 +122,9 @@ export function getSettledMs(works: Works): number {
 }
 
 /**
- * Returns whether the old task of this slot is running and another control loop, not the update,
- * has already created a successor for it. The successor must not start yet. The update takes it
- * over as soon as its parallelism permits another replacement.
+ * Returns whether the update should adopt a successor that another control loop has created for the
+ * slot's running old task. Such a successor is held back until the update's parallelism permits
+ * another replacement.
  */
 function isToAdopt({ kind, keep, isOldUp, busyUntilMs }: SlotWork, now: number): boolean {
   const isHeld = keep?.desiredState === 'ready' && !keep.madeByUpdate
@@ -133,9 +132,9 @@ function isToAdopt({ kind, keep, isOldUp, busyUntilMs }: SlotWork, now: number):
 }
 
 /**
- * Returns the new task of a slot if it should end before it has started. The old task then
- * continues. There are three possible reasons: the slot must wait for its turn again, too many
- * other slots are down, or no node has room for the new task.
+ * Returns the slot's new task if the update should discard it before it starts, and keep the old
+ * task. This happens if the slot must wait for its turn again, if too many other slots are down, or
+ * if no node has room for the new task.
  */
 export function listUnused(
   { kind, keep, isOldUp, hopeless, busyUntilMs }: SlotWork,

@@ -16,12 +16,18 @@ import { STALL_MS } from './update-stall.ts'
 const CAUSE = 'due to its dependencies'
 
 export type Wait =
-  /** `untilMs` is the cluster time at which the update is paused. */
+  /**
+   * The update still waits for other services. If it is still waiting at the cluster time
+   * `untilMs`, it is paused.
+   */
   | { readonly kind: 'waiting'; readonly status: UpdateStatus; readonly untilMs: number }
   | { readonly kind: 'overdue'; readonly status: UpdateStatus }
   | { readonly kind: 'failed'; readonly cause: string }
 
-/** Returns whether the update of a waiting service keeps waiting, is paused or fails. */
+/**
+ * Decides whether an update that waits for the service's dependencies keeps waiting, is paused or
+ * fails.
+ */
 export function assessWait(round: Round, service: Service, status: UpdateStatus): Wait {
   const failure = findFailure(round, service)
   if (failure !== undefined) return { kind: 'failed', cause: `${CAUSE}: ${failure}` }
@@ -34,8 +40,8 @@ export function assessWait(round: Round, service: Service, status: UpdateStatus)
 }
 
 /**
- * Returns whether the service's status describes a wait for other services, although this wait is
- * over. The update then begins with a new status.
+ * Returns whether the update status still says that the service waits for its dependencies,
+ * although they are met by now. The caller then starts the update with a new status.
  */
 export function isWaitOver(service: Service): boolean {
   const message = service.updateStatus?.message ?? ''
@@ -44,8 +50,8 @@ export function isWaitOver(service: Service): boolean {
 }
 
 /**
- * Returns why a service for which this one waits cannot reach the requested state without the help
- * of a user. Returns undefined if all of them may still reach it.
+ * Returns why one of the service's dependencies can never be met unless a user intervenes. Returns
+ * undefined if all dependencies may still be met.
  */
 function findFailure(round: Round, service: Service): string | undefined {
   for (const { service: name, optional } of listAwaited(service)) {
@@ -61,7 +67,8 @@ function findFailure(round: Round, service: Service): string | undefined {
 
 function findOwnFailure(round: Round, service: Service, name: string): string | undefined {
   const status = findCurrentStatus(service)
-  // An update without failed tasks may have been paused by a user, who is going to resume it.
+  // A paused update counts as a failure only if it has failed tasks. Without any, a user may have
+  // paused it and may resume it.
   if (isPaused(status) && (status?.failedTaskIds.length ?? 0) > 0)
     return `the update of service ${name} is paused`
   const isCurrent = newCurrentTest(round, service)

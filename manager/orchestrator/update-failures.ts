@@ -17,9 +17,8 @@ import { earlier } from './timers.ts'
 import type { SlotWork } from './update-slot.ts'
 
 /**
- * An update monitors each new task for failures for a certain time. If the delay between two slots
- * is at least as long as this time, a new task is monitored for the whole delay and these
- * additional milliseconds.
+ * An update monitors each new task for failures. If the update's delay between slots is at least as
+ * long as the monitor time, the task is monitored for the delay plus this margin instead.
  */
 const MONITOR_MARGIN_MS = SECOND_MS
 
@@ -66,8 +65,8 @@ export function countFailures(
 }
 
 /**
- * How many more slots a stop-first update may stop after failures, and when it may be able to stop
- * more. A stop-first update stops the old task of a slot before it starts the new one.
+ * The limit that failures impose on a stop-first update: how many more running tasks it may stop,
+ * and when this number may rise again.
  */
 export type Room = {
   /**
@@ -76,14 +75,14 @@ export type Room = {
    */
   readonly left: number
   /**
-   * The earliest cluster time, in milliseconds, at which the update may be able to stop more slots.
-   * At this time, a failed slot has had a running new task for the monitor time, and no longer
-   * counts as stopped. Undefined if no such time is known.
+   * The earliest cluster time at which the update may be allowed to stop more tasks, because a
+   * failed slot has recovered. A slot has recovered when its new task has run for the monitor time.
+   * Undefined if no such time is known.
    */
   readonly nextMs: number | undefined
   /**
-   * The failed task that is reported as the reason if the update can never continue because of its
-   * failures. Undefined if the update can continue.
+   * If failures block the update for good, the failed task to report as the cause. Undefined if the
+   * update can continue.
    */
   readonly culprit: Task | undefined
 }
@@ -105,8 +104,8 @@ export function assessRoom(now: number, { service, status, config, works }: Upda
   const monitorMs = getMonitorMs(config)
   const getUpMs = ({ keep, isServing }: SlotWork): number => {
     if (!isServing) return Number.POSITIVE_INFINITY
-    // If the new task is not running, the old task still serves the slot. The slot then counts as
-    // working.
+    // A slot in which the old task still runs counts as working at once. A new task must first run
+    // for the monitor time.
     return keep !== undefined && getState(keep) === 'running'
       ? keep.runningClusterMs + monitorMs
       : 0
@@ -146,8 +145,8 @@ export function isOldServing({ isOldUp, isServing }: SlotWork): boolean {
  */
 function countTolerated(slots: number, ratio: number): number {
   let count = Math.floor(slots * ratio) + 1
-  // Because of rounding errors, `count` can be too high by one. So the loop calculates the share of
-  // failed slots for `count`, and lowers `count` as long as this share exceeds `ratio`.
+  // Floating-point rounding can make `count` one too high. Lower it until its share of all slots no
+  // longer exceeds `ratio`.
   while (count > 0 && count / slots > ratio) count--
   return count
 }
@@ -160,9 +159,9 @@ function findCulprit(failed: readonly SlotWork[], service: Service): Task | unde
 }
 
 /**
- * Returns the last failed task of a slot in which more than one task with the current spec has
- * failed. Returns undefined if there is no such slot. If an update would wait for such a slot
- * forever, it ends and reports this task as the reason.
+ * Finds a slot in which tasks with the current spec have failed more than once, and returns its
+ * last failed task, or undefined. An update that is blocked by such a slot ends and reports this
+ * task as the cause.
  */
 export function findLasting(works: readonly SlotWork[], service: Service): Task | undefined {
   for (const { slot } of works) {

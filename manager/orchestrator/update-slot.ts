@@ -76,7 +76,8 @@ type SlotTasks = {
   /** Whether an old task is running or starting, and the new one is not running yet. */
   readonly isOldUp: boolean
   /**
-   * Whether the old task must end before the new one can start, because no node has room for both.
+   * Whether the old task must end first to free resources for the new one, because no node has room
+   * for both.
    */
   readonly isMakingRoom: boolean
   /** Whether the new task may run at the same time as the old one, if there is room for both. */
@@ -96,8 +97,8 @@ export type SlotWork = SlotTasks & {
   /** Whether a task of the slot is running. */
   readonly isServing: boolean
   /**
-   * The slot's new task, if it has found no node or could not be prepared for a long time, while an
-   * old task is still running. Otherwise undefined.
+   * The slot's new task if the update has given up on it, because it could not be scheduled or
+   * prepared for a long time. Set only while an old task is still running.
    */
   readonly hopeless: Task | undefined
 }
@@ -153,10 +154,9 @@ function describeTasks(
   return {
     ...{ slot, keep, old, isOldUp, isMakingRoom },
     made: slot.tasks.filter((task) => task.madeByUpdate && !isDirty(task)),
-    // Whether the old and the new task may run at the same time. If there is no new task yet, the
-    // check assumes that it will run on the node of the old one. The result must not change when
-    // the new task is created. Otherwise, the update would end the new task and create another one,
-    // again and again.
+    // Whether the old and the new task may run at the same time. If the new task does not exist
+    // yet, assume that it will run on the old task's node. The result must stay the same once the
+    // new task exists, or the update would discard and recreate that task in an endless loop.
     mayOverlap: old.every((before) =>
       mayRunBeside(view, service, {
         before,
@@ -176,9 +176,9 @@ function isReplaced({ keep, old }: SlotTasks, { view, now }: Round): boolean {
 }
 
 /**
- * Returns the old tasks that can end before the new task has replaced them, because one old task in
- * the slot is sufficient until then. There may be a second one from an earlier start-first update,
- * and it could occupy resources that another slot needs.
+ * Returns the redundant old tasks of a slot, which can end at once. One old task is enough until
+ * the new task takes over. A second one, left by an earlier start-first update, could hold
+ * resources that another slot needs.
  */
 function listSpare(tasks: SlotTasks, { view }: Round): readonly Task[] {
   const { keep, old } = tasks
@@ -200,9 +200,9 @@ function kindWithNext(tasks: SlotTasks, keep: Task, view: View): Kind {
     if (tasks.isMakingRoom && !isAway) return 'prepared'
     return tasks.slot.number === 0 ? 'left' : 'waiting'
   }
-  // The old task must continue in two cases. With the update order start-first, it continues until
-  // the new task is running. If the new task has already ended, the old one continues until the new
-  // task has been replaced or no further attempt is made.
+  // Keep the old task running in two cases. In a start-first update, it runs until the new task is
+  // running. If the new task has already ended, the old one runs until the new task is retried or
+  // given up.
   if (isStartFirst(tasks) || isDead(keep)) return 'waiting'
   if (isAway) return 'postponed'
   if (!tasks.isOldUp) return 'due'
@@ -257,12 +257,12 @@ function isAnyAway(tasks: readonly Task[], view: View): boolean {
 }
 
 /**
- * An update may change only a limited number of slots at the same time (its parallelism). This
- * function returns the cluster time until which the slot counts towards this limit. The slot counts
- * until the update's delay has passed since the start of the new task, or since the end of the new
- * task if it never ran. If the new task was lost through no fault of its own, the start of its
- * replacement counts instead. With start-first, the slot also counts until the old task has ended.
- * Otherwise too many slots could have two tasks at the same time.
+ * Returns the cluster time until which the slot counts towards the update's parallelism.
+ *
+ * The slot counts until the update's delay has passed since the new task started, or since it ended
+ * if it never ran. If the new task was lost through no fault of its own, the delay runs from the
+ * start of its replacement. With start-first, the slot also counts until the old task has ended, so
+ * that not too many slots have two tasks at once.
  */
 function getBusyMs(tasks: SlotTasks, { round, config }: SlotContext): number {
   const { slot, made, old, keep } = tasks
@@ -286,11 +286,10 @@ function getBusyMs(tasks: SlotTasks, { round, config }: SlotContext): number {
 }
 
 /**
- * An update replaces only a limited number of slots at the same time. If no node has room for the
- * new task of a slot, this function returns the cluster time until which the slot still counts as
- * being replaced. After that, the update can replace other slots, which may free the necessary
- * room. There is no time limit while an old task of the slot is ending, or is about to end to make
- * room.
+ * Returns the cluster time until which a slot whose new task cannot be scheduled counts towards the
+ * update's parallelism. After that, the update moves on to other slots, which may free resources
+ * for the task. There is no timeout while an old task of the slot is ending, or is about to end to
+ * free resources.
  */
 function getUnplacedMs({ slot, isOldUp, isMakingRoom }: SlotTasks, task: Task, view: View): number {
   if (isMakingRoom) return Number.POSITIVE_INFINITY

@@ -11,7 +11,10 @@ describe.each([
   ['one leader', false],
   ['a new leader after every event', true],
 ] as const)('with %s', (_name, isNewLeader) => {
-  /** Begins an update of four replicas with a budget of one. One replica finds no node. */
+  /**
+   * Begins an update of a service with four replicas, of which at most one may be unavailable. One
+   * replica is already unavailable, because it cannot be scheduled.
+   */
   const beginCrowded = (update: UpdateShape['update']): UpdateStory => {
     const story = new UpdateStory(
       { replicas: 3, maxReplicas: 1, maxUnavailable: 1, update },

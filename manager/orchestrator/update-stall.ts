@@ -20,20 +20,27 @@ import type { SlotWork } from './update-slot.ts'
  */
 export const STALL_MS: number = 10 * MINUTE_MS
 
-/** Agents reject a task whose preparation keeps failing only from this version on. */
+/**
+ * The first agent version that rejects a task whose preparation keeps failing. Older agents retry
+ * forever.
+ */
 const RETRY_LIMIT_SINCE = 3
 
 export type Stall = {
-  /** The cluster time at which the update fails, unless something changes until then. */
+  /** The cluster time at which the stalled update fails if it has made no progress by then. */
   readonly atMs: number
-  /** Says which task is not running, and why. */
+  /**
+   * A message that names the task for which the stalled update waits, and says why it is not
+   * running.
+   */
   readonly reason: string
 }
 
 /**
- * Returns when and why an update fails that may not stop any further task. Returns undefined if the
- * update is still replacing a slot, or has no task to stop. If a slot finds no node, the update
- * waits for `PLACE_WAIT_MS`. In all other cases, it waits for `STALL_MS`.
+ * Returns the deadline and the reason for the failure of an update that is blocked from stopping
+ * more tasks. Returns undefined if the update is still replacing a slot, or has no task to stop.
+ * The timeout is `PLACE_WAIT_MS` if the update only waits for tasks that cannot be scheduled, and
+ * `STALL_MS` otherwise.
  */
 export function findStall(round: Round, { status, works }: Update): Stall | undefined {
   const isBusy = works.some(
@@ -49,8 +56,8 @@ export function findStall(round: Round, { status, works }: Update): Stall | unde
     (lastMs, work) => Math.max(lastMs, getChangedMs(round, work)),
     status.startedClusterMs,
   )
-  // While other slots are still recovering, the update may be able to continue without the slot
-  // that finds no node.
+  // Use the short timeout only if all awaited tasks are unschedulable. If other slots are still
+  // recovering, their recovery may unblock the update.
   const isHopeless = unplaced !== undefined && waited.every(isUnplaced)
   return {
     atMs: sinceMs + (isHopeless ? PLACE_WAIT_MS : STALL_MS),
@@ -59,8 +66,8 @@ export function findStall(round: Round, { status, works }: Update): Stall | unde
 }
 
 /**
- * An older agent repeats a failed preparation forever. If this happens to the task, returns the
- * cluster time at which the update gives it up. Otherwise returns undefined.
+ * Returns the cluster time at which the update gives up on a task whose preparation keeps failing
+ * on an old agent, since old agents retry forever. Returns undefined for all other tasks.
  */
 export function findRetryEndMs(view: View, task: Task): number | undefined {
   if (getState(task) !== 'preparing' || task.status?.error === '') return undefined

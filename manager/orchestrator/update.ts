@@ -62,7 +62,10 @@ export const DEFAULT_UPDATE: UpdateConfig = {
   monitorMs: 5 * SECOND_MS,
 }
 
-/** Data that is not in the store. A new leader computes it again in its first run. */
+/**
+ * The in-memory state of the update reconciler. It is not replicated, so a new leader rebuilds it
+ * in its first run.
+ */
 type Memory = {
   /** The ids of the services whose updates wait for other services. */
   readonly waiting: Set<string>
@@ -139,7 +142,8 @@ function lookAtWaiting(round: Round, update: Update): Look {
       old.every((task) => isHeldBack(service, task)),
   )
   const changes = idle.flatMap((work) => replaceInSlot(work, { round, service }))
-  // A service that has never started has no update. It waits without a time limit.
+  // Skip the timeout for dependencies if the service has never started. Its first start is not an
+  // update, so it may wait forever.
   if (changes.length > 0 || service.startedSpecVersion === 0) return { changes }
   const wait = assessWait(round, service, status)
   if (wait.kind === 'failed') return endEarly(round, update, { status, cause: wait.cause })
@@ -164,8 +168,8 @@ function endSurplus({ works }: Update, now: number): readonly Change[] {
 }
 
 /**
- * Removes the service's update status if it belongs to an update to an earlier spec. This function
- * is called when no task is outdated.
+ * Removes an update status that is left over from an earlier spec of the service. Called when no
+ * task is outdated.
  */
 function forgetStale(service: Service): Look {
   if (service.updateStatus === undefined || findCurrentStatus(service)) return NOTHING
@@ -243,9 +247,9 @@ function lookAtWork(round: Round, update: Update, handovers: Handovers): Look {
 }
 
 /**
- * Returns the cluster time at which the update must be checked again even if nothing changes. That
- * is when a delay ends, a time limit expires, or an old task may have to make room for its
- * successor. Undefined if there is no such time.
+ * Returns the cluster time at which the update must be checked again even if nothing changes, or
+ * undefined. A check is due when a delay ends, a timeout expires, or an old task may have to stop
+ * to free resources for its successor.
  */
 function getNextMs(
   works: readonly SlotWork[],
@@ -259,8 +263,8 @@ function getNextMs(
 }
 
 /**
- * Returns the message for the update status. If an old task has to end first because its successor
- * needs its room, the message says so.
+ * Returns the message for the update status. The message mentions if an old task must stop first to
+ * free resources for its successor.
  */
 function describeProgress({ message }: UpdateStatus, works: readonly SlotWork[]): string {
   const isNew = !message.endsWith(MAKING_ROOM) && works.some(({ isMakingRoom }) => isMakingRoom)

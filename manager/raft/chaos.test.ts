@@ -140,8 +140,8 @@ class Chaos {
       for (const message of this.#flying.splice(0)) this.#at(message.to)?.raw.step(message)
       for (const node of this.nodes) {
         for (const { id } of this.nodes) node.raw.reportSnapshot(id, 'failed')
-        // A new member refuses snapshots that were made before it was added. So the nodes make new
-        // snapshots.
+        // Make every node take a new snapshot, because a new member refuses snapshots from before
+        // it joined.
         this.compact(node)
       }
       this.check()
@@ -180,8 +180,7 @@ class Chaos {
       this.#record(entry)
       const { index, type, confChange } = entry
       if (type !== 'normal') node.confState = node.raw.applyConfChange(confChange, index)
-      // The node has already got these entries as a part of a newer snapshot, so it does not apply
-      // them again.
+      // Skip entries that the node has already applied as part of a newer snapshot.
       if (index <= node.applied) continue
       expect(entry.index).toBe(node.applied + 1)
       node.applied = entry.index

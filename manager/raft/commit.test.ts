@@ -61,8 +61,9 @@ describe('figure 8', () => {
   const options = { voters, messageBytesMax: 0, committedBytesMax: 1_000 }
 
   /**
-   * Returns the cluster at point (c) of figure 8 in the Raft paper: S1 leads term 4, and its entry
-   * of term 4 has not reached any other server.
+   * Sets up the case in which a majority has an entry of an old term that is not committed yet.
+   * Server S1 leads term 4, and its entry of term 4 has not reached any other server. This is stage
+   * (c) of the diagram above.
    */
   function clusterAtC(): TestCluster {
     const cluster = new TestCluster(0)

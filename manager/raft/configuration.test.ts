@@ -144,7 +144,7 @@ describe('configuration', () => {
         let membership = stepByStep(empty, [{ type: 'add-voter', nodeId: 1 }])
         for (const { kind, changes } of actions) {
           const after = carryOut(membership, kind, changes)
-          // The change was refused, so the next one is applied to the same configuration.
+          // A string is the reason why the change was refused. The configuration stays as it was.
           if (typeof after === 'string') continue
           const quorums = [membership, after].map(({ confState }) => listQuorums(confState))
           for (const one of quorums[0] ?? [])

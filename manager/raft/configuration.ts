@@ -23,7 +23,7 @@ export type Membership = {
   readonly progress: ReadonlyMap<number, Progress>
 }
 
-/** The initial values for the replication progress of a new member. */
+/** The values from which the leader initialises the replication progress of a new member. */
 export type Tracking = {
   /**
    * The index of the last entry in the leader's log. The leader first tests whether the new
@@ -53,8 +53,8 @@ export function restoreMembership(confState: ConfState, tracking: Tracking): Mem
 }
 
 /**
- * Makes a change without a joint configuration. This is possible for any number of learners, but
- * for at most one voter.
+ * Applies a membership change in one step, without a joint configuration. Such a change may affect
+ * any number of learners, but at most one voter.
  */
 export function changeSimply(
   membership: Membership,

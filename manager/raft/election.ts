@@ -14,14 +14,14 @@ import { becomeCandidate, becomeFollower, becomeLeader, becomePreCandidate } fro
 import { isPromotable, type Raft, send } from './state.ts'
 
 /**
- * The context of a vote request in an election that the leader itself has requested. Voters do not
- * ignore such a request, although the leader is still active.
+ * Marks a vote request as part of a leadership transfer. Voters answer such a request even though
+ * the current leader is still active.
  */
 const TRANSFER_CONTEXT: Uint8Array = new TextEncoder().encode('CampaignTransfer')
 
 /**
- * The kind of an election: with pre-votes first, with votes immediately, or with votes at the
- * request of the leader.
+ * How an election starts: with a round of pre-votes, directly with votes, or at the leader's
+ * request during a leadership transfer.
  */
 export type Campaign = 'pre-election' | 'election' | 'transfer'
 
@@ -47,14 +47,16 @@ function requestVotes(raft: Raft, campaign: Campaign): void {
   const isPre = campaign === 'pre-election'
   if (isPre) becomePreCandidate(raft)
   else becomeCandidate(raft)
-  // A request for a pre-vote contains the next term, which would start with the real election.
+  // A pre-vote request carries the term that the real election would have, although the node has
+  // not incremented its term yet.
   const term = isPre ? raft.term + 1 : raft.term
   const request = isPre ? 'pre-vote' : 'vote'
   const context = campaign === 'transfer' ? TRANSFER_CONTEXT : NO_BYTES
   const last = raft.log.last()
   for (const to of listVoters(raft.confState)) {
     if (to === raft.id) {
-      // The node's vote for itself counts only when it is on disk.
+      // The node votes for itself through a message, because its vote may only count once it is on
+      // disk.
       send(raft, { type: responseTo(request), to, term })
       continue
     }
@@ -99,14 +101,15 @@ export function handleVoteRequest(raft: Raft, message: Message): void {
   // for a later term.
   const isFree =
     raft.vote === to || (raft.vote === NONE && raft.leader === NONE) || (isPre && term > raft.term)
-  // A learner votes too, because it may already be a voter and not know this yet.
+  // Learners are not excluded from voting, because a learner may have been promoted to voter
+  // without knowing it yet.
   if (!isFree || !raft.log.isUpToDate({ term: message.logTerm, index: message.index })) {
     refuseVote(raft, message)
     return
   }
   raft.trace?.({ kind: 'vote-cast', ...describeRequest(raft, message) })
-  // The response contains the term of the request, because a node that asks for pre-votes ignores
-  // responses with other terms.
+  // Answer with the request's term and not with this node's term, because a pre-candidate ignores
+  // granted pre-votes that carry any other term.
   send(raft, { type: responseTo(type), to, term })
   if (isPre) return
   raft.electionElapsedTicks = 0

@@ -1,13 +1,16 @@
 /**
- * Heartbeats show that the leader is alive. Each heartbeat also contains a commit index for the
- * follower. In addition, it identifies the reads that are waiting, and the follower's response
- * confirms them. `replication.ts` and `read-index.ts` handle the responses.
+ * Sends and answers heartbeats, which show followers that the leader is alive. A heartbeat carries
+ * the commit index and identifies the pending linearizable reads, which the follower's response
+ * confirms. `replication.ts` and `read-index.ts` handle the responses.
  */
 import type { Message } from './message.ts'
 import type { Progress } from './progress.ts'
 import { type Raft, send } from './state.ts'
 
-/** Sends a heartbeat to every peer. The responses confirm all waiting reads. */
+/**
+ * Sends a heartbeat to every peer. The responses confirm the leadership for all pending
+ * linearizable reads.
+ */
 export function broadcastHeartbeat(raft: Raft): void {
   const context = raft.reads.context()
   for (const [id, progress] of raft.progress) {

@@ -18,7 +18,7 @@ export class Log {
   readonly #trace: Trace | undefined
   /** The index of the last entry that is known to be committed, because a quorum has it on disk. */
   #committed: number
-  /** The index of the last entry that the application has received in order to apply it. */
+  /** The index of the last committed entry that has been handed to the application for applying. */
   #applying: number
   /** The index of the last entry that the application has reported as applied. */
   #applied: number
@@ -29,8 +29,8 @@ export class Log {
   readonly #applyingBytesMax: number
   #applyingBytes = 0
   /**
-   * Whether committed entries are held back, because the application has not applied enough of the
-   * earlier ones yet.
+   * Backpressure: true while no more committed entries are handed to the application, because it is
+   * too far behind in applying earlier ones.
    */
   #applyingPaused = false
 
@@ -100,8 +100,8 @@ export class Log {
   }
 
   /**
-   * Returns whether a log that ends with `last` is at least as up to date as this one. If it is
-   * not, this node does not vote for the node that has that log (section 5.4.1).
+   * Returns whether a candidate's log, which ends with `last`, is at least as up to date as this
+   * log. The node votes only for such candidates (Raft's election restriction).
    */
   isUpToDate(last: Position): boolean {
     const own = this.last()
@@ -174,16 +174,16 @@ export class Log {
   }
 
   /**
-   * Returns the entries from `low` on whose total size is at most `bytesMax`. The first of these
-   * entries is returned even if it is larger.
+   * Returns the entries from index `low` on, up to a total size of `bytesMax`. The first entry is
+   * returned even if it alone exceeds the limit.
    */
   entries(low: number, bytesMax: number): readonly Entry[] | 'compacted' {
     return low > this.lastIndex() ? [] : this.slice(low, this.lastIndex() + 1, bytesMax)
   }
 
   /**
-   * Returns the entries in [low, high) whose total size is at most `bytesMax`. The first of these
-   * entries is returned even if it is larger.
+   * Returns the entries in [low, high), up to a total size of `bytesMax`. The first entry is
+   * returned even if it alone exceeds the limit.
    */
   slice(low: number, high: number, bytesMax: number): readonly Entry[] | 'compacted' {
     assert(low <= high && high <= this.lastIndex() + 1, 'a slice within the log', {
@@ -262,8 +262,8 @@ export class Log {
     })
     this.#applying = index
     this.#applyingBytes += bytes
-    // The application gets no further entries while the entries that it has not applied yet reach
-    // the size limit, or would exceed it together with the next entry.
+    // Stop handing committed entries to the application while its backlog of unapplied entries is
+    // at the size limit, or the next entry would exceed the limit.
     this.#applyingPaused =
       this.#applyingBytes >= this.#applyingBytesMax || index < this.#appliableIndex(allowUnstable)
   }
@@ -280,10 +280,8 @@ export class Log {
     })
     this.#applied = index
     this.#applying = Math.max(this.#applying, index)
-    // `#applyingBytes` is the size of the entries that the application has received but not applied
-    // yet. If a snapshot has replaced some of these entries, the application never reports them as
-    // applied. So the size is set to zero when the application has applied everything that it has
-    // received.
+    // Reset the byte count of unapplied entries once the application has caught up. Subtracting is
+    // not enough, because entries that a snapshot has replaced are never reported as applied.
     const isDone = this.#applied === this.#applying
     this.#applyingBytes = isDone ? 0 : Math.max(0, this.#applyingBytes - bytes)
     this.#applyingPaused = this.#applyingBytes >= this.#applyingBytesMax

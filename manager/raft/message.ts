@@ -186,8 +186,8 @@ export type Message = {
    */
   readonly rejectHint: number
   /**
-   * In a heartbeat and its response: identifies the reads that the response confirms. In a vote
-   * request: the reason for the election.
+   * In a heartbeat and its response: identifies the pending linearizable reads that the response
+   * confirms. In a vote request: marks an election that is part of a leadership transfer.
    */
   readonly context: Uint8Array
   /** Messages to deliver after the local storage thread has processed this message. */

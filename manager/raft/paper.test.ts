@@ -1,6 +1,6 @@
 /**
- * Tests the rules in the Raft paper and thesis. Each rule has its own test, whose name contains the
- * section.
+ * Tests the basic rules of the Raft algorithm. Each rule has its own test, whose name gives the
+ * section of the Raft paper or thesis.
  */
 import { describe, expect, test } from 'vitest'
 import {

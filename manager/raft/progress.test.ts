@@ -185,7 +185,8 @@ function happen(peer: Progress, happened: typeof event extends fc.Arbitrary<infe
       // acknowledged.
       return becomeSnapshot(peer, Math.max(peer.match, happened.index))
     case 'send':
-      // Like the leader, the test sends nothing to a member that is paused.
+      // The test imitates the leader, which sends no entries to a peer while flow control has
+      // paused it.
       if (!isPaused(peer)) sentEntries(peer, happened.count, happened.count)
       return undefined
     case 'acknowledge': {

@@ -146,8 +146,8 @@ export function decrease(progress: Progress, rejected: number, hint: number): bo
     progress.next = Math.max(Math.min(rejected, hint + 1), progress.match + 1)
     progress.flowPaused = false
   }
-  // The peer has probably ignored the commit index in the rejected message. This value is lowered,
-  // so that the commit index is sent again.
+  // The peer has probably ignored the commit index in the message that it rejected. Lower
+  // `sentCommit`, so that the leader sends the commit index again.
   progress.sentCommit = Math.min(progress.sentCommit, progress.next - 1)
   return true
 }
@@ -185,8 +185,8 @@ function resetState(progress: Progress, state: Progress['state']): void {
 export class Inflights {
   readonly #window: Window
   /**
-   * Messages before the position `#head` have been acknowledged. They are removed in batches,
-   * because this is faster.
+   * The queue of append messages. Those before the position `#head` have been acknowledged, and are
+   * removed in batches for speed.
    */
   #appends: { readonly index: number; readonly bytes: number }[] = []
   #head = 0

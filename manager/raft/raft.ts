@@ -112,7 +112,7 @@ function tickLeader(raft: Raft): void {
   broadcastHeartbeat(raft)
 }
 
-/** Leader: steps down if no quorum has been active since the last check. */
+/** Leader: steps down unless it has received messages from a quorum since the last check. */
 function checkQuorum(raft: Raft): void {
   const active = new Map<number, boolean>()
   for (const [id, { isLearner, recentActive }] of raft.progress) {
@@ -146,27 +146,26 @@ function enterHigherTerm(raft: Raft, message: Message): boolean {
 }
 
 /**
- * Answers a message with a lower term than the node's own if its sender must be informed about the
- * current term. The message changes nothing on this node.
+ * Handles a message with an outdated term. Where necessary, it replies so that the sender learns
+ * the current term. The state of this node does not change.
  */
 function answerLowerTerm(raft: Raft, message: Message): void {
   const { type, from } = message
   const { checkQuorum, preVote } = raft.settings
   if ((checkQuorum || preVote) && (type === 'heartbeat' || type === 'append')) {
-    // This node has a higher term than the leader. It may be stuck, because the other nodes ignore
-    // its vote requests as long as the leader is active. This answer tells the leader the higher
-    // term, so that the leader steps down.
+    // This node has a higher term than the leader, and may be stuck, because the other nodes ignore
+    // its vote requests while the leader is active. Reply with the higher term to make the leader
+    // step down.
     send(raft, { type: 'append-response', to: from })
   } else if (type === 'pre-vote') {
-    // The rejection informs the sender about the higher term. Otherwise two groups of nodes could
-    // block each other's elections: one with higher terms and one with longer logs. This can happen
-    // if pre-votes were enabled on a running cluster.
+    // Reject the pre-vote, so that the sender learns the higher term. If it were ignored, nodes
+    // with higher terms and nodes with longer logs could block each other's elections forever. This
+    // can happen after pre-votes are enabled on a running cluster.
     refuseVote(raft, message)
   } else if (type === 'storage-append-response') {
-    // The response reports that entries are on disk, but it belongs to an earlier term. Pending
-    // writes of the new term may still replace these entries, so this part of the response is
-    // ignored (see `newStorageAppendResponse` in `ready.ts`). A snapshot remains valid in every
-    // term.
+    // Ignore the entries that a storage response from an earlier term reports as written. Pending
+    // writes of the new term may still overwrite them (see `newStorageAppendResponse` in
+    // `ready.ts`). A snapshot in the response remains valid in every term.
     if (message.index !== 0) {
       raft.trace?.({ kind: 'stale-append-ignored', term: raft.term, messageTerm: message.term })
     }
@@ -248,7 +247,7 @@ function stepPeer(raft: Raft, message: Message, progress: Progress): void {
       handleTransferLeader(raft, message, progress)
       break
     default:
-    // Other messages have no meaning for a leader.
+    // A leader ignores all other message types.
   }
 }
 
@@ -264,13 +263,14 @@ function stepCandidate(
     case 'append':
     case 'heartbeat':
     case 'snapshot':
-      // Only the leader of a term sends messages of this type. So this node follows the sender.
+      // Only the leader of a term sends this type of message, so the candidate has lost the
+      // election and becomes the sender's follower.
       becomeFollower(raft, term, from)
       return stepFollower(raft, message)
     case 'vote-response':
     case 'pre-vote-response':
-      // A candidate may still receive responses to its earlier pre-vote requests. They no longer
-      // count.
+      // Count only responses that match the current phase of the election. For example, a candidate
+      // may still receive late responses to its pre-vote requests.
       if ((type === 'vote-response') === (role === 'candidate')) handleVoteResponse(raft, message)
       return 'ok'
     case 'timeout-now':
@@ -313,7 +313,7 @@ function stepFollower(raft: Raft, message: Message): ProposalOutcome {
       forgetLeader(raft)
       break
     default:
-    // Other messages have no meaning for a follower.
+    // A follower ignores all other message types.
   }
   return 'ok'
 }

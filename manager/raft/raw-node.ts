@@ -155,9 +155,9 @@ export class RawNode {
 
   /**
    * Applies a membership change and returns the new configuration. The application must call this
-   * method for each membership change in the log, unless it cancels the change. If `change` is
-   * undefined, a joint configuration ends. `index` is the change's position in the log. If `index`
-   * is given, a change that a snapshot already contains is ignored.
+   * method for each membership change in the log, unless it cancels the change. An undefined
+   * `change` ends a joint configuration. If the change's log `index` is given, the change is
+   * skipped if a snapshot already contains it.
    */
   applyConfChange(change: ConfChangeV2 | undefined, index?: number): ConfState {
     if (index !== undefined && index < this.#raft.log.firstIndex()) return this.#raft.confState
@@ -181,13 +181,12 @@ export class RawNode {
   }
 
   /**
-   * Forgets the current leader, so that this follower can vote for another node immediately. The
-   * caller should do this only if the leader has probably failed and pre-votes are enabled. A wrong
-   * assumption then does no harm.
+   * Forgets the current leader, so that this follower can vote for another node immediately. Call
+   * it only if the leader has probably failed and pre-votes are enabled, which makes a false alarm
+   * harmless. It has no effect on other roles, or with lease-based reads.
    *
-   * With the option `electionTicks`, the next election timeouts are random values from 1 to this
-   * number, until there is an active leader or a new term. The method has no effect if this node is
-   * not a follower, or with lease-based reads.
+   * The option `electionTicks` shortens the election timeout to a random value from 1 to
+   * `electionTicks`, until there is an active leader or a new term.
    */
   forgetLeader(options?: { readonly electionTicks: number }): void {
     const { leader } = this.#raft
@@ -275,7 +274,9 @@ function newEntry(fields: Partial<Entry>): Entry {
   return { term: 0, index: 0, type: 'normal', data: NO_BYTES, confChange: undefined, ...fields }
 }
 
-/** Returns whether a node sends this message type only to itself. */
+/**
+ * Returns whether messages of this type are local, which means that they never go to another node.
+ */
 function isLocal(type: MessageType): boolean {
   switch (type) {
     case 'campaign':

@@ -92,8 +92,8 @@ describe('safe reads', () => {
   })
 
   test.each([1, 2])('of node %i wait for the first commit of a single voter’s term', (asked) => {
-    // The entry is committed, because the only voter has it on disk. But the commit index on disk
-    // is older, so the voter does not know this after its start.
+    // The only voter starts with an entry on disk, which is therefore committed. But its stored
+    // commit index is older, so it does not know yet that the entry is committed.
     const node = new TestNode({ voters: [1], learners: [2], terms: [1], hardState: { term: 1 } })
     node.raw.campaign()
     const vote = defined(node.raw.ready(), 'the vote is to be written')

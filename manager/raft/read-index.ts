@@ -31,8 +31,8 @@ export function releasePostponedReads(raft: Raft): void {
 }
 
 /**
- * Leader: records that the node `from` has answered a heartbeat, which confirms the reads in
- * `context`. If a quorum has now confirmed some reads, the leader answers them.
+ * Leader: records a heartbeat response from the node `from`, which confirms the leadership for the
+ * reads that `context` identifies. Answers the reads that a quorum has now confirmed.
  */
 export function acknowledgeReads(raft: Raft, from: number, context: Uint8Array): void {
   if (raft.settings.readOnly !== 'safe' || context.length === 0) return

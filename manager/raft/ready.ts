@@ -31,7 +31,10 @@ export type Ready = {
    * be on disk before the messages are sent.
    */
   readonly hardState: HardState | undefined
-  /** Reads that are permitted as soon as the log has been applied up to their index. */
+  /**
+   * Linearizable reads that the leader has confirmed. Each may be served once the log has been
+   * applied up to its index.
+   */
   readonly readStates: readonly ReadState[]
   /**
    * Entries that must be on disk before the messages are sent. They replace all stored entries with
@@ -59,8 +62,8 @@ export type Ready = {
 }
 
 /**
- * Records what the application has already received from the Raft core, so that it gets only new
- * values. Without `asyncStorageWrites`, it also contains the work that the application has not
+ * Tracks what the Raft core has already handed to the application, so that each Ready contains only
+ * new values. Without `asyncStorageWrites`, it also holds the work that the application has not
  * finished yet.
  */
 export type Handover = {
@@ -168,9 +171,9 @@ function listStorageMessages(raft: Raft, ready: Ready): readonly Message[] {
 
 function newStorageAppend(raft: Raft, ready: Ready): Message {
   const responses = [...raft.messagesAfterAppend]
-  // This response lets Raft drop the written entries from memory. It comes after the leader's
-  // acknowledgement to itself, because the leader handles that acknowledgement faster while the
-  // entries are still in memory.
+  // The storage response lets Raft drop the written entries from memory. It is queued after the
+  // leader's acknowledgement to itself, which is processed faster while the entries are still in
+  // memory.
   if (needsAppendResponse(raft, ready)) responses.push(newStorageAppendResponse(raft, ready))
   return {
     ...emptyMessage,

@@ -28,9 +28,9 @@ import { sendSnapshot } from './snapshot.ts'
 import { type Raft, send } from './state.ts'
 
 /**
- * Leader: appends entries with its own term to the log, and acknowledges them to itself when they
- * are on disk. Returns false and appends nothing if the waiting proposals are already too large in
- * total.
+ * Leader: appends entries to the log in its own term, and acknowledges them to itself once they are
+ * on disk. Returns false and appends nothing if the uncommitted entries would exceed their size
+ * limit.
  */
 export function appendEntries(raft: Raft, entries: readonly Entry[]): boolean {
   const bytes = payloadsSize(entries)
@@ -90,9 +90,9 @@ function trySend(
   const index = progress.next - 1
   const logTerm = log.term(index)
   if (typeof logTerm !== 'number') return sendSnapshot(raft, to, progress)
-  // If the limit for messages in flight is reached, all of them may have been lost. In this case,
-  // the leader sends an append message without entries. The response to it shows which entries have
-  // arrived, so that the leader can continue.
+  // If the window of in-flight messages is full, all of them may have been lost. Send an empty
+  // append message in that case. Its response shows which entries have arrived, so that replication
+  // can continue.
   const isFull = progress.state === 'replicate' && progress.inflights.isFull()
   const entries = isFull ? [] : log.entries(progress.next, raft.settings.messageBytesMax)
   if (entries === 'compacted') return sendSnapshot(raft, to, progress)
@@ -128,9 +128,9 @@ function handleRejection(raft: Raft, message: Message, progress: Progress): void
   const { from, index } = message
   const hint = { term: message.logTerm, index: message.rejectHint }
   raft.trace?.({ kind: 'rejection-received', from, index, hint })
-  // With the rejection, the follower sends a hint: the term and index of the last position up to
-  // which both logs may match. Entries of the leader up to this index that have a higher term than
-  // the hint cannot match, so the leader skips them in its next attempt.
+  // A rejection carries a hint: the term and index of the last entry at which both logs may match.
+  // The leader's entries with a higher term than the hint cannot match, so the next probe skips
+  // them.
   const nextProbe = hint.term > 0 ? raft.log.findMatchHint(hint).index : hint.index
   if (!decrease(progress, index, nextProbe)) return
   raft.trace?.({ kind: 'progress-decreased', to: from, progress: viewProgress(progress) })
@@ -141,8 +141,8 @@ function handleRejection(raft: Raft, message: Message, progress: Progress): void
 function handleAcknowledgement(raft: Raft, message: Message, progress: Progress): void {
   const { from, index } = message
   const isNews = acknowledge(progress, index)
-  // An acknowledgement can be important even if it confirms no new entries. It shows that the
-  // member answers and that its log matches, so the leader can send entries at full speed again.
+  // An acknowledgement ends the state `probe` even if it confirms no new entries. It proves that
+  // the member's log matches, so the leader can pipeline entries again.
   const endsProbe = progress.match === index && progress.state === 'probe'
   if (!isNews && !endsProbe) return
   resumeReplication(raft, message, progress)
@@ -153,8 +153,8 @@ function handleAcknowledgement(raft: Raft, message: Message, progress: Progress)
     sendAppend(raft, from, progress)
   }
   if (from === raft.id) return
-  // The response may have acknowledged several messages. So there can be room for more than one new
-  // message.
+  // The response may have freed several places in the window of in-flight messages, so send as many
+  // append messages as fit.
   while (sendMissingEntries(raft, from, progress));
   if (from === raft.leadTransferee && progress.match === raft.log.lastIndex()) {
     raft.trace?.({ kind: 'transfer', step: 'timeout-now-sent', target: from, term: raft.term })
@@ -171,9 +171,8 @@ function resumeReplication(raft: Raft, { from, index }: Message, progress: Progr
       progress.inflights.freeTo(index)
       break
     case 'snapshot':
-      // The member may have installed another snapshot than the one that this leader has sent. It
-      // does not matter which one it was, as long as the leader's log contains all entries that
-      // follow it.
+      // The member may have installed a different snapshot from the one that this leader sent. Any
+      // snapshot will do, as long as the leader's log still contains all entries after it.
       if (progress.match + 1 < raft.log.firstIndex()) return
       raft.trace?.({
         kind: 'replication-resumed',
@@ -190,7 +189,8 @@ function resumeReplication(raft: Raft, { from, index }: Message, progress: Progr
 }
 
 /**
- * Leader: after the response to a heartbeat, sends lost entries again and confirms waiting reads.
+ * Leader: handles a heartbeat response. Resends entries that may have been lost, and confirms
+ * pending linearizable reads.
  */
 export function handleHeartbeatResponse(raft: Raft, message: Message, progress: Progress): void {
   progress.recentActive = true
@@ -209,8 +209,8 @@ export function handleHeartbeatResponse(raft: Raft, message: Message, progress: 
  */
 export function handleSnapshotStatus(raft: Raft, message: Message, progress: Progress): void {
   if (progress.state !== 'snapshot') return
-  // Normally, the leader continues with the entry after the snapshot. If the snapshot has not
-  // reached the member, the leader continues after the member's last acknowledged entry instead.
+  // If the transfer has failed, forget the snapshot's index, so that replication resumes after the
+  // member's last acknowledged entry and not after the snapshot.
   if (message.reject) progress.pendingSnapshot = 0
   becomeProbe(progress)
   raft.trace?.({
@@ -219,9 +219,9 @@ export function handleSnapshotStatus(raft: Raft, message: Message, progress: Pro
     reason: message.reject ? 'snapshot-failed' : 'snapshot-finished',
     progress: viewProgress(progress),
   })
-  // From now on, the leader sends no append messages to this member until the member answers. If
-  // the snapshot has arrived, this answer is the acknowledgement of the snapshot. Otherwise it is
-  // the response to the next heartbeat.
+  // Pause append messages to this member until it responds. After a successful transfer, the leader
+  // waits for the acknowledgement of the snapshot. After a failed one, it waits for the next
+  // heartbeat response.
   progress.flowPaused = true
 }
 
@@ -239,8 +239,8 @@ export function handleUnreachable(raft: Raft, message: Message, progress: Progre
 }
 
 /**
- * Follower: adds the leader's entries to its log. If its log does not contain the entry before
- * them, it rejects them. The rejection contains the index at which the logs may match.
+ * Follower: appends the leader's entries to its log. Rejects them if the log lacks the entry that
+ * precedes them. A rejection carries a hint: the last index at which the two logs may match.
  */
 export function handleAppend(raft: Raft, message: Message): void {
   const { log } = raft

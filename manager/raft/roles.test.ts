@@ -95,7 +95,8 @@ test.each([
 test.each([
   { own: [], vote: 0, index: 0, logTerm: 0, reject: false },
   { own: [1], vote: 0, index: 1, logTerm: 1, reject: false },
-  // The candidate's log is shorter than the node's own log, or its last entry has a lower term.
+  // The pre-vote is refused if the candidate's log is shorter than the voter's, or ends in a lower
+  // term.
   { own: [1, 1], vote: 0, index: 1, logTerm: 1, reject: true },
   { own: [2], vote: 0, index: 9, logTerm: 1, reject: true },
   { own: [2], vote: 0, index: 1, logTerm: 3, reject: false },
@@ -122,7 +123,7 @@ describe.each(['follower', 'candidate'] as const)('the election timeout of a %s'
     }
   }
 
-  /** Gives the node the tested role in a later term. This restarts its election timer. */
+  /** Puts the node into the role under test in a later term, which restarts its election timer. */
   function beginAs(node: TestNode): void {
     const { term } = node.raw.basicStatus()
     node.step({ type: 'append', from: 2, term: term + 1 })

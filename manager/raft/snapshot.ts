@@ -12,8 +12,8 @@ import { becomeSnapshot, type Progress, viewProgress } from './progress.ts'
 import { adoptMembership, type Raft, send } from './state.ts'
 
 /**
- * Leader: sends the newest snapshot to node `to`. Returns false if this node was not active
- * recently, or if no snapshot is available at the moment.
+ * Leader: sends the newest snapshot to the member `to`. Returns false if that member has not been
+ * active recently, or if no snapshot is available at the moment.
  */
 export function sendSnapshot(raft: Raft, to: number, progress: Progress): boolean {
   if (!progress.recentActive) {

@@ -1,8 +1,8 @@
 /**
- * The state of a Raft node is one plain object, which only the functions in this folder change.
- * This file also contains the settings and the function `send`, through which all messages are
- * sent. This function decides whether a message must wait until the node's state is on disk (thesis
- * section 3.8). This is necessary for votes and acknowledgements, but not for other messages.
+ * Defines the state and the settings of a Raft node. The state is one plain object, which only the
+ * functions in this folder change. All outgoing messages pass through `send` in this file. It
+ * delays votes and acknowledgements until the node's state is on disk, and lets other messages go
+ * at once.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Random } from '../../lib/random.ts'
@@ -18,8 +18,8 @@ export type Role = 'follower' | 'pre-candidate' | 'candidate' | 'leader'
 
 export type Config = {
   /**
-   * The id of this node, which no other node ever gets. The highest numbers are reserved, because
-   * Raft uses them as the addresses of the threads that write and apply the log.
+   * The id of this node, which is never reused. The highest numbers are reserved as the addresses
+   * of the local threads that write and apply the log.
    */
   readonly id: number
   /**
@@ -45,8 +45,8 @@ export type Config = {
    */
   readonly asyncStorageWrites?: boolean
   /**
-   * If true, a node first asks the other nodes whether it could win an election. Only then does it
-   * start a new term (section 9.6).
+   * If true, a node first asks the other nodes whether it could win an election (a pre-vote). It
+   * starts a new term only if it could.
    */
   readonly preVote?: boolean
   /**
@@ -109,7 +109,10 @@ export type Settings = {
   readonly window: Window
 }
 
-/** A confirmed read. The application may answer it when the log has been applied up to `index`. */
+/**
+ * A linearizable read that the leader has confirmed. The application may serve it once the log has
+ * been applied up to `index`.
+ */
 export type ReadState = { readonly index: number; readonly context: Uint8Array }
 
 export type Raft = {
@@ -144,9 +147,9 @@ export type Raft = {
   /** Whether this node is a learner, which is a member without a vote. */
   isLearner: boolean
   /**
-   * Leader: the log index of the last membership change. A new leader uses the index of its last
-   * log entry instead, which may be higher. Only one membership change can be in progress, so the
-   * leader refuses another one until it has applied the log up to this index.
+   * Leader: the log index of the latest membership change. Only one change may be in progress, so
+   * the leader refuses another until it has applied this index. A new leader conservatively starts
+   * with the index of its last entry.
    */
   pendingConfIndex: number
 
@@ -176,9 +179,9 @@ export type Raft = {
    */
   randomizedElectionTicks: number
   /**
-   * Follower and pre-candidate: the maximum of a shortened election timeout, in ticks. The
-   * shortened timeout applies after a sign that the leader has failed, until there is an active
-   * leader or a new term. The value 0 means that the normal timeout applies.
+   * Follower and pre-candidate: the upper bound of a shortened election timeout, in ticks, or 0 for
+   * the normal timeout. The timeout is shortened when the leader has probably failed, until there
+   * is an active leader or a new term.
    */
   hastyElectionTicks: number
 
@@ -292,9 +295,9 @@ function newSettings(config: Config): Settings {
 export type Outgoing = Partial<Message> & Pick<Message, 'type' | 'to'>
 
 /**
- * Adds a message to those that the application sends next. Votes and acknowledgements wait until
- * the state that they confirm is on disk. The message gets the node's current term, with two
- * exceptions: in an election, the caller sets the term, and proposals and reads have no term.
+ * Queues a message for the application to send. Votes and acknowledgements are delayed until the
+ * state that they confirm is on disk. The message gets the node's current term, except that
+ * election messages keep the caller's term, and proposals and reads have none.
  */
 export function send(raft: Raft, outgoing: Outgoing): void {
   const message = { ...emptyMessage, from: raft.id, ...outgoing }

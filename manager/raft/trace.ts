@@ -21,8 +21,8 @@ export type ProposalRefusal =
   | { readonly kind: 'not-a-member' }
 
 /**
- * The leader's information about another member. The entries between `match` and `next` are in
- * flight.
+ * A copy of the leader's replication progress for one member. The entries between `match` and
+ * `next` are in flight.
  */
 export type ProgressView = {
   readonly state: 'probe' | 'replicate' | 'snapshot'

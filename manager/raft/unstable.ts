@@ -65,9 +65,8 @@ export class Unstable {
   }
 
   /**
-   * Returns the term of an entry in the unstable part of the log, whose entries are possibly not on
-   * disk yet. If this part begins with a snapshot, the term of the last entry that the snapshot
-   * covers is known too. Returns undefined for all other entries.
+   * Returns the term of an entry that is still in memory, or of the last entry that the snapshot in
+   * memory covers. Returns undefined for any other index.
    */
   term(index: number): number | undefined {
     if (index < this.#offset) {
@@ -161,8 +160,8 @@ export class Unstable {
     } else if (from < this.#offset + this.#entries.length) {
       this.#trace?.({ kind: 'unstable-truncated', index: from })
       this.#entries.length = from - this.#offset
-      // The entries from this index on were replaced, so they must be written to disk again, even
-      // if their write was already in progress.
+      // The replacement entries must be written to disk, even if a write of the old entries at the
+      // same indexes was already in progress.
       this.#offsetInProgress = Math.min(this.#offsetInProgress, from)
     }
     assert(from === this.#offset + this.#entries.length, 'no gap between entries', {

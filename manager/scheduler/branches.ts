@@ -17,18 +17,18 @@ import type { Ranking } from './ranking.ts'
 type Branch = {
   readonly value: string
   /**
-   * The number of the service's tasks on all nodes of this branch, which are the nodes with the
-   * same value of a label. Nodes that accept no new tasks are included.
+   * The number of the service's tasks in this branch, for example in one zone. Tasks on nodes that
+   * accept no new tasks count too.
    */
   taskCount: number
   /**
-   * The nodes form a tree by their labels, such as the zone. If this branch is on the lowest level,
-   * the heap contains its nodes that can be used for new tasks.
+   * The nodes of this branch (for example, one rack) that can take new tasks, with the best one
+   * first. Filled only on the lowest level of the tree of spread preferences.
    */
   nodes: Heap<NodeInfo>
   /**
-   * The branches on the next lower level of the tree, except those without a usable node. Undefined
-   * on the lowest level, where a branch contains nodes.
+   * The sub-branches that have a usable node, for example the racks of a zone. Undefined on the
+   * lowest level of the tree, where a branch contains nodes.
    */
   branches: Heap<Branch> | undefined
 }
@@ -49,8 +49,8 @@ export class BranchRanking implements Ranking {
   readonly #root: Branch
   readonly #touched: NodeInfo[] = []
   /**
-   * The nodes form a tree by their labels, such as the zone. These are the branches on the way from
-   * the root to the node that `next` has returned last.
+   * The branches (for example, zone and rack) on the path from the root of the tree to the node
+   * that `next` returned last.
    */
   #path: readonly Branch[] = []
 
@@ -60,8 +60,8 @@ export class BranchRanking implements Ranking {
    */
   constructor(candidates: Candidates, labels: readonly string[], all: readonly NodeInfo[]) {
     this.#candidates = candidates
-    // With spread preferences, the tree needs all nodes, because it counts the service's tasks in
-    // each branch. With affinities alone, the nodes that they permit are sufficient.
+    // Spread preferences need all nodes, because the service's tasks are counted in each branch of
+    // the tree. Without spread preferences, the nodes that the affinities permit are enough.
     const nodes = labels.length === 0 ? (candidates.affine ?? all) : all
     this.#root = this.#ripen(grow(candidates, labels, nodes), labels.length)
   }

@@ -1,11 +1,12 @@
 /**
- * Candidates decides which nodes a group of equal tasks may use, and in which order. Nodes that do
- * not meet the tasks' requirements have already been excluded by the pool (`pool.ts`). This class
- * adds the rules that depend on other tasks: replicas per node, affinities and anti-affinities.
+ * Candidates decides which nodes may run a group of identical tasks, and in which order they are
+ * chosen. It starts from the pool, the cached and ordered list of nodes that meet the tasks'
+ * requirements (`pool.ts`). It adds the rules that depend on other tasks: replicas per node,
+ * affinities and anti-affinities.
  *
  * Nodes on which the service's tasks have failed too often come last. With the strategy `spread`,
- * nodes with fewer tasks of the service come first. Otherwise the order of the pool applies, and
- * finally the order of the node ids. `ranking.ts` and `branches.ts` use this order.
+ * nodes with fewer tasks of the service come first. Ties are broken by the order of the pool, and
+ * then by node id. `ranking.ts` and `branches.ts` use this order.
  */
 import type { Task } from '../../proto/gen/objects.ts'
 import type { ServiceAffinity } from '../../proto/gen/specs.ts'
@@ -50,8 +51,8 @@ export class Candidates {
    */
   readonly affine: ReadonlySet<NodeInfo> | undefined
   /**
-   * Whether the service has an affinity to itself but no task yet. Its first task can then run on
-   * any node, and all other tasks must follow to the same node.
+   * Whether the service has an affinity to itself but no task yet. Its first task can go to any
+   * node, and all later tasks must join it there.
    */
   readonly isOpening: boolean
   readonly #avoided: ReadonlySet<NodeInfo>
@@ -65,9 +66,9 @@ export class Candidates {
   readonly #leaving: ReadonlyMap<NodeInfo, number>
 
   /**
-   * `group` contains tasks with the same spec, and `task` can be any of them. `leaving` contains,
-   * for each node, how many of the service's tasks will end when the new tasks are running. These
-   * ending tasks are ignored when the service's tasks are distributed evenly.
+   * `group` contains the tasks to place, which have the same spec, and `task` is any one of them.
+   * `leaving` gives, for each node, the number of old tasks that the new ones will replace. These
+   * old tasks are not counted when tasks are spread over the nodes.
    */
   constructor(
     group: Group,
@@ -104,9 +105,8 @@ export class Candidates {
   }
 
   /**
-   * Returns the reason why the tasks must not run on the node because of other tasks there. Returns
-   * undefined if they may run there. All other requirements have already been checked by the pool,
-   * the list of suitable nodes.
+   * Returns why the tasks already on this node rule it out for the new tasks, or undefined if they
+   * do not. The node's own properties have been checked earlier, in `pool.ts`.
    */
   reasonOf(info: NodeInfo): Reason | undefined {
     if (this.#maxReplicas > 0 && this.countOn(info) >= this.#maxReplicas) return 'max-replicas'
@@ -133,9 +133,9 @@ export class Candidates {
   }
 
   /**
-   * Services with the same requirements share one order of nodes, from which the scheduler chooses.
-   * Returns the nodes whose position in this order is wrong for this group of tasks, for example
-   * because they already run tasks of the service.
+   * Returns the nodes that need a special rank for this group of tasks, for example because they
+   * already run tasks of the service. All other nodes keep their rank in the cached order that
+   * services with the same requirements share.
    */
   listApart(): NodeInfo[] {
     const { counts } = this.service
@@ -151,10 +151,9 @@ export class Candidates {
   }
 
   /**
-   * Returns whether the scheduler must compare this node separately, instead of using its position
-   * in the pool. The pool is the ordered list of suitable nodes, which services with the same
-   * requirements share. A node is compared separately if tasks of this service have failed there,
-   * must not run there or, with the strategy `spread`, already run there.
+   * Returns whether this node needs a special rank for this service, instead of its rank in the
+   * cached order that services with the same requirements share. It does if the service's tasks
+   * have failed there, must not run there or, with the strategy `spread`, already run there.
    */
   isApart(info: NodeInfo): boolean {
     return (
@@ -194,9 +193,9 @@ export class Candidates {
 }
 
 /**
- * Returns the nodes that have tasks of every service in `near`, because the task must run on the
- * same node as these services. Returns undefined if all nodes are permitted. For example, the first
- * task of a service that has an affinity only to itself may run on any node.
+ * Returns the nodes that satisfy the task's affinities, which are those with tasks of every service
+ * in `near`. Returns undefined if all nodes are permitted, for example for the first task of a
+ * service that has an affinity only to itself.
  */
 function listAffine(
   near: readonly ServiceAffinity[],

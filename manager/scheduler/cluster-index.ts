@@ -30,8 +30,8 @@ import {
 } from './service-state.ts'
 
 /**
- * The state while a new leader reads all objects: the objects that it still has to read, and the
- * ids of those that have changed in the meantime.
+ * The progress of a new leader's initial scan of the store: the objects that are still to be read,
+ * and the ids of those that have changed during the scan.
  */
 type Loading = {
   readonly nodes: Iterator<Node>
@@ -53,8 +53,8 @@ export class ClusterIndex {
    */
   readonly #shunning: Map<string, NodeCounts> = new Map()
   /**
-   * Groups that have got new waiting tasks and are not in the scheduler's queue yet. A group
-   * contains the waiting tasks of a service with the same spec.
+   * Groups with new pending tasks that are not in the scheduler's queue yet. A group contains the
+   * pending tasks of one service that have the same spec.
    */
   #fresh: Group[] = []
   #loading: Loading | undefined
@@ -97,8 +97,8 @@ export class ClusterIndex {
   }
 
   /**
-   * Returns the groups of waiting tasks that are new for the scheduler. The scheduler must add all
-   * of them to its queue, because they are already marked as queued.
+   * Returns the groups of pending tasks that have appeared since the last call. The caller must
+   * queue all of them, because they are already marked as queued.
    */
   takeFresh(): readonly Group[] {
     const fresh = this.#fresh
@@ -116,9 +116,9 @@ export class ClusterIndex {
   }
 
   /**
-   * Records that a waiting task was assigned to this node. `claimed` contains the generic resources
-   * that the task gets. The index keeps the old task object to save memory, because the relevant
-   * fields are the same in the new one.
+   * Records that a pending task was assigned to a node, together with the generic resources in
+   * `claimed`. To save memory, the index keeps the old task object, whose relevant fields are
+   * unchanged.
    */
   place(known: Known, claimed: Known['claimed'], { info, service }: At): void {
     known.isWaiting = false
@@ -262,10 +262,7 @@ export class ClusterIndex {
   }
 }
 
-/**
- * Returns the nodes for which `counts` contains a number above zero. Nodes that were removed from
- * the cluster are left out.
- */
+/** Returns the nodes with a count above zero, except those that were removed from the cluster. */
 function listThere(counts: NodeCounts | undefined): readonly NodeInfo[] {
   return counts === undefined ? NOWHERE : [...counts.nodes()].filter((info) => !info.isGone)
 }
@@ -274,8 +271,8 @@ const NOWHERE: readonly NodeInfo[] = []
 const NO_GROUPS: readonly Group[] = []
 
 /**
- * Returns whether the index is still correct after a change of this task. Only the states of the
- * task are compared, because its spec and its node never change.
+ * Returns whether the index's record of a task is still correct after the task has changed. Only
+ * the states need comparing, because a task's spec and node never change.
  */
 function isSame({ isWaiting, info, service }: Known, task: Task): boolean {
   if (isWaiting) return task.status?.state === 'pending' && isWanted(task.desiredState)

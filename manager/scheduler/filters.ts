@@ -105,9 +105,8 @@ export function requirementKey(task: Task, demands: readonly NetworkDemand[]): s
 }
 
 /**
- * Returns the reason why the node does not meet the requirements, or undefined if it does. `fixed`
- * is the result for the requirements that do not depend on the node's other tasks. The caller keeps
- * this result for later calls.
+ * Returns why the node does not meet the requirements, or undefined if it does. `fixed` is the
+ * caller's cached result for the requirements that do not depend on the node's other tasks.
  */
 export function findReason(
   wanted: Requirement,

@@ -9,15 +9,14 @@ import { adjust, type NodeInfo } from './node-info.ts'
 
 export class NodeCounts {
   /**
-   * The only node that has a count, which is stored in `#count`. As soon as a second node has a
-   * count, all counts are stored in `#all` instead.
+   * The only node that has a count so far. Its count is in `#count`. Once a second node has one,
+   * all counts move to the map `#all`.
    */
   #node: NodeInfo | undefined
   #count = 0
   /**
-   * The number that is stored for each node, for example how many tasks of a service run there.
-   * Undefined as long as at most one node has a number, because `#node` and `#count` then contain
-   * this node and its number.
+   * The count for each node. To save memory, this map is undefined until a second node has a count.
+   * Until then, `#node` and `#count` hold the only entry.
    */
   #all: Map<NodeInfo, number> | undefined
 

@@ -37,8 +37,8 @@ export type NodeInfo = {
    */
   taskCount: number
   /**
-   * The number of tasks that publish each host port on this node only (mode `host`). The key is the
-   * protocol and the port, such as `tcp/80`.
+   * For each host port, such as `tcp/80`, the number of this node's tasks that publish it in the
+   * mode `host`.
    */
   readonly hostPorts: Map<string, number>
 }

@@ -1,8 +1,8 @@
 /**
- * Nodes contains all nodes, sorted by their ids. It also keeps a list of changes, which names the
- * nodes whose data or used resources have changed. The pools (`pool.ts`), which are lists of
- * suitable nodes, are computed from the nodes. Each pool records how much of the list of changes it
- * has processed, so a pool is updated only when the scheduler uses it.
+ * Nodes contains the scheduler's list of all nodes, sorted by id, and a change log of the nodes
+ * whose data or used resources have changed. The scheduler caches lists of suitable nodes
+ * (`pool.ts`). Each of these caches remembers how far it has read the change log, so that it can
+ * catch up lazily when it is next used.
  */
 import type { Node } from '../../proto/gen/objects.ts'
 import { type NodeInfo, newNodeInfo } from './node-info.ts'
@@ -10,8 +10,8 @@ import { type NodeInfo, newNodeInfo } from './node-info.ts'
 export class Nodes {
   readonly #byId: Map<string, NodeInfo> = new Map()
   /**
-   * The list of nodes, sorted by id. While `#isOrdered` is false, the list is outdated. While it is
-   * true, the `ordinal` of each node is the node's position in the list.
+   * The nodes, sorted by id. Valid only while `#isOrdered` is true. Each node's `ordinal` is then
+   * its position in this list.
    */
   #ordered: readonly NodeInfo[] = []
   #isOrdered = true
@@ -21,8 +21,8 @@ export class Nodes {
    */
   #generation = 0
   /**
-   * One item for each change of a node, oldest first: the position of the node in the list of
-   * nodes. Changes before the version `#logStart` are no longer recorded here.
+   * The change log of the nodes, oldest change first. Each item is the position of the changed node
+   * in the sorted list. Changes before the version `#logStart` have been discarded.
    */
   #log: number[] = []
   #logStart = 0
@@ -32,9 +32,8 @@ export class Nodes {
   }
 
   /**
-   * The number of changes of nodes so far. A pool contains the nodes that are suitable for certain
-   * tasks. It stores this number when it is updated, and can later find the nodes that have changed
-   * since then.
+   * A counter of all changes to nodes. A cache of suitable nodes stores this version when it is
+   * updated, so that it can later ask which nodes have changed since.
    */
   get version(): number {
     return this.#logStart + this.#log.length
@@ -72,22 +71,22 @@ export class Nodes {
   /** Records that the node's object or its used resources have changed. */
   touch(info: NodeInfo): void {
     if (info.isGone || !this.#isOrdered) return
-    // If the list of changes becomes much longer than the list of nodes, it is faster to check
-    // every node than to process the changes. So the list of changes is cleared.
+    // Discard the change log once it is much longer than the list of nodes, because rechecking
+    // every node is then faster than replaying the log.
     if (this.#log.length > 2 * this.#ordered.length + LOG_MIN) this.#forgetLog()
     this.#log.push(info.ordinal)
   }
 
   /**
-   * Returns the nodes that have changed since `version`, by their positions in the list of nodes.
-   * The same node can occur several times. Before this call, `remembers` must have confirmed that
-   * all of these changes are still recorded.
+   * Returns the list positions of the nodes that have changed since `version`, possibly with
+   * duplicates. The caller must first check with `remembers` that the change log reaches back that
+   * far.
    */
   *touchedSince(version: number): Generator<number, undefined> {
     for (let at = version - this.#logStart; at < this.#log.length; at++) yield this.#log[at] ?? 0
   }
 
-  /** Returns whether the list of changes still contains all changes since `version`. */
+  /** Returns whether the change log of the nodes still reaches back to `version`. */
   remembers(version: number): boolean {
     return version >= this.#logStart
   }

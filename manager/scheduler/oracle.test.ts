@@ -27,8 +27,8 @@ const MINUTE_MS = 60_000
 type World = { nodes: readonly Node[]; tasks: readonly Task[] }
 
 /**
- * A simple scheduler, with which the decisions of the real scheduler are compared. It keeps no data
- * between its decisions, and counts everything again for each of them.
+ * A naive reference scheduler against which the real one is checked. It caches nothing and recounts
+ * everything for each decision.
  */
 class Naive {
   readonly #world: World
@@ -294,7 +294,7 @@ class Play {
   readonly store: Store
   readonly #scheduler: Scheduler
   readonly #specs: readonly Spec[]
-  /** Whether the tested scheduler is also informed about the changes that it has made itself. */
+  /** Whether the scheduler under test gets its own changes back as input for its next run. */
   readonly #isToldOwn: boolean
   #now = 10 * MINUTE_MS
   #made = 0

@@ -1,9 +1,8 @@
 /**
- * Assigns nodes to the tasks of one group, which contains waiting tasks with the same spec. Tasks
- * of global services already have a node. They are allowed to run there, or get a reason why they
- * must wait. The other tasks get the best nodes, starting with the lowest slot, until no node fits.
- * The tasks also get their generic resources here. `scheduler.ts` chooses the next group and limits
- * the amount of work in one run.
+ * Assigns nodes to one group of pending tasks with the same spec. Tasks of global services already
+ * have a node, so they are either admitted there or get a reason why they must wait. The other
+ * tasks get the best nodes, lowest slot first, until no node fits. Generic resources are also
+ * assigned here. `scheduler.ts` chooses the next group and limits the amount of work in one run.
  */
 import type { Task } from '../../proto/gen/objects.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
@@ -25,8 +24,8 @@ const ASSIGNED = 'scheduler assigned task to node'
 const CONFIRMED = 'scheduler confirmed task can run on preassigned node'
 const PENDING = 'pending task scheduling'
 /**
- * The work of the scheduler in one run is limited to a number of tasks. Checking this many nodes
- * counts as much as placing one task.
+ * Each run of the scheduler has a work budget, measured in placed tasks. Checking this many nodes
+ * costs as much of the budget as placing one task.
  */
 const NODES_PER_WORK = 64
 
@@ -45,15 +44,13 @@ export type Work = {
   readonly around: Surroundings
   readonly changes: Change[]
   /**
-   * The amount of work that this run of the scheduler may still do, as a number of tasks to place.
-   * Other work, such as checking many nodes, is subtracted too.
+   * The remaining work budget of this scheduler run, measured in placed tasks. Other work, such as
+   * checking many nodes, uses it up too.
    */
   left: number
 }
 
-/**
- * Starts a run of the scheduler. `left` is the amount of work that it may do, as a number of tasks.
- */
+/** Starts a run of the scheduler. `left` is its work budget, measured in placed tasks. */
 export function newWork(round: Round, index: ClusterIndex, pools: Pools, left: number): Work {
   const around: Surroundings = {
     nodes: index.nodes,
@@ -85,8 +82,8 @@ export function placeGroup(group: Group, work: Work): Rest {
 }
 
 /**
- * Decides which of the tasks that already have a node may run there now. For each of the others,
- * the reason why it must wait is stored.
+ * Checks tasks whose node is predetermined, such as those of global services. Each task is either
+ * admitted to its node or gets the reason why it must wait.
  */
 function confirmFixed(group: Group, first: Task, work: Work): Rest {
   const candidates = new Candidates(
@@ -157,10 +154,7 @@ function placeFree(group: Group, first: Task, work: Work): Rest {
   }
 }
 
-/**
- * Tasks of this group can replace older tasks, which end when their successors are running. Returns
- * the number of these older tasks on each node.
- */
+/** Counts, for each node, the old tasks that the pending tasks of this group will replace. */
 function countLeaving({ free }: Group, { round, index }: Work): ReadonlyMap<NodeInfo, number> {
   const counts = new Map<NodeInfo, number>()
   if (free.find(({ isWaiting }) => isWaiting)?.task.replaces === '') return counts
@@ -212,9 +206,7 @@ function assign(known: Known, at: Assignment, work: Work): void {
   work.index.place(known, assignment.generic, at)
 }
 
-/**
- * No node fits the remaining tasks of the group. Stores the reason in the status of each of them.
- */
+/** Writes into the status of each remaining task of the group why no node fits it. */
 function refuseAll(group: Group, candidates: Candidates, work: Work): Rest {
   const error = candidates.explain()
   for (const known of group.free) {
@@ -226,7 +218,10 @@ function refuseAll(group: Group, candidates: Candidates, work: Work): Rest {
   return 'waiting'
 }
 
-/** Stores in the task why it must wait, unless the task already contains the same reason. */
+/**
+ * Writes into the task's status why it cannot be scheduled, unless the status already gives this
+ * reason.
+ */
 function refuse(known: Known, error: string, { round, changes }: Work): void {
   if (known.task.status?.error === error) return
   const { now, wallMs } = round

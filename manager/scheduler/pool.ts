@@ -1,8 +1,8 @@
 /**
- * A Pool contains the result of checking all nodes against one set of requirements: which nodes are
- * suitable, in which order they are chosen, and why the other nodes are not suitable. All services
- * with the same requirements share a pool. The pool is kept between runs of the scheduler, and is
- * updated when it is used again. While the tasks of one service are placed, `ranking.ts`
+ * A Pool caches the result of checking all nodes against one set of requirements: which nodes are
+ * suitable, in which order they are chosen, and why the others are unsuitable. All services with
+ * the same requirements share a pool. The pool is kept between runs of the scheduler, and is
+ * refreshed when it is next used. While the tasks of one service are placed, `ranking.ts`
  * temporarily removes some nodes from the pool's order.
  */
 import { emptyNetwork, type Node, type Task } from '../../proto/gen/objects.ts'
@@ -30,20 +30,18 @@ export class Pool {
   readonly #nodes: Nodes
   readonly #infos: readonly NodeInfo[]
   /**
-   * The suitable nodes, the best one first (see `keyOf`). Nodes that were temporarily taken out of
-   * this order are missing.
+   * A priority queue of the suitable nodes, ordered by `keyOf`. `ranking.ts` can temporarily take
+   * nodes out of it.
    */
   readonly #seats: Tournament
   /**
-   * For each node, the reason why it is not suitable. The index is the node's position in the list
-   * of all nodes. The value is 0 if the node is suitable, and otherwise the position of the reason
-   * in REASONS plus 1.
+   * Why each node is unsuitable, indexed by the node's position in the list of all nodes. 0 means
+   * that the node is suitable. Any other value is an index into `REASONS`, plus 1.
    */
   readonly #reasons: Uint8Array
   /**
-   * For each node, the result of checking only the requirements that do not depend on the node's
-   * other tasks. The values are encoded as in `#reasons`. The result for a node is valid until the
-   * node's object in the store is replaced by a new one.
+   * For each node, the cached result of the checks that do not depend on the node's tasks, encoded
+   * as in `#reasons`. A result is valid until the node's object in the store changes.
    */
   readonly #fixed: Uint8Array
   readonly #judged: (Node | undefined)[]
@@ -77,7 +75,7 @@ export class Pool {
     return this.#counts[0] ?? 0
   }
 
-  /** Checks again whether nodes are suitable, if they have changed since the last call. */
+  /** Rechecks the suitability of the nodes that have changed since the last call. */
   refresh(): void {
     const version = this.#nodes.version
     if (version === this.#version) return
@@ -88,8 +86,8 @@ export class Pool {
   }
 
   /**
-   * Marks this pool (list of suitable nodes) as up to date. The caller must already have updated
-   * all changed nodes in the pool.
+   * Marks this cache of suitable nodes as up to date without rechecking any node. The caller must
+   * already have updated all changed nodes in it.
    */
   skipChanges(): void {
     this.#version = this.#nodes.version
@@ -121,8 +119,8 @@ export class Pool {
   }
 
   /**
-   * Checks whether the node is suitable for the tasks, and updates its place in the order in which
-   * nodes are chosen. `ordinal` is the node's position in the list of all nodes.
+   * Rechecks whether a node is suitable, and updates its place in the priority queue of suitable
+   * nodes. `ordinal` is the node's position in the list of all nodes.
    */
   seat(ordinal: number): void {
     const info = this.#infos[ordinal]
@@ -132,8 +130,8 @@ export class Pool {
   }
 
   /**
-   * Checks whether the node is suitable for the tasks that use this pool, and records the result.
-   * The order of the nodes in the pool stays unchanged.
+   * Rechecks whether the node is suitable and records the result, but does not update the priority
+   * queue of suitable nodes.
    */
   judge(info: NodeInfo): void {
     const { ordinal } = info
@@ -147,16 +145,16 @@ export class Pool {
   }
 
   /**
-   * Temporarily removes nodes from the sorted list of suitable nodes. `first`, which returns the
-   * best node, ignores them until `seat` or `seatAll` has added them again.
+   * Temporarily takes nodes out of the priority queue of suitable nodes, so that `first` skips
+   * them. `seat` or `seatAll` puts them back.
    */
   unseat(infos: readonly NodeInfo[]): void {
     this.#change(infos, () => Number.POSITIVE_INFINITY)
   }
 
   /**
-   * Checks these nodes against the requirements for which this pool was created. Then updates the
-   * nodes' positions in the order in which the scheduler chooses nodes.
+   * Rechecks whether these nodes are suitable, and updates their places in the priority queue of
+   * suitable nodes.
    */
   seatAll(infos: readonly NodeInfo[]): void {
     this.#change(infos, (info) => {
@@ -166,10 +164,9 @@ export class Pool {
   }
 
   /**
-   * Returns the number by which the nodes are ordered. The node with the lowest number is the best.
-   * With the strategy `spread`, the number is the node's number of tasks. With `binpack`, the node
-   * with the smallest share of free resources is the best. If several nodes have the same share,
-   * the one with the most tasks is the best.
+   * Returns the node's sort key, where lower is better. The strategy `spread` prefers the node with
+   * the fewest tasks. `binpack` prefers the node with the smallest share of free resources, and
+   * breaks ties by the most tasks.
    */
   keyOf(info: NodeInfo): number {
     return this.requirement.strategy === 'spread' ? info.taskCount : packKeyOf(info)
@@ -180,8 +177,8 @@ export class Pool {
   }
 
   /**
-   * Changes the positions of these nodes in the order in which the scheduler chooses nodes. If many
-   * nodes have changed, the whole order is built again, because that is faster.
+   * Updates the sort keys of these nodes in the priority queue. If many nodes have changed, the
+   * queue is rebuilt instead, which is faster.
    */
   #change(infos: readonly NodeInfo[], keyOf: (info: NodeInfo) => number): void {
     if (infos.length === 0) return
@@ -207,13 +204,13 @@ export class Pool {
 }
 
 /**
- * Moving a single node to its new position costs this many times as much as building the whole
- * order again costs per node.
+ * The cost of moving one node in the priority queue, relative to the cost per node of rebuilding
+ * the whole queue. It decides when a rebuild is cheaper.
  */
 const CLIMB = 8
 /**
- * Shares of a node's resources are stored in millionths, so `SHARE` stands for 100 %. `TASKS_MAX`
- * is the maximum number of tasks that can influence the rank of a node.
+ * Shares of a node's resources are stored in millionths, so `SHARE` stands for 100 %. In a node's
+ * sort key, its number of tasks is capped at `TASKS_MAX`.
  */
 const SHARE = 1_000_000
 const TASKS_MAX = 2 ** 20 - 1
@@ -236,14 +233,14 @@ function shareOf(used: number, total: number): number {
 }
 
 /**
- * Contains the pools that were used recently, and limits their total memory. Each pool is the
- * result of checking all nodes against one set of requirements.
+ * An LRU cache of pools with a memory limit. Each pool is the result of checking all nodes against
+ * one set of requirements.
  */
 export class Pools {
   readonly #nodes: Nodes
   /**
-   * The pools, which are lists of suitable nodes, by a key for the requirements of the tasks. The
-   * pool that has been unused for the longest time comes first.
+   * The cached lists of suitable nodes, by the key of their requirements. The least recently used
+   * one comes first.
    */
   readonly #pools: Map<string, Pool> = new Map()
   /** The cluster time of the current run, in milliseconds. */
@@ -253,9 +250,9 @@ export class Pools {
    */
   #last: Pool | undefined
   /**
-   * The spec of the last task, and the key that identifies the task's requirements. They are kept
-   * because it takes long to create such a key, and the next task often has the same spec. Only
-   * used for tasks without networks and published ports.
+   * Caches the requirements key of the last task's spec, because such a key is expensive to build
+   * and the next task often has the same spec. Only used for tasks without networks and published
+   * ports.
    */
   #bareKey: { readonly spec: Task['spec']; readonly key: string } | undefined
 
@@ -293,8 +290,8 @@ export class Pools {
           )
     const key = this.#keyOf(task, demands)
     const known = this.#last?.requirement.key === key ? this.#last : this.#pools.get(key)
-    // Listing the nodes can change their positions. The existing pools, which refer to nodes by
-    // position, are then invalid.
+    // Sort the nodes before the cached pool is validated. Sorting can change their positions, which
+    // invalidates all pools, because pools refer to nodes by position.
     this.#nodes.list()
     if (known !== undefined && known.generation === this.#nodes.generation) {
       known.refresh()

@@ -1,10 +1,9 @@
 /**
- * A Ranking chooses the node for the next task of a group, and updates the order of the nodes after
- * each placement. A group without spread preferences uses the order of its pool, which contains all
- * suitable nodes. For some nodes, this order is not right, for example because they already have
- * tasks of the same service. These nodes are temporarily moved from the pool to a separate heap.
- * They all come after the nodes in the pool, so the heap is used only when the pool has no more
- * nodes.
+ * A Ranking chooses the node for each task in a group of identical tasks, and reorders the nodes
+ * after each placement. Without spread preferences, it takes nodes from the pool, the cached
+ * priority queue of all suitable nodes. Some nodes must rank lower for this group, for example
+ * because they already run tasks of the same service. These nodes are temporarily moved to a
+ * separate heap, which is used only when the pool is exhausted.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Candidates } from './candidates.ts'
@@ -17,9 +16,8 @@ export interface Ranking {
   /** Updates the order after a task was assigned to the node that `next` returned. */
   placed(info: NodeInfo): void
   /**
-   * Must be called after the last task of the group was placed. For this group, some nodes were
-   * taken out of the general order of nodes. They are now put back, and nodes that got tasks are
-   * moved to their new positions.
+   * Must be called after the group's last task has been placed. Puts the nodes that were set aside
+   * for this group back into the shared priority queue, and reorders the nodes that received tasks.
    */
   close(): void
 }
@@ -27,19 +25,18 @@ export interface Ranking {
 export class PoolRanking implements Ranking {
   readonly #candidates: Candidates
   /**
-   * Nodes that have another rank for this group of tasks than in the pool, for example because they
-   * already have tasks of the service. They are taken out of the pool's order until this ranking is
-   * closed.
+   * Nodes that rank lower for this group of tasks, for example because they already run tasks of
+   * the service. They are kept out of the shared priority queue until this ranking is closed.
    */
   readonly #apart: NodeInfo[]
   /**
-   * The nodes in `#apart` that can get new tasks, in the order in which they are chosen. Undefined
-   * until the pool has no more nodes for the first time.
+   * The usable nodes among those that were set aside (`#apart`), best first. Built lazily, when the
+   * shared priority queue first runs out of nodes.
    */
   #heap: Heap<NodeInfo> | undefined
   /**
-   * The node that got the last task. Its position in the order of nodes is updated only when
-   * another node is requested, because often there are no further tasks.
+   * The node that received the last task. It is reordered lazily, when the next node is requested,
+   * because often no further task follows.
    */
   #last: NodeInfo | undefined
 

@@ -1,13 +1,13 @@
 /**
- * ReadAhead makes it faster to read many tasks. In a list of a hundred thousand tasks, the
- * processor has to wait for the memory at the first access to each task. A short loop that reads a
- * few fields of the next tasks lets the processor load many of them at the same time.
+ * ReadAhead prefetches tasks into the CPU cache. In a list of a hundred thousand tasks, the first
+ * access to each task is a cache miss. A tight loop that reads a few fields of the next tasks lets
+ * the CPU overlap many of these misses.
  */
 import type { Task } from '../../proto/gen/objects.ts'
 
 /**
- * The number of tasks that are loaded into the processor's cache before they are used. The
- * processor can load this many at the same time, and the cache has enough space for them.
+ * The number of tasks to prefetch at once. The CPU can load this many in parallel, and they all fit
+ * into its cache.
  */
 export const AHEAD = 32
 

@@ -321,8 +321,8 @@ test('scheduler gives generic resources, names that nobody has, and takes them b
     object: task({ ...first, status: { state: 'complete' } } as Part<Task>),
   }
   store.apply(store.view().index + 1, newEntry([ended], { timeMs: 1_000, wallMs: 0 }))
-  // The scheduler of a new leader has no records of its own. It must find out from the tasks which
-  // of them uses which resource.
+  // A new leader's scheduler starts with no state. It must work out from the stored tasks which
+  // generic resources are in use.
   run(new Scheduler(), store, EVERYTHING)
 
   expect(given('t3')?.[0]).toEqual(generic[0])

@@ -2,12 +2,12 @@
  * Scheduler assigns nodes to pending tasks (docs/scheduler.md). Tasks with the same spec are
  * handled as a group, and each run handles a limited number of tasks. Tasks of global services
  * already have a node, so the scheduler only checks whether they may run there. If no node fits,
- * the task stays pending and contains the reason. The scheduler tries again when the nodes or their
- * used resources change.
+ * the task stays pending and its status gives the reason. The scheduler tries again when the nodes
+ * or their used resources change.
  *
  * The scheduler keeps an index of all nodes and tasks between its runs. A new leader builds this
- * index in several steps. The index already includes the scheduler's own changes, so the scheduler
- * does not have to be informed about them (`Loop.knowsOwn`).
+ * index in several steps. The scheduler records its own changes in the index at once, so they need
+ * not be fed back to it (`Loop.knowsOwn`).
  */
 import type { Outcome, Problem, Round } from '../store/round.ts'
 import { ClusterIndex } from './cluster-index.ts'
@@ -19,8 +19,8 @@ import type { Group } from './service-state.ts'
 /** Limits for one run of the scheduler. They ensure that a run takes only a few milliseconds. */
 export type Limits = {
   /**
-   * The maximum amount of work in one run. Each placed task counts as 1, and so does each check of
-   * a group, which contains the waiting tasks of a service with the same spec.
+   * The work budget of one run. Placing a task costs 1, and so does examining a group of pending
+   * tasks with the same spec.
    */
   readonly work: number
   /** The maximum number of objects that a new leader reads in one run. */
@@ -50,8 +50,8 @@ export class Scheduler {
    */
   #waiting: Group[] = []
   /**
-   * The version of the nodes' data at the last attempt to place the tasks for which no node was
-   * suitable. When the version has changed, the scheduler tries to place these tasks again.
+   * The nodes' change counter at the last attempt to place the tasks that fit no node. These tasks
+   * are retried when the counter has changed.
    */
   #seenVersion = -1
   readonly #ahead: ReadAhead = new ReadAhead()
@@ -104,8 +104,8 @@ export class Scheduler {
   }
 
   /**
-   * Returns the next group of tasks that need a node. When all other groups are done, the groups
-   * for which no node fitted are tried again, if nodes have changed since the last attempt.
+   * Returns the next group of tasks to place. Once the queue is empty, groups that fitted no node
+   * are retried if any node has changed since their last attempt.
    */
   #nextGroup({ nodes }: ClusterIndex): Group | undefined {
     if (this.#queueNext === this.#queue.length) {
@@ -126,9 +126,8 @@ export class Scheduler {
   }
 
   /**
-   * Loads the data of the next tasks into the processor's cache, shortly before the scheduler
-   * chooses nodes for them. The tasks are in groups of equal tasks. Only the first task of each
-   * group is loaded, because most groups have only one.
+   * Prefetches the next tasks in the queue into the CPU cache. Only the first task of each group of
+   * identical tasks is loaded, because most groups have only one.
    */
   #readAhead(): void {
     const end = Math.min(this.#queueNext + AHEAD, this.#queue.length)

@@ -50,8 +50,8 @@ export type Known = {
   /** The node on which the task uses resources. Undefined if the task uses none. */
   info: NodeInfo | undefined
   /**
-   * The service that counts this task, either among the tasks on its node or among the failed
-   * tasks. Undefined if the task is not counted.
+   * The service whose counters include this task, either in its tasks per node or in its failures.
+   * Undefined if the task is not counted.
    */
   service: ServiceState | undefined
 }
@@ -70,8 +70,8 @@ export type Group = {
   free: Known[]
   sortedCount: number
   /**
-   * Tasks that already have a node, but may run there only when the scheduler permits it. The list
-   * can also contain tasks that no longer wait for this permission.
+   * Tasks whose node is predetermined, as in global services, and that wait for the scheduler to
+   * admit them there. The list can also contain tasks that no longer wait.
    */
   fixed: Known[]
   /**
@@ -88,9 +88,9 @@ type Failure = {
   /** When the task failed, as cluster time in milliseconds. */
   readonly atMs: number
   /**
-   * As how many failures this one counts when the scheduler decides whether to avoid the node. The
-   * number is higher than 1 if the delay between restarts has grown to its maximum. The task then
-   * fails so rarely that it would otherwise never reach the limit for failures.
+   * The weight of this failure in the decision to avoid the node. It is above 1 once the restart
+   * backoff has reached its maximum, because the task then fails too rarely ever to reach the
+   * failure limit.
    */
   readonly weight: number
 }
@@ -135,9 +135,8 @@ export function groupOf(service: ServiceState, { specVersion }: Task): Group {
 }
 
 export function addToGroup(group: Group, known: Known): void {
-  // A group contains the waiting tasks of one service with the same version of the spec. Most
-  // groups have only one task. The first task therefore gets a new array of length 1, because an
-  // array that grows by push() would reserve memory for many tasks.
+  // Create a new array for the first task instead of calling push(), which would reserve memory for
+  // many elements. Most groups have only one task.
   if (known.task.nodeId !== '')
     group.fixed = group.fixed.length === 0 ? [known] : pushed(group.fixed, known)
   else group.free = group.free.length === 0 ? [known] : pushed(group.free, known)

@@ -1,10 +1,9 @@
 /**
- * Tournament finds the lowest of many keys. Each of the numbers 0, 1, 2 and so on has a key, and
- * the key Infinity marks a number that is not used. If several numbers have the lowest key, the
- * lowest of these numbers wins. The data structure is a complete binary tree in an array, in which
- * every inner node contains the lower key of its two children. Both finding the lowest key and
- * changing a key take logarithmic time. A change is often faster, because it stops at the first
- * inner node whose key stays the same.
+ * Tournament is a tournament tree: it finds the item with the lowest key. The items are numbered
+ * from 0, and the key Infinity marks an unused item. On a tie, the item with the lowest number
+ * wins. The tree is a complete binary tree in an array, in which every inner node holds the lower
+ * key of its two children. Finding the minimum and changing a key take logarithmic time. A change
+ * is often faster, because it stops at the first inner node whose key stays the same.
  */
 export class Tournament {
   /**
@@ -13,25 +12,18 @@ export class Tournament {
    */
   readonly #first: number
   /**
-   * The complete binary tree as an array. Its leaves begin at the index `#first`: the key of the
-   * number n is at `#first` + n. Each inner node i, from 1 to `#first` - 1, contains the lower one
-   * of keys[2i] and keys[2i + 1].
+   * The complete binary tree as an array. The key of item n is in the leaf at `#first` + n. Each
+   * inner node i, from 1 to `#first` - 1, holds the minimum of keys[2i] and keys[2i + 1].
    */
   readonly #keys: Float64Array
 
-  /**
-   * Creates a tree for at most `size` keys, which belong to the numbers from 0 to `size` - 1. At
-   * first, no number has a key.
-   */
+  /** Creates a tree for `size` items, numbered from 0. Initially, no item has a key. */
   constructor(size: number) {
     this.#first = 2 ** Math.ceil(Math.log2(Math.max(size, 1)))
     this.#keys = new Float64Array(2 * this.#first).fill(Number.POSITIVE_INFINITY)
   }
 
-  /**
-   * Each key belongs to a number. Returns the number with the lowest key, or -1 if there are no
-   * keys.
-   */
+  /** Returns the number of the item with the lowest key, or -1 if no item has a key. */
   first(): number {
     const keys = this.#keys
     if (this.#at(1) === Number.POSITIVE_INFINITY) return -1
@@ -56,8 +48,8 @@ export class Tournament {
   }
 
   /**
-   * Sets the key that belongs to the number `place`, but does not update the inner nodes of the
-   * tree. After one or more such calls, `restore` must be called before `first`.
+   * Sets the key of the item `place` without updating the inner nodes of the tree. After a batch of
+   * such calls, `restore` must be called before `first`.
    */
   put(place: number, key: number): void {
     this.#keys[this.#first + place] = key

@@ -25,7 +25,8 @@ export type Put<K extends TableName = TableName> = {
     readonly table: P
     readonly object: Tables[P]
     /**
-     * Only for updates: the object before the change. If it is given, the log entry can be smaller.
+     * Only for updates: the object before the change. If it is given, the log entry may store only
+     * the difference.
      */
     readonly before?: Tables[P]
   }
@@ -92,8 +93,8 @@ export function fromStoreChange(stored: StoreChange): Change | Step {
 }
 
 /**
- * Returns the change that this event of the store describes. The store creates one event for each
- * changed object after it has applied a log entry.
+ * Converts a store event, which reports how an applied log entry changed one object, back into a
+ * change.
  */
 export function changeOf<K extends TableName>(event: StoreEvent<K>): Put<K> | Remove<K> {
   const { kind, table } = event

@@ -1,13 +1,14 @@
 /**
  * Computes a digest (a hash) of all objects in the store. Managers compare their digests to detect
- * that their states differ. The digest is the sum of the 128-bit hashes of all objects, added word
- * by word modulo 2^32. So it does not depend on the order of the changes. The hash of each object
- * is kept, so that it can be subtracted when the object changes. The digest is not secure against
- * forged objects, which is not its purpose.
+ * diverging states. The digest is the sum of the 128-bit hashes of all objects, added word by word
+ * modulo 2^32, so it does not depend on the order of the changes. The hash of each object is kept,
+ * so that it can be subtracted when the object changes. The digest is not designed to resist
+ * forgery.
  *
  * Hashing is expensive, and objects often change several times in a row. So a change only marks its
- * object as *stale*. A *cut* requests the digest of the current state. The stale objects are then
- * hashed as they were at the cut, a few at a time, while the store continues to change.
+ * object as *stale*. A request for the current digest is called a *cut*. After a cut, the stale
+ * objects are hashed as they were at that moment, a few at a time, while the store continues to
+ * change.
  */
 import { defined } from '../../lib/assert.ts'
 import { sha256 } from '../../lib/crypto.ts'
@@ -45,8 +46,8 @@ export interface Cut {
 class Pending implements Cut {
   digest: Uint8Array | undefined
   /**
-   * Objects that had changed before the digest was requested and still have to be hashed. Until
-   * then, the digest contains their earlier hashes.
+   * The objects that must still be rehashed to complete the requested digest, because they had
+   * changed before the request.
    */
   readonly stale: Stale
   /** Returns the contents of an object as they were when the digest was requested. */
@@ -70,7 +71,7 @@ export class Digest {
    */
   #hashes = new Uint32Array(SLOTS_MIN * WORDS)
   readonly #slots: ReadonlyMap<TableName, Map<string, number>> = newByTable(() => new Map())
-  /** Positions in the list of hashes that belonged to removed objects and can be used again. */
+  /** The free list: positions in `#hashes` that removed objects have vacated. */
   readonly #free: number[] = []
   #slotCount = 0
   /**
@@ -104,10 +105,7 @@ export class Digest {
     return made
   }
 
-  /**
-   * Hashes up to `count` changed objects. In this way, the requested digests of the store are
-   * completed a little at a time.
-   */
+  /** Hashes up to `count` changed objects, so that pending digests are computed incrementally. */
   settle(count: number): void {
     let left = count
     for (let cut = this.#cuts[0]; cut !== undefined; cut = this.#cuts[0]) {

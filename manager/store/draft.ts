@@ -1,7 +1,7 @@
 /**
- * Draft is a private copy of a view for request handlers that make several changes. Each change is
- * applied to the copy, so the next one is based on it. The store does not change unless the handler
- * returns these changes.
+ * Draft is a private, writable copy of the store's state for request handlers that make several
+ * changes. Each change is applied to the copy, so later changes can build on it. The store itself
+ * changes only if the handler returns the changes.
  */
 import type { Change, Put } from './change.ts'
 import { forkTableSet, type TableSet, tablesOf, viewOf } from './table-set.ts'

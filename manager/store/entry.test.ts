@@ -45,9 +45,9 @@ test('an entry carries changes of every table there and back, without meta', () 
 })
 
 test('a newer kind of change or object is refused with what to do', () => {
-  // These bytes are log entries from a later version. Field 3 of an entry contains the changes. In
-  // a change, field 1 contains the kind of the change. Field 15 contains an object that only the
-  // later version knows.
+  // Hand-written protobuf bytes of log entries that a newer version of the program could write.
+  // Field 3 of an entry holds its changes. In a change, field 1 is the kind, and field 15 is a type
+  // of object that this version does not know.
   const newerKind = new Uint8Array([0x1a, 2, 0x08, 9])
   const newerObject = new Uint8Array([0x1a, 2, 0x7a, 0])
 

@@ -22,7 +22,7 @@ export type HandlerContext = {
   readonly wallMs: number
   readonly random: Random
   readonly caller: Caller
-  /** The members of the Raft group, with the connection state that this manager sees. */
+  /** The members of the Raft group, and whether this manager can reach each of them. */
   readonly managers: readonly ManagerReach[]
 }
 

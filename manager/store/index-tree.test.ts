@@ -18,9 +18,9 @@ import { findValue, hashedKey, newEdit, newTree, orderedKey, walkTexts } from '.
 const KEYS = ['a', 'b', 'c']
 
 /**
- * One copy of the index, in two forms: `late` is updated only when it is read, and `prompt` is
- * updated immediately. `edit` identifies the current series of changes. Tree nodes that were
- * created in this series may be changed without copying them.
+ * One copy of the index in both implementations: `late` is updated lazily on reads, and `prompt` is
+ * updated at once. `edit` is the copy-on-write token: tree nodes created with it may be changed in
+ * place.
  */
 type Fork = { late: LateIndex; prompt: IndexTree; edit: ReturnType<typeof newEdit> }
 

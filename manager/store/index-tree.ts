@@ -1,11 +1,11 @@
 /**
- * Index trees map each key of an index to the ids of the objects with this key. There are two
- * forms. The first form is updated at each change. The second form only records the changes, and is
- * updated when somebody reads the index. This is faster for indexes that change often and are read
- * rarely, such as the index of tasks by node (see docs/store.md).
+ * An index tree maps each key of an index to the ids of the objects with this key. An eager index
+ * is updated on each change. A lazy index (`LateIndex`) only records the changes in a list, and
+ * applies them when it is read. This is faster for indexes that change often and are read rarely,
+ * such as the index of tasks by node (see docs/store.md).
  *
- * In both forms, a copy of an index is not affected by later changes, as with the trees in
- * `tree.ts`. So changes are added to an existing list only if no copy can contain this list.
+ * Both kinds are persistent like the trees in `tree.ts`: later changes do not affect a copy. So a
+ * lazy index appends to its list of changes in place only if no copy can share this list.
  */
 import { assert, defined } from '../../lib/assert.ts'
 import {
@@ -51,20 +51,20 @@ export function withLinks(tree: IndexTree, links: readonly Link[], edit: Edit): 
 /** An index that records its latest changes and adds them to its tree only when it is read. */
 export type LateIndex = {
   /**
-   * The series of changes that has created this object. Further changes of the same series are
-   * added to `links`, until the index is read and `tree` is computed. Later changes, and changes of
-   * other series, create a new object.
+   * The copy-on-write token with which this version of the index was created. Changes with the same
+   * token are appended to `links` in place, until the index is read. Any other change creates a new
+   * version.
    */
   readonly edit: Edit
   readonly links: Link[]
   /**
-   * The number of changes that are recorded but that no tree contains yet. They are in `links` of
-   * this object, and in `links` of the older versions that can be reached through `before`.
+   * The number of recorded changes that have not been applied to a tree yet. It covers `links` of
+   * this version and of the older versions in the `before` chain.
    */
   count: number
   /**
-   * The older version of the index from which this version was created by the changes in `links`.
-   * Undefined if `tree` already contains all changes.
+   * The previous version of the index, to which the changes in `links` apply. Undefined if `tree`
+   * already contains all changes.
    */
   before: LateIndex | undefined
   /** The tree with all changes. Undefined if nobody has read the index since the last change. */
@@ -94,7 +94,8 @@ export function withLateLink(index: LateIndex, link: Link, edit: Edit): LateInde
 }
 
 /**
- * Returns the tree after adding all recorded changes to it. The tree is kept for the next reader.
+ * Applies all recorded changes to the index's tree and returns the tree. The result is cached for
+ * the next reader.
  */
 export function treeOf(index: LateIndex): IndexTree {
   if (index.tree !== undefined) return index.tree

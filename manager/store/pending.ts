@@ -1,8 +1,8 @@
 /**
- * PendingTable is one table of the leader's working view. It contains the objects of the store,
- * together with the leader's changes that the store has not applied yet. Such a change is called
- * *open* until it is proposed, and *proposed* until it is applied. For each changed object, the
- * table keeps the state after each change, so that open changes can be reverted.
+ * PendingTable is one table of the leader's working view, in which the leader prepares changes. It
+ * overlays the store's objects with the leader's changes that the store has not applied yet. Such a
+ * change is called *open* until it is proposed to Raft, and *proposed* until it is applied. The
+ * table keeps an object's state after each change, so that open changes can be reverted.
  *
  * Invariant: each object in `table` is in the state after its last pending change. If it has no
  * pending change, it is the store's object.
@@ -31,8 +31,8 @@ export class PendingTable<K extends TableName> {
   /** The store's own table. It contains only changes that were applied, and no pending ones. */
   readonly #base: Table<K>
   /**
-   * For each object with changes that were proposed but not applied yet, its newest proposed state,
-   * by the object's id. The field `older` of a state refers to the state before it.
+   * The newest proposed state of each object whose changes were proposed to Raft but are not
+   * applied yet, by id. Each state links to the previous one through `older`.
    */
   readonly #proposed: Map<string, Version<K>> = new Map()
   /**
@@ -129,7 +129,9 @@ export class PendingTable<K extends TableName> {
     else this.table.update(after)
   }
 
-  /** Returns the object in its state before all changes that have not been proposed yet. */
+  /**
+   * Returns the object as it would be without the changes that have not been proposed to Raft yet.
+   */
   #beneath(id: string): Tables[K] | undefined {
     const proposed = this.#proposed.get(id)
     return proposed === undefined ? this.#base.get(id) : proposed.object
@@ -156,8 +158,8 @@ function push<K extends TableName>(
 }
 
 /**
- * The version of an object is the index of the log entry that last changed it. A change that is not
- * in the store yet has no such index, so this function returns the object with version 0.
+ * Returns the object with version 0, which marks it as pending. The real version is the index of
+ * the log entry that changes the object, and is not known until the store applies that entry.
  */
 function asPending<T extends { readonly meta: Meta | undefined }>(object: T): T {
   const { meta } = object

@@ -52,8 +52,8 @@ export type Index<T> = {
    */
   readonly key: (object: T) => string | undefined
   /**
-   * Returns true if the keys of both objects are known to be equal. This function is faster than
-   * computing both keys. It exists only for indexes whose keys are expensive to compute.
+   * An optional shortcut for indexes whose keys are expensive to compute. Returns true if both
+   * objects certainly have the same key, without computing it.
    */
   readonly isSame?: (before: T, after: T) => boolean
   /**
@@ -87,8 +87,7 @@ export const SCHEMA: Schema = {
     indexes: [
       index('name', (node) => nameOf(node.spec)),
       index('hostname', (node) => textOf(node.description?.hostname)),
-      // This index contains only current managers and nodes that will become managers. So it is
-      // small.
+      // A small index of the nodes that are managers or are about to become managers.
       index('manager', (node) => (isManager(node) ? 'manager' : undefined)),
     ],
     empty: emptyNode,
@@ -201,10 +200,7 @@ export const TABLE_NAMES: readonly TableName[] = [
   'apiCas',
 ]
 
-/**
- * Returns the key of this name in the indexes by name, which ignore the difference between capital
- * and small letters.
- */
+/** Returns the key for looking up a name in the indexes by name, which are case-insensitive. */
 export function nameKey(name: string): string {
   return name.toLowerCase()
 }

@@ -82,8 +82,8 @@ test('any changed byte of the objects is found', () => {
     damaged[i] = (damaged[i] ?? 0) ^ 1
     try {
       const store = restore(damaged, [1_000])
-      // The digest covers only the objects. Changes of the log index and the cluster time are
-      // detected by the checksum of the snapshot's file, which this test does not use.
+      // The digest covers only the objects, so damage to the log index or the cluster time goes
+      // unnoticed here. In production, the checksum of the snapshot file detects it.
       if (store.view().index === 3 && store.view().timeMs === 1_000) missed.push(i)
     } catch (error) {
       if (!(error instanceof Error)) throw error

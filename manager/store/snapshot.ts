@@ -34,9 +34,8 @@ import type { TableName, Tables, TableView, View } from './view.ts'
 export const CHUNK_BYTES_MAX = 65_536
 
 /**
- * A snapshot begins with the digest (hash) of all objects, which is computed in several steps. This
- * is the number of objects that are hashed in one step. A step takes about as long as creating a
- * chunk of the snapshot.
+ * The number of objects to hash in one step while the digest at the start of a snapshot is
+ * computed. Such a step takes about as long as encoding one chunk of the snapshot.
  */
 const HASHES_PER_STEP = 200
 
@@ -84,8 +83,8 @@ export class SnapshotReader {
   readonly #digest: Digest = new Digest()
 
   /**
-   * Reads the next bytes of a snapshot. The snapshot can be divided at any position. Throws
-   * SwarmError 'data-loss' if the bytes are damaged.
+   * Reads the next chunk of a snapshot. Chunks need not end at record boundaries. Throws SwarmError
+   * 'data-loss' if the bytes are damaged.
    */
   feed(chunk: Uint8Array): void {
     const bytes = joined(this.#rest, chunk)
@@ -141,7 +140,7 @@ function countObjects(view: View): number {
   return TABLE_NAMES.reduce((count, name) => count + view[name].size, 0)
 }
 
-/** Returns all records of a snapshot, without the lengths that precede them in the stream. */
+/** Yields all records of a snapshot, without their length prefixes. */
 function* recordsOf(view: View, head: StoreSnapshotHead): Generator<Uint8Array, undefined> {
   yield encodeStoreSnapshotHead(head)
   for (const name of TABLE_NAMES) yield* objectsOf(view, name)
@@ -157,8 +156,8 @@ function* objectsOf<K extends TableName>(
 }
 
 /**
- * Adds the length before each record, and returns the resulting stream in chunks. All chunks except
- * the last one are full.
+ * Prefixes each record with its length, and yields the resulting stream in chunks. All chunks
+ * except the last one are full.
  */
 function* chunksOf(records: Iterable<Uint8Array>): Generator<Uint8Array, undefined> {
   let chunk = new Uint8Array(CHUNK_BYTES_MAX)

@@ -1,12 +1,12 @@
 /**
- * Store contains the replicated state on one manager. It applies log entries in order, informs its
- * subscribers about the changes, and returns views, which never change. On the leader, it can also
- * open one working view, in which the leader prepares changes.
+ * Store contains the replicated state on one manager. It applies log entries in order, notifies its
+ * subscribers of the changes, and returns immutable views of the state. On the leader, it can also
+ * open one writable working view, in which the leader prepares changes.
  *
- * Changes are checked before they are proposed. If an entry does not fit the current state, this is
- * a bug, and the node stops so that its state cannot differ from that of the other managers. The
- * store also computes digests of its state, by which managers detect differences. Other code
- * decides what happens after a difference.
+ * Changes are validated before they are proposed. So an entry that does not fit the current state
+ * is a bug, and the node stops rather than diverge from the other managers. The store also computes
+ * digests of its state, by which managers detect divergence. `manager.ts` decides what happens in
+ * that case.
  */
 import { assert } from '../../lib/assert.ts'
 import { equalBytes } from '../../lib/crypto.ts'
@@ -74,8 +74,8 @@ export class Store {
   #view: View | undefined
   #working: Working | undefined
   /**
-   * The `meta` (version and times) of the object that was changed last. If the next changed object
-   * has the same version and times, it gets the same `meta` object, which saves memory.
+   * The `meta` (version and times) of the last changed object. To save memory, the next changed
+   * object shares it if its values are the same.
    */
   #meta: Meta = emptyMeta
   readonly #find: FindBody = (table, id) => bodyIn(this.#tables, table, id)
@@ -173,8 +173,8 @@ export class Store {
    * at this index, or if the digest is no longer kept.
    */
   findDigest(index: number): Uint8Array | undefined {
-    // The caller asks only once for the digest at this index. So if its computation is still in
-    // progress, it is completed now.
+    // Finish the digest now if it is still being computed, because the caller will not ask for it
+    // again.
     if (this.#counting?.index === index) this.hashSome(Number.POSITIVE_INFINITY)
     return this.#digests.find((check) => check.index === index)?.digest
   }
@@ -223,8 +223,8 @@ export class Store {
     const { before, after } = this.#tables.tasks.replace(step.id, (there) =>
       withMeta(takeTaskStep(there, step), this.#metaAfter(there, wallMs)),
     )
-    // Uses the id of the existing object, and not the equal text in the log entry. Otherwise, both
-    // copies of the text would stay in memory.
+    // Reuse the id string of the existing object. The equal string from the log entry would be a
+    // second copy in memory.
     return { kind: 'update', table: 'tasks', id: before.id, before, after }
   }
 

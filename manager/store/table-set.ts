@@ -1,8 +1,7 @@
 /**
- * TableSet contains one table for each kind of object, such as services and tasks. The store has a
- * TableSet for the current state. Each view of the state has its own one, and so has the view in
- * which the leader prepares changes (`working.ts`). Only this file contains code that creates or
- * copies all tables one by one.
+ * TableSet contains one table for each kind of object, such as services and tasks. The store, each
+ * view of the state and the leader's working view (`working.ts`) have their own TableSet. All code
+ * that lists the tables one by one, to create or copy them, is in this file.
  */
 import { SCHEMA } from './schema.ts'
 import { Table } from './table.ts'
@@ -26,9 +25,7 @@ export function newTableSet(): TableSet {
   }
 }
 
-/**
- * Returns independent copies of all tables. This takes the same short time for tables of any size.
- */
+/** Returns independent copies of all tables, in constant time. */
 export function forkTableSet(tables: TableSet): TableSet {
   return {
     clusters: tables.clusters.fork(),

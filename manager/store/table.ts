@@ -1,9 +1,9 @@
 /**
  * Table is one table of the store, together with its indexes. It updates the indexes after each
  * change. A change fails if a created object already exists, if a changed object does not exist, or
- * if two objects would have the same key in a unique index. `fork()` returns an independent copy,
- * and takes the same short time for tables of any size. A view is such a copy, which nobody
- * changes. An iterator returns the objects as they were when it was created.
+ * if it violates a unique index. `fork()` returns an independent copy in constant time, and the
+ * store's views consist of such copies. An iterator returns the objects as they were when the
+ * iterator was created.
  */
 import { assert, defined } from '../../lib/assert.ts'
 import type { StoreChange } from '../../proto/gen/store.ts'
@@ -60,9 +60,9 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
    */
   readonly #uniques: readonly number[]
   /**
-   * Identifies the tree nodes that belong only to this table, so that they can be changed without
-   * copying them. When a copy of the table or an iterator is created, it shares all existing tree
-   * nodes. This value is then replaced, so that none of these nodes is changed any more.
+   * The copy-on-write token of this table. Tree nodes created with it belong to this table alone
+   * and may be changed in place. The token is replaced when a copy or an iterator is created,
+   * because the existing nodes are shared from then on.
    */
   #edit: Edit = newEdit()
 
@@ -243,8 +243,8 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
   }
 
   /**
-   * Returns the objects with these ids. `rows` is the version of the tree in which they are
-   * searched. It may be older than the current one.
+   * Yields the objects with these ids from the tree `rows`, which may be an older version of the
+   * table.
    */
   *#walk(rows: Node<Tables[K]>, ids: Ids): Generator<Tables[K], undefined> {
     for (const id of typeof ids === 'string' ? [ids] : walkTexts(ids)) {

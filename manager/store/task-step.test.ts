@@ -39,8 +39,8 @@ test('steps of a task lead to what whole objects lead to', () => {
     for (const wanted of tasks) {
       const before = defined(bySteps.view().tasks.get('t1'), 'it was made')
       const { index } = bySteps.view()
-      // Production code reuses the unchanged parts of a task, such as its spec, when it creates a
-      // new version of the task. The test does the same.
+      // Like production code, the test shares the unchanged parts of a task, such as its spec,
+      // between the old and the new version.
       const { spec, serviceAnnotations, endpoint } = before
       const object = { ...wanted, spec, serviceAnnotations, endpoint }
       const change = { kind: 'update', table: 'tasks', object } as const

@@ -1,15 +1,15 @@
 /**
- * A task step is a compact form for the update of a task in a log entry. It contains only the new
- * values, because after its creation, a task changes little except for its status. If log entries
- * contained whole tasks, including their specs and names, they would be three times as large. Every
- * manager would also have to decode the same strings repeatedly.
+ * A task step is a delta encoding of a task update in a log entry. It contains only the new values,
+ * because little except its status changes after a task is created. With whole tasks, including
+ * their specs and names, log entries would be three times as large. Every manager would also have
+ * to decode the same strings repeatedly.
  */
 import { isEqual } from '../../lib/equal.ts'
 import { emptyTask, type Task } from '../../proto/gen/objects.ts'
 
 /**
- * Returns the step, the compact form of a change, that turns the task `before` into the task
- * `after`. Returns undefined if a step cannot express the difference.
+ * Returns the delta (a step) that turns the task `before` into the task `after`. Returns undefined
+ * if a step cannot express the difference.
  */
 export function findTaskStep(before: Task, after: Task): Task | undefined {
   const step = {
@@ -33,9 +33,9 @@ export function findTaskStep(before: Task, after: Task): Task | undefined {
 }
 
 /**
- * Returns the task after an update in the compact form (a step) was applied to it. A new field may
- * be added here only when all supported versions of the program can read it in a step. Until then,
- * a log entry that changes this field contains the whole task.
+ * Applies a delta (a step) to a task and returns the new task. Add a field here only when all
+ * supported versions of the program can read it from a step. Until then, a change of that field
+ * must be logged as a whole task.
  */
 export function takeTaskStep(before: Task, step: Task): Task {
   return {

@@ -43,9 +43,9 @@ test('orderedKey() tells ids apart that differ in one of their first ten charact
 })
 
 /**
- * Random texts of keys. There are only a few different ones, so that several operations often
- * concern the same key. Many of them differ only after their first characters. They have the same
- * rank, which is the number by which the tree compares keys first.
+ * Random key strings from a small set, so that operations often hit the same key. Many share a long
+ * prefix, and therefore the numeric rank that the tree compares first. This forces a comparison of
+ * the full strings.
  */
 const text = fc.oneof(
   fc.integer({ min: 0, max: 400 }).map((i) => `prefixed${i}`),

@@ -3,23 +3,23 @@
  * results in a new root and leaves the old version of the tree unchanged. So an old version can be
  * kept without copying it (see docs/store.md).
  *
- * A function that changes the tree takes a root and an `Edit`, and returns the new root. Nodes that
- * were created with the same edit are changed directly, and all others are copied first. To keep
- * the current version unchanged, the caller must use a new edit for the next change. The tree does
- * not count its keys, because the caller knows whether a key already existed.
+ * A function that changes the tree takes a root and an `Edit`, which is a copy-on-write token, and
+ * returns the new root. Nodes that were created with the same token are changed in place, and all
+ * others are copied first. To preserve the current version, the caller must use a new token for the
+ * next change. The tree does not count its keys, because the caller knows whether a key already
+ * existed.
  */
 import { assert, defined } from '../../lib/assert.ts'
 
 /**
- * A key of the tree. Keys are sorted by their rank, which is a number, and then by their text. The
- * rank makes comparisons faster. Strings are scattered over the memory, while ranks are stored next
- * to each other.
+ * A key of the tree. Keys are sorted by a numeric rank first, and then by their text. Comparing
+ * ranks is faster, because they are contiguous in memory, while strings are scattered.
  */
 export type Key = { readonly rank: number; readonly text: string }
 
 /**
- * Identifies a series of changes to a tree. Nodes that were created in the same series can be
- * changed without copying them.
+ * A copy-on-write token for a series of changes to a tree. Nodes that were created with the same
+ * token may be changed in place.
  */
 export type Edit = { readonly name: 'edit' }
 
@@ -35,15 +35,13 @@ export type Edit = { readonly name: 'edit' }
  */
 export type Node<V> = {
   /**
-   * Identifies the series of changes that created the lists `values` and `children` of this tree
-   * node. Later changes of the same series may modify these lists directly. All other changes must
-   * copy the lists first.
+   * The copy-on-write token that owns this node's arrays `values` and `children`. A change with the
+   * same token may modify them in place. Any other change must copy them first.
    */
   readonly edit: Edit
   /**
-   * Identifies the series of changes in which the lists `ranks` and `texts` of this tree node were
-   * created. Only changes of this series may modify the two lists directly, because copies of the
-   * tree node may share them.
+   * The copy-on-write token that owns this node's arrays `ranks` and `texts`. Only a change with
+   * the same token may modify them in place, because copies of the node may share them.
    */
   keysEdit: Edit
   ranks: number[]
@@ -61,19 +59,17 @@ const WIDTH = 32
  */
 const SMALL = WIDTH / 4
 /**
- * The number of characters at the beginning of a key from which its rank is computed. The rank is a
- * number that makes comparisons of keys faster. With more characters, it could exceed the largest
- * safe integer.
+ * The number of leading characters of a key that are packed into its rank, a number for fast
+ * comparisons. With more characters, the rank could exceed the largest safe integer.
  */
 const RANK_CHARACTERS = 10
 const CLASSES = 39
 
 /**
- * Returns the key for a text. Keys have the same order as their texts, but can be compared faster.
- * Each key contains a rank, a number that is computed from the first ten characters of the text.
- * The texts themselves are compared only if the ranks are equal, which is rare for ids. In the
- * rank, each lower-case letter and digit has its own value. All other characters share a few
- * values, and the rank ignores everything after such a character.
+ * Returns a key that sorts like `text` but compares faster. The first ten characters are packed
+ * into a number, the rank. The texts are compared only if the ranks are equal, which is rare for
+ * ids. Each digit and lower-case letter has its own code in the rank. All other characters share a
+ * few codes, and the rank ignores everything after such a character.
  */
 export function orderedKey(text: string): Key {
   let rank = 0
@@ -87,18 +83,16 @@ export function orderedKey(text: string): Key {
 }
 
 /**
- * The first characters of a key are converted to numbers, so that keys can be compared quickly. Ids
- * contain only digits and lower-case letters, which have a number each. All characters between the
- * digits and these letters share the number BETWEEN, and all characters after the letters share
- * ABOVE.
+ * Codes for packing the first characters of a key into a number that compares quickly. Digits and
+ * lower-case letters, of which ids consist, each have their own code. All ASCII characters between
+ * these two ranges share BETWEEN, and all characters after `z` share ABOVE.
  */
 const BETWEEN = 11
 const ABOVE = 38
 
 /**
- * Returns the number that represents a character in a key's rank. The rank is a number that is
- * computed from the first characters of a key and makes comparisons faster. The end of the string,
- * and all characters that precede the digits in ASCII, are represented by 0.
+ * Returns a character's code in the rank, the number into which a key's first characters are
+ * packed. The code is 0 for the end of the string and for all characters before `0` in ASCII.
  */
 function classOf(code: number): number {
   if (code < 0x30) return 0
@@ -108,9 +102,8 @@ function classOf(code: number): number {
 }
 
 /**
- * Returns a key for trees whose order is not important. Its rank, the number by which keys are
- * compared first, is a hash of the string. So strings with the same prefix usually have different
- * ranks.
+ * Returns a key for trees whose order does not matter. Keys are compared by a hash of the string
+ * first, so comparisons stay fast even if many strings share a prefix.
  */
 export function hashedKey(text: string): Key {
   let hash = 0x811c9dc5
@@ -164,8 +157,8 @@ export type LeafPosition<V> = {
 }
 
 /**
- * Returns the position of an existing key. If necessary, the nodes on the path to it are copied
- * first, so that the value can be replaced.
+ * Returns the position of an existing key, at which its value may be replaced in place. Nodes on
+ * the path that are shared with older versions of the tree are copied first.
  */
 export function ownPosition<V>(from: Node<V>, key: Key, edit: Edit): LeafPosition<V> {
   const root = owned(from, edit)
@@ -298,9 +291,8 @@ function childAt<V>(children: readonly Node<V>[], position: number): Node<V> {
 }
 
 /**
- * Returns a node whose values and children can be changed. This is the same node if it was created
- * in this series of changes, and otherwise a copy. Before the keys are changed, `ownKeys` must be
- * called.
+ * Copy-on-write: returns the node itself if `edit` owns it, and otherwise a copy. The values and
+ * children of the result may be changed in place. Its keys may be changed only after `ownKeys`.
  */
 function owned<V>(node: Node<V>, edit: Edit): Node<V> {
   if (node.edit === edit) return node
@@ -312,8 +304,8 @@ function owned<V>(node: Node<V>, edit: Edit): Node<V> {
 }
 
 /**
- * Inserts a key into a node of the tree, which the current series of changes may modify. If the
- * tree node shares its lists of keys with another one, the lists are copied first.
+ * Inserts a key into a tree node that the current edit owns. If the node's key arrays are still
+ * shared with another node, they are copied first.
  */
 function insertOwnKey<V>(node: Node<V>, position: number, { rank, text }: Key): void {
   if (node.keysEdit === node.edit) {
@@ -321,16 +313,16 @@ function insertOwnKey<V>(node: Node<V>, position: number, { rank, text }: Key): 
     insertAt(node.texts, position, text)
     return
   }
-  // `toSpliced` copies the list and inserts the key in one step. Two separate steps would reserve
-  // memory twice, and a part of it would remain unused.
+  // `toSpliced` copies and inserts in one step. Copying first and inserting afterwards would
+  // allocate twice and leave unused capacity.
   node.keysEdit = node.edit
   node.ranks = node.ranks.toSpliced(position, 0, rank)
   node.texts = node.texts.toSpliced(position, 0, text)
 }
 
 /**
- * Copies the keys of the node if it still shares them with an older version of the tree. The node
- * itself must have been created or copied in the current series of changes.
+ * Copies the node's key arrays if they are still shared with an older version of the tree. The
+ * current edit must already own the node itself.
  */
 function ownKeys<V>(node: Node<V>): void {
   if (node.keysEdit === node.edit) return
@@ -340,9 +332,9 @@ function ownKeys<V>(node: Node<V>): void {
 }
 
 /**
- * Returns the child at this position as a node that may be changed. Unless the child was created in
- * the current series of changes, it is replaced with a copy in `parent`. `parent` itself must
- * already be a node that may be changed.
+ * Copy-on-write: returns the child at this position, ready to be changed in place. A child that is
+ * shared with an older version is first replaced with a copy. The current edit must already own
+ * `parent`.
  */
 function ownedChild<V>(parent: Node<V>, children: Node<V>[], position: number): Node<V> {
   const child = owned(childAt(children, position), parent.edit)
@@ -351,14 +343,14 @@ function ownedChild<V>(parent: Node<V>, children: Node<V>[], position: number): 
 }
 
 /**
- * Splits a full child into two, so that `key` can be added. The parent is changed directly, so it
- * must have been created or copied in the current series of changes.
+ * Splits a full child in two, so that `key` can be added. The parent is changed in place, so it
+ * must not be shared with an older version of the tree.
  */
 function splitChild<V>(parent: Node<V>, position: number, key: Key): void {
   const children = childrenOf(parent)
   const child = childAt(children, position)
-  // Keys often arrive in ascending order, for example from a snapshot. If a full tree node were
-  // always split in the middle, its left half would then get no more keys and remain half empty.
+  // Detect keys that arrive in ascending order, as they do from a snapshot. For them, a split in
+  // the middle would leave every left node half empty forever.
   const ascends = position === children.length - 1 && isBelow(child, WIDTH - 1, key)
   splitAt(parent, position, ascends ? WIDTH - 2 : WIDTH / 2)
 }

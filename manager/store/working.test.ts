@@ -60,9 +60,8 @@ test('a working view is the applied state with what is pending, whatever commits
     proposals.push(working.takeChanges())
     for (const changes of proposals) applyTo(store, changes)
 
-    // The leader prepares its changes in a working view. All of these changes were applied to the
-    // store above, so the working view and the store's view must contain the same objects with the
-    // same versions.
+    // The store has now applied all changes that were prepared in the working view. So both must
+    // contain the same objects with the same versions.
     expect(modelOf(working.view)).toEqual(modelOf(store.view()))
   })
   fc.assert(property, { numRuns: 150 })

@@ -36,10 +36,7 @@ export class Working {
    * reverted.
    */
   #open: { readonly table: TableName; readonly id: string }[] = []
-  /**
-   * The number of changes in this view that `takeChanges` has already passed on, so that they can
-   * be proposed.
-   */
+  /** The number of changes that `takeChanges` has handed out so far for proposing to Raft. */
   #takenCount = 0
   #isDropped = false
 

@@ -98,7 +98,10 @@ function newMember(raftId = 7): Member {
   return member
 }
 
-/** Returns `same` if the log opens with the contents `whole`, and `refused` if it does not open. */
+/**
+ * Tries to open the damaged log. Returns `same` if it still has its original contents (`whole`),
+ * and `refused` if opening fails.
+ */
 function verdict(member: Member, whole: Found): string {
   try {
     expect(member.look()).toEqual(whole)

@@ -1,13 +1,13 @@
 /**
- * The mark is a small file that stores which record of the log was safely on disk last. If the log
- * ends before this record, acknowledged data has been lost. Either the newest files are missing, or
- * the log's directory was replaced with an older copy. The directory itself cannot show this, so
- * the mark is outside of it.
+ * The mark is a small file that names the last log record known to be durable. If the log ends
+ * before this record, acknowledged data has been lost: either the newest files are missing, or the
+ * log's directory was replaced with an older copy. Nothing inside the directory could reveal this,
+ * so the mark is stored outside of it.
  *
- * The mark is updated after each sync of the log, but it is synced itself only with each new
- * segment. So after a crash, it can name an older record than the last one, but never a newer one.
- * The mark is not encrypted, because it protects only against accidents and not against attackers.
- * docs/log.md describes the format.
+ * The mark is updated after each sync of the log, but is itself synced only when a new segment
+ * starts. So after a crash, it may lag behind the log, but is never ahead of it. The mark is not
+ * encrypted, because it protects only against accidents and not against attackers. docs/log.md
+ * describes the format.
  */
 import { crc32c } from '../../lib/crc32c.ts'
 import { type Disk, isDiskError } from '../../lib/disk.ts'

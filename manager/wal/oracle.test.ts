@@ -297,8 +297,8 @@ class OracleRun {
   }
 
   /**
-   * Runs `act`, which writes `state` to the log. Adds this state to those that the log may have
-   * after a crash. If the disk was full, the state is not added, because nothing was written.
+   * Runs `act`, which writes `state` to the log, and records `state` as a legal outcome of a crash.
+   * If the disk is full, nothing is written and nothing is recorded.
    */
   #attempt(state: State, isDeferred: boolean, act: () => void): void {
     const before = this.#model.candidates
@@ -309,16 +309,16 @@ class OracleRun {
       if (isDiskError(error, 'enospc')) this.#model.candidates = before
       throw error
     }
-    // Before the log writes new data to the disk, it syncs all earlier data. So after a crash, it
-    // contains the state before or after this write. If the write was postponed, the log may also
-    // contain an earlier state.
+    // The log syncs all earlier data before each write. So a crash can only leave the state just
+    // before or just after this write. A deferred write syncs nothing, so older states remain
+    // possible.
     if (!isDeferred) this.#model.candidates = this.#model.candidates.slice(-2)
   }
 }
 
 /**
- * Returns whether the log was restored to the expected state. The restored commit index may be
- * lower, because the log may write a new commit index later than the other data.
+ * Returns whether the log was recovered in the expected state. The recovered commit index may be
+ * lower, because the log may defer writing it.
  */
 function isSame(state: State, found: State): boolean {
   const { commit } = found.hardState

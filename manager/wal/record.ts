@@ -45,8 +45,8 @@ export type SealedRecord = {
   readonly sequence: number
   readonly sealed: Uint8Array
   /**
-   * The part of the header that is authenticated together with the encrypted contents. Decryption
-   * fails if somebody has tampered with this part.
+   * The associated data: the part of the header that is not encrypted but is authenticated with the
+   * body. Decryption fails if it has been tampered with.
    */
   readonly associated: Uint8Array
   /** The offset of the end of the record, including its padding. */

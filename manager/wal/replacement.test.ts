@@ -66,8 +66,8 @@ class World {
 }
 
 /**
- * Creates a log with nine entries in three segment files. According to the log, the last entries
- * are not committed.
+ * Creates a log with nine entries in three segment files. The stored commit index does not cover
+ * the last entries.
  */
 function world(seed: number): World {
   const made = new World(seed)
