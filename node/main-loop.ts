@@ -1,17 +1,16 @@
 /**
- * MainLoop is the only timer of the main thread. It calls all state machines regularly, in rounds.
- * Each round reads the clock once and passes the time to the state machines. Then it lets the code
- * around them (their shells) carry out what they have requested. New input starts an additional
- * round. In each round, the loop also increments a counter, by which the consensus thread can
- * detect that the main thread is blocked.
+ * MainLoop is the only timer of the main thread. It drives all state machines in periodic rounds,
+ * and new input triggers an extra round. Each round reads the clock once, passes the time to the
+ * state machines, and has their I/O code carry out the actions that they return. Each round also
+ * increments a counter, which the consensus thread watches to detect a blocked main thread.
  */
 import type { Clock } from '../lib/clock.ts'
 import type { Log } from '../lib/log.ts'
 
 export const ROUND_MS = 50
 /**
- * The maximum time for which the main loop works without a break, in milliseconds. In the breaks,
- * Node.js can handle other events of the thread.
+ * The time slice of the main loop, in milliseconds. After working this long, it yields to Node.js's
+ * event loop.
  */
 const SLICE_MS = 10
 

@@ -1,8 +1,8 @@
 /**
- * The daemon of a node. It reads the settings, opens the runtime for containers and runs the node
- * until it is stopped. After a SIGTERM it hands over its leadership and tells the cluster when it
- * will return, while containers keep running. If an assertion fails, the process logs the reason
- * and ends. systemd or another supervisor then starts it again.
+ * The daemon of a node. It reads the settings, opens the container runtime and runs the node until
+ * it is stopped. On SIGTERM it transfers Raft leadership and tells the cluster when it expects to
+ * be back. Containers keep running. If an assertion fails, the process logs the reason and exits,
+ * and systemd or another supervisor restarts it.
  */
 
 import { mkdirSync } from 'node:fs'
@@ -58,8 +58,8 @@ async function main(config: Config, log: Log): Promise<void> {
   })
   loop.start()
   const { runtime, networks, keeper, logShipping, clean } = await openRuntime(config, log)
-  // Checks the resources that the settings reserve for other programs. If they are invalid, the
-  // daemon ends here. Without this check, every later description of the node would fail.
+  // Validates the configured resource reservations for other programs at startup. Invalid values
+  // would otherwise make every later report of the node's resources fail.
   offered((await runtime.describe()).resources, config)
   const standalone = await openStandalone({ runtime, config, log })
   const describe = async (identity: Identity) => {
@@ -100,13 +100,14 @@ async function main(config: Config, log: Log): Promise<void> {
   })
   for (const address of config.api) await api.listen(listenerOf(address, config, issuer))
   const socket = findApiSocket(config)
-  // Containers that mount Docker's socket get another socket instead, which belongs to the keeper,
-  // the daemon's helper process. This call gives it the same owner and mode as the API's socket,
-  // which must therefore already exist.
+  // Containers that mount Docker's socket get a relay socket of the keeper, the daemon's helper
+  // process. The relay copies the owner and mode of the API socket, so the API must already be
+  // listening.
   if (socket !== undefined && runtime.name === 'containerd') await keeper.relayApi(socket)
   if (config.metrics !== undefined) listenMetrics(config.metrics, backend, log)
   let refreshed = Promise.resolve()
-  // Descriptions are sent one after another, so that an older one never replaces a newer one.
+  // Updates of the node's description are sent one at a time, so that an older one never overwrites
+  // a newer one.
   const refresh = (): Promise<void> => {
     refreshed = refreshed
       .then(async () => {
@@ -156,8 +157,8 @@ function watchDisk(folder: string, onChange: () => void): void {
         if (isFull !== wasFull) onChange()
         wasFull = isFull
       },
-      // If the free space of the folder cannot be determined, this error is ignored here. The code
-      // that uses the folder will report the problem.
+      // A failed check of the free disk space is ignored. The code that writes to the folder will
+      // report the problem.
       () => undefined,
     )
   }, DISK_LOOK_MS)

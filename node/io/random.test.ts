@@ -1,6 +1,4 @@
-/**
- * Tests the random numbers that come from the kernel.
- */
+/** Tests the random number source that reads from the kernel. */
 import { expect, test } from 'vitest'
 import { systemRandom } from './random.ts'
 

@@ -7,8 +7,8 @@ import { randomBytes, randomFillSync, randomInt } from 'node:crypto'
 import type { Random } from '../../lib/random.ts'
 
 /**
- * The number of random bytes that are requested from the kernel at once. Each request is slow, so
- * one request serves many ids. Keys never use bytes from this pool.
+ * The size of the pool of random bytes. A request to the kernel is slow, so the pool is filled in
+ * one request and then serves many ids. Cryptographic keys never come from this pool.
  */
 const POOL_BYTES = 4_096
 const POOLED_MAX = 20

@@ -1,6 +1,6 @@
 /**
- * Tests how whole files are written: their contents and mode, their replacement, and leftovers of a
- * crash.
+ * Tests atomic file writes: the contents and mode of the file, replacing an existing file, and
+ * temporary files that a crash has left behind.
  */
 import {
   existsSync,

@@ -1,6 +1,6 @@
 /**
- * Tests how certificates are created and read: names, lifetime, issuer, and their use in TLS. One
- * library creates them and Node.js reads them, so each checks the other.
+ * Tests how certificates are created and parsed: names, lifetime, issuer, and their use in TLS.
+ * @peculiar/x509 creates them and Node.js parses them, so the two implementations check each other.
  */
 import { createPublicKey, X509Certificate } from 'node:crypto'
 import { connect, createServer } from 'node:tls'
@@ -97,7 +97,7 @@ describe('refusals', () => {
 
   test('sign() refuses a request that another key signed', async () => {
     const der = Buffer.from(request.csrPem.replaceAll(/-----[^-]+-----|\s/g, ''), 'base64')
-    // Changes a byte of the signature, which stands at the end of the certificate.
+    // Corrupts the certificate's signature, which is at the end of the DER encoding.
     der[der.length - 4] = (der[der.length - 4] ?? 0) ^ 1
     const forged = `-----BEGIN CERTIFICATE REQUEST-----\n${der.toString('base64')}\n-----END CERTIFICATE REQUEST-----\n`
 

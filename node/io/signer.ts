@@ -23,7 +23,7 @@ import { isKeyOf, namesOf, splitCertificates, unitOf } from './certificate.ts'
 
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' }
 const ROOT_LIFE_MS = 20 * 365 * 24 * 3_600_000
-/** A root certificate that a user supplies must be valid for at least this time. */
+/** The minimum validity period of a root certificate that a user supplies. */
 const ROOT_LIFE_MIN_MS = 365 * 24 * 3_600_000
 const RSA_BITS_MIN = 2_048
 const CURVES: ReadonlySet<string> = new Set(['prime256v1', 'secp384r1', 'secp521r1'])
@@ -77,8 +77,8 @@ async function readRoot(
     )
   if (keyPem.includes('ENCRYPTED'))
     throw refusal('the key needs a passphrase: give it without one (openssl pkey -in KEY)')
-  // A root certificate without a private key is allowed, because an external CA can sign
-  // certificates with it.
+  // A root certificate may come without its private key, because an external CA may hold the key
+  // and do the signing.
   if (keyPem !== '' && !isKeyOf(keyPem, pem))
     throw refusal('the key does not belong to the certificate')
   if (root.validFromDate.getTime() > nowMs || root.validToDate.getTime() < nowMs + ROOT_LIFE_MIN_MS)
@@ -92,8 +92,8 @@ async function readRoot(
 }
 
 /**
- * Whether the certificate names itself as its issuer. OpenSSL accepts only such certificates as
- * roots.
+ * Whether the certificate's authority key identifier equals its own subject key identifier, or one
+ * of them is missing. Otherwise OpenSSL does not accept the certificate as a root.
  */
 function isOwnIssuer(root: x509.X509Certificate): boolean {
   const named = root.getExtension(x509.AuthorityKeyIdentifierExtension)?.keyId
@@ -102,9 +102,9 @@ function isOwnIssuer(root: x509.X509Certificate): boolean {
 }
 
 /**
- * Returns the root certificate with a new signature and without an issuer identifier. This is
- * needed for certificates from `openssl req -x509 -addext subjectKeyIdentifier=…`, because their
- * issuer identifier does not match the root.
+ * Signs a root certificate again, without its authority key identifier. In certificates from
+ * `openssl req -x509 -addext subjectKeyIdentifier=…`, that identifier differs from the subject key
+ * identifier, so OpenSSL would not accept them as roots.
  */
 async function signAnew({ certificatePem, keyPem }: KeyAndCertificate): Promise<KeyAndCertificate> {
   if (keyPem === '')
@@ -128,8 +128,8 @@ function toPkcs8(keyPem: string): string {
 }
 
 /**
- * Checks that the key is strong enough. The rule is Docker Swarm's: RSA with at least 2,048 bits,
- * or an elliptic curve of NIST.
+ * Checks that a key is strong enough by Docker Swarm's rule: RSA with at least 2,048 bits, or a
+ * NIST elliptic curve.
  */
 function checkStrength({ asymmetricKeyType, asymmetricKeyDetails }: KeyObject): void {
   const isStrongRsa =
@@ -240,9 +240,9 @@ async function issue(
 }
 
 /**
- * Returns the identifier of the issuer's key, which is written into each signed certificate (RFC
- * 5280, 4.2.1.2). OpenSSL accepts the issuer only if its own certificate has the same identifier.
- * If the issuer's certificate has none, the SHA-1 hash of its key is used, as is usual.
+ * Returns the CA's key identifier, which goes into each certificate that the CA signs (RFC 5280,
+ * 4.2.1.2). OpenSSL requires it to match the subject key identifier in the CA's certificate. If
+ * that certificate has none, the result is the usual SHA-1 hash of the CA's key.
  */
 async function keyIdOf(authority: x509.X509Certificate): Promise<string> {
   const own = authority.getExtension(x509.SubjectKeyIdentifierExtension)

@@ -1,7 +1,7 @@
 /**
  * StateFile stores the agent's state in one encrypted file. Each save replaces the whole file. The
- * simulated agents of the benchmarks have no such file, because they stand for other machines with
- * disks of their own (`bench/load/agents.ts`).
+ * simulated agents of the benchmarks (`bench/load/agents.ts`) do not use it, because real agents
+ * would write to their own disks and not to the measured one.
  */
 import { existsSync, mkdirSync, readFileSync, renameSync } from 'node:fs'
 import { dirname } from 'node:path'

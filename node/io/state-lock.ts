@@ -20,9 +20,9 @@ export async function holdStateDirectory(directory: string): Promise<void> {
     server.once('error', reject)
     server.listen(path, resolve)
   })
-  // The state directory is locked as long as this socket is open. The socket reports an error if it
-  // cannot accept a connection because this process has too many open files. This does not affect
-  // the lock, so the error is ignored.
+  // The listening socket is the lock on the state directory. It reports an error when it cannot
+  // accept a connection because the process has too many open files. The lock is still held, so the
+  // error is ignored.
   server.on('error', () => undefined)
   server.unref()
 }

@@ -1,8 +1,7 @@
 /**
- * StateSeal encrypts the agent's state on disk. The key is in a separate file of mode 0600. This
- * protects copies of the folder `agent/`, but not the disk as a whole. It uses AES-256-GCM with
- * random nonces. A key encrypts a few thousand states in its life, which is far below the limit for
- * random nonces.
+ * StateSeal encrypts the agent's state on disk, using AES-256-GCM with random nonces. The key is in
+ * a separate file of mode 0600, so a copy of the folder `agent/` is protected, but a stolen disk is
+ * not. A key encrypts only a few thousand states, far below the safe limit for random nonces.
  */
 import { randomBytes } from 'node:crypto'
 import { NONCE_BYTES, newSealKey, open, seal } from '../../lib/crypto.ts'

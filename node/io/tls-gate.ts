@@ -1,9 +1,9 @@
 /**
- * TlsGate protects a TLS server from too many connections. It listens on the TCP port, waits until
- * a client has sent a complete ClientHello (the first message of TLS), and passes the connection to
- * the TLS server when its turn has come. A silent client therefore costs only a socket for five
- * seconds. Connections whose TLS handshake fails or takes too long are closed. `arrivals.ts`
- * decides which connection is next, and which ones are closed when there are too many.
+ * TlsGate protects a TLS server from too many connections. It listens on the TCP port, waits for a
+ * client's complete ClientHello, and then queues the connection for the TLS server. A client that
+ * sends nothing only occupies a socket for five seconds. Connections whose TLS handshake fails or
+ * times out are closed. `arrivals.ts` decides which connection is served next, and which ones are
+ * dropped under overload.
  */
 import { createServer, type Server as NetServer, type Socket } from 'node:net'
 import type { TLSSocket, Server as TlsServer } from 'node:tls'
@@ -33,13 +33,13 @@ const HTTP_ANSWER =
 export type TlsGateOptions = {
   readonly server: TlsServer
   /**
-   * The server names that members of the cluster ask for in their ClientHello. Connections with
-   * such a name are preferred. If undefined, no connection is preferred.
+   * The TLS server names (SNI) that members of the cluster send. Connections with one of these
+   * names have priority. If undefined, all connections have the same priority.
    */
   readonly names: readonly string[] | undefined
   /**
-   * The time in milliseconds after which a slow TLS handshake no longer keeps the next connection
-   * waiting. The slow handshake may still finish (see `arrivals.ts`).
+   * How long a TLS handshake may delay the next queued connection, in milliseconds. After this time
+   * the next handshake starts, and the slow one may still finish (see `arrivals.ts`).
    */
   readonly turnMs: number
   readonly log: Log
@@ -52,9 +52,8 @@ export class TlsGate {
   readonly #listener: NetServer
   readonly #arrivals: Arrivals<Socket>
   /**
-   * The connections that are waiting or doing their handshake, by the client's address and port.
-   * The TLS server reports each connection with a new socket object, which has the same address and
-   * port.
+   * The connections that are queued or in their TLS handshake, keyed by the client's address and
+   * port. The socket cannot be the key, because the TLS server wraps it in a new object.
    */
   readonly #byEnd: Map<string, Waiting> = new Map()
   /**
@@ -64,8 +63,8 @@ export class TlsGate {
   readonly #hearings: WeakMap<Socket, () => void> = new WeakMap()
   #sweepTimer: NodeJS.Timeout | undefined
   /**
-   * The number of connections that were closed because there were too many without a finished
-   * handshake, by the client's address. It is reset after each log message.
+   * For each client address, the number of connections that were dropped because too many TLS
+   * handshakes were pending. The counts are reset each time they are logged.
    */
   #dropped: Map<string, number> = new Map()
   #reportedMs: number = Number.NEGATIVE_INFINITY
@@ -182,10 +181,9 @@ export class TlsGate {
 }
 
 /**
- * Waits for the first TLS message of a client, the ClientHello, and then calls `onHello`. It
- * continues to read afterwards, because only a reader notices that the client has closed the
- * connection. The returned function stops reading, and puts all bytes back into the socket for the
- * TLS handshake.
+ * Waits for a client's TLS ClientHello and then calls `onHello`. It keeps reading the socket
+ * afterwards, to notice if the client disconnects. The returned function stops reading, and pushes
+ * all bytes back into the socket for the TLS handshake.
  */
 function hear(socket: Socket, onHello: (hello: Buffer) => void): () => void {
   let heard: Buffer = Buffer.alloc(0)
@@ -217,8 +215,8 @@ function hear(socket: Socket, onHello: (hello: Buffer) => void): () => void {
 }
 
 /**
- * Returns whether the bytes are a complete ClientHello, the first message of a TLS client. Bytes of
- * other protocols and messages that are too long are refused.
+ * Classifies the first bytes from a client as a partial or a whole TLS ClientHello. Other protocols
+ * and oversized messages are classified as refused.
  */
 function judgeHello(heard: Buffer): 'partial' | 'whole' | 'refused' {
   if (heard[0] !== HANDSHAKE_RECORD) return 'refused'

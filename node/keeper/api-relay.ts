@@ -1,8 +1,9 @@
 /**
- * Connects containers that mount Docker's socket to the daemon's API. A restarted daemon creates a
- * new socket file, but a container that has mounted the old file keeps it. Therefore containers
- * mount a socket of the keeper instead. The keeper forwards each connection to the daemon's current
- * socket. While no daemon runs, new connections wait for the next daemon.
+ * Relays the daemon's API to containers that mount Docker's socket. A restarted daemon creates a
+ * new socket file, but a container's bind mount would still point to the old one. Containers
+ * therefore mount a socket of the keeper, which outlives the daemon. The keeper forwards each
+ * connection to the daemon's current socket. While no daemon runs, new connections wait for the
+ * next daemon.
  */
 import {
   chmodSync,
@@ -31,8 +32,8 @@ export class ApiRelay {
   #target = ''
 
   /**
-   * `path` is the socket that containers mount. A file next to it stores the path of the daemon's
-   * socket for the next keeper.
+   * `path` is the relay socket that containers mount. The path of the daemon's socket is saved in a
+   * file next to it, so that a restarted keeper can resume forwarding.
    */
   constructor(path: string, log: Log) {
     this.#path = path
@@ -97,8 +98,8 @@ export class ApiRelay {
       [daemon, client],
     ] as const) {
       from.pipe(to)
-      // When one side closes its connection, the other connection is closed only after all
-      // remaining data was sent on it.
+      // When the client or the daemon disconnects, the relay flushes its buffered data to the
+      // remaining peer and then closes that connection too.
       from.once('close', () => to.destroySoon())
     }
   }

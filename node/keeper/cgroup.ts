@@ -1,15 +1,14 @@
 /**
- * Moves the keeper and containerd out of the daemon's control group (cgroup), so that they survive
- * if that group is killed. On hosts with systemd, its units already define separate groups
- * (`tsswarm-keeper.service`), and this file does nothing.
+ * Moves the keeper and containerd out of the daemon's cgroup, so that they survive if that cgroup
+ * is killed. On hosts with systemd this file does nothing, because `tsswarm-keeper.service` already
+ * has its own cgroup.
  */
 import { existsSync, mkdirSync, rmdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 
 const MOUNT = '/sys/fs/cgroup'
 /**
- * The hierarchies of cgroups version 1 that the system uses to count or kill the processes of a
- * group.
+ * The cgroup v1 hierarchies through which the system accounts for or kills a group of processes.
  */
 const HIERARCHIES = ['memory', 'pids', 'freezer', 'systemd']
 
@@ -17,7 +16,7 @@ export function hasSystemd(): boolean {
   return existsSync('/run/systemd/system')
 }
 
-/** Whether the host uses only version 2 of cgroups, which has a single hierarchy. */
+/** Whether the host uses only cgroup v2, the unified hierarchy. */
 export function isUnified(): boolean {
   return existsSync(join(MOUNT, 'cgroup.controllers'))
 }

@@ -1,8 +1,8 @@
 /**
- * Runs commands on the host (`ip`, `nft`, `conntrack`, …) for the daemon. The daemon itself has so
- * much memory that it starts processes slowly. At most 16 commands run at the same time. Commands
- * with the same key run one after another, in the order of their arrival. The length of the output
- * and the number of waiting commands are limited. A command that exceeds a limit fails.
+ * Runs commands on the host (`ip`, `nft`, `conntrack`, …) on behalf of the daemon, whose large
+ * memory makes forking slow. At most 16 commands run at the same time. Commands with the same `key`
+ * run one after another, in the order of their arrival. A command fails if its output is too long,
+ * or if too many commands are queued.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { CommandRequest, CommandResult } from './protocol.ts'
@@ -20,7 +20,10 @@ type Waiting = {
 export class CommandRunner {
   readonly #waiting: Waiting[] = []
   readonly #busyKeys: Set<string> = new Set()
-  /** Shells that currently run no command. A new shell is started only if none is idle. */
+  /**
+   * The pool of idle `sh` processes for running commands. A new one is started only if the pool is
+   * empty.
+   */
   readonly #idle: Shell[] = []
 
   /**

@@ -1,10 +1,8 @@
 /**
- * Manages the containerd that belongs to this node alone. If it is already running, this class uses
- * it, and otherwise starts it. It restarts containerd after a crash. containerd survives the end of
- * the keeper, and containers survive the end of containerd. A second containerd with the same
- * folder would hang silently, because the first one has locked the database. Therefore, if a
- * containerd runs but does not answer yet, the keeper waits for it. An external containerd that the
- * user manages is never touched.
+ * Supervises the node's private containerd: starts it unless it is already running, and restarts it
+ * after a crash. containerd outlives the keeper, and containers outlive containerd. If containerd
+ * runs but does not answer yet, the keeper waits for it, because a second instance would hang
+ * silently on the locked database. An external containerd that the user manages is never touched.
  */
 import { spawn } from 'node:child_process'
 import {
@@ -40,8 +38,8 @@ export class Containerd {
   readonly #paths: HostPaths
   readonly #log: Log
   /**
-   * An open connection to containerd. When the connection ends, the keeper knows that containerd
-   * may have crashed. Undefined until containerd has answered.
+   * A connection that the keeper holds open to detect a crash of containerd. Undefined until
+   * containerd has answered.
    */
   #watch: Socket | undefined
   #starting: Promise<void> | undefined
@@ -93,7 +91,7 @@ export class Containerd {
     this.#watch?.destroy()
   }
 
-  /** Ends containerd. The caller must have removed all containers before. */
+  /** Stops containerd. The caller must remove all containers first. */
   async stop(): Promise<void> {
     this.end()
     const identity = this.#readIdentity()
@@ -112,8 +110,8 @@ export class Containerd {
     while (socket === undefined && performance.now() < deadline) {
       await rest()
       socket = await tryConnect(this.#paths.containerdSocket)
-      // If containerd crashed during its start, the keeper does not wait for an answer any longer.
-      // containerd's log contains the reason for the crash.
+      // Stops waiting for containerd's socket if containerd has crashed during startup. The reason
+      // for the crash is in containerd's log.
       const identity = this.#readIdentity()
       if (socket === undefined && (identity === undefined || !isAlive(identity))) break
     }
@@ -122,9 +120,8 @@ export class Containerd {
   }
 
   /**
-   * Waits for the end of this connection to containerd. containerd closes idle connections, so the
-   * end may be harmless, and then a new connection succeeds. Otherwise containerd has crashed and
-   * is started again.
+   * Detects a crash of containerd by watching a connection to it. containerd also closes idle
+   * connections, so the keeper first tries to reconnect. If that fails, it restarts containerd.
    */
   #watchOver(socket: Socket): void {
     this.#watch = socket

@@ -1,20 +1,17 @@
 /**
- * Forwards UDP datagrams of a published port to a task. It handles only the datagrams that the
- * kernel's rules do not redirect: those to 127.0.0.1, to ::1 and over IPv6. The keeper opens a
- * separate socket towards the task for each client, so that it can send the answers to the right
- * client. A client is forgotten after the same idle time as in the kernel's connection tracking.
+ * A userland proxy that forwards UDP datagrams from a published port to a task. It handles only the
+ * datagrams that the kernel's NAT rules do not redirect: those to 127.0.0.1, to ::1 and over IPv6.
+ * It opens one socket to the task per client, so that replies reach the right client. Idle clients
+ * expire after the same timeout as in the kernel's connection tracking.
  */
 import { createSocket, type Socket } from 'node:dgram'
 
 /**
- * The maximum number of clients of a port at the same time. Datagrams of further clients are
- * dropped.
+ * The maximum number of concurrent clients of a published UDP port. Datagrams from further clients
+ * are dropped.
  */
 const CALLERS_MAX = 1_024
-/**
- * The time after which an idle client is forgotten. The kernel's setting
- * nf_conntrack_udp_timeout_stream has the same value.
- */
+/** The idle timeout of a UDP client. It matches the kernel's nf_conntrack_udp_timeout_stream. */
 const IDLE_MS = 120_000
 
 type Target = { readonly host: string; readonly port: number }
@@ -40,7 +37,7 @@ export function passDatagrams(
   const remember = (key: string, target: Target, answer: (message: Buffer) => void): Caller => {
     const socket = createSocket('udp4')
     const caller = { socket, target, timer: setTimeout(() => forget(key), IDLE_MS) }
-    // Errors are ignored, because clients of UDP must expect lost datagrams.
+    // Socket errors are ignored, because UDP clients must cope with lost datagrams anyway.
     socket.on('error', ignore)
     socket.on('message', (message, from) => {
       if (from.port !== caller.target.port || from.address !== caller.target.host) return

@@ -11,9 +11,8 @@ import { passDatagrams } from './datagram-proxy.ts'
 import type { HostPort } from './protocol.ts'
 
 /**
- * A published port can be open on several addresses of the host. This is the maximum number of
- * connections that are forwarded at the same time on each of these addresses. Further connections
- * are closed immediately.
+ * The maximum number of concurrent forwarded connections of a published port, per listening
+ * address. Further connections are closed immediately.
  */
 const CONNECTIONS_MAX = 1_024
 /**
@@ -27,10 +26,7 @@ type Listener = { readonly publishedPort: number; readonly close: () => void }
 export class HeldPort {
   #port: HostPort
   #backends: readonly string[] = []
-  /**
-   * The number of connections that were forwarded so far. It determines the next backend, because
-   * backends are used in turn.
-   */
+  /** Counts the forwarded connections, to pick backends in round-robin order. */
   #count = 0
   readonly #listeners: Map<string, Listener> = new Map()
 
@@ -54,8 +50,8 @@ export class HeldPort {
    */
   async set(port: HostPort, backends: readonly string[]): Promise<void> {
     const addresses = port.protocol === 'sctp' ? [] : (port.openOn ?? [EVERYWHERE])
-    // A socket for all addresses conflicts with sockets for single addresses, even if both belong
-    // to this port. The old sockets must therefore be closed first.
+    // A wildcard socket and a socket on a single address cannot bind the same port. When the port
+    // switches between the two, the old sockets must be closed first.
     if (addresses.includes(EVERYWHERE) !== this.#listeners.has(EVERYWHERE)) this.close()
     const added = new Map<string, Listener>()
     let publishedPort = port.publishedPort || this.#port.publishedPort
@@ -93,10 +89,9 @@ export class HeldPort {
   }
 
   /**
-   * Returns the address of the task to which a client's datagram is forwarded. This is the task
-   * that got the client's previous datagram, if that task still exists. Otherwise, the tasks take
-   * turns. Returns undefined if the task must see the client's own address, because forwarding
-   * would hide this address.
+   * Picks the task to which a client's UDP datagram is forwarded. A client sticks to its previous
+   * task while that task exists. Otherwise tasks are picked round-robin. Returns undefined if the
+   * task must see the client's source address, which the proxy would hide.
    */
   #chooseFor(
     known: string | undefined,
@@ -114,9 +109,9 @@ export class HeldPort {
    */
   #passOn(socket: Socket): Socket | undefined {
     const { preserveSource, targetPort } = this.#port
-    // With `preserveSource`, the task must see the client's own address, which forwarding would
-    // hide. Then only connections from this host itself are forwarded. They can be recognised
-    // because both ends have the same address.
+    // With `preserveSource`, the task must see the client's source address, which the proxy would
+    // hide. So only connections from this host are proxied. Their local and remote addresses are
+    // equal.
     if (preserveSource && socket.remoteAddress !== socket.localAddress) return undefined
     const host = this.#backends[this.#count++ % this.#backends.length]
     if (host === undefined) return undefined
@@ -145,8 +140,8 @@ async function openTcp(
 }
 
 /**
- * Copies data between the two sockets in both directions. If one end stops sending, this is passed on
- * to the other end. An error on one socket closes both.
+ * Pipes two sockets into each other. A half-close is passed on, and an error on one socket closes
+ * both.
  */
 function joinSockets(left: Socket, right: Socket, sockets: Set<Socket>): void {
   for (const [socket, other] of [
@@ -165,8 +160,8 @@ function joinSockets(left: Socket, right: Socket, sockets: Set<Socket>): void {
 }
 
 /**
- * Starts to listen and returns the port number. If the kernel does not support IPv6, "all
- * addresses" means all IPv4 addresses.
+ * Starts to listen and returns the port number. If the kernel has no IPv6, the wildcard address
+ * `::` falls back to 0.0.0.0.
  */
 async function listenOn(server: Server, port: HostPort, address: string): Promise<number> {
   try {
@@ -231,8 +226,8 @@ function bindUdp(port: HostPort, address: string): Promise<UdpSocket> {
 }
 
 /**
- * An error of a single connection or datagram is ignored, for example if the process has too many
- * open files. The port stays open.
+ * Ignores the error of a single connection or datagram, such as too many open files. The published
+ * port stays open.
  */
 function ignore(): void {}
 

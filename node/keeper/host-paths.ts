@@ -1,18 +1,17 @@
 /**
  * Defines the paths outside the state directory that the daemon and the keeper (its helper process)
- * share. It also computes a short hash of the state directory. The hash is part of all names that
- * are global on one kernel: the run directory, network namespaces, links, the nftables table and
- * cgroups. Therefore several daemons with their own state directories can run on one machine, and
- * it is known which of them has created an object. Daemon and keeper compute the same values from
- * the same state directory.
+ * share. It also computes a short hash of the state directory's path. The hash is part of every
+ * host-wide name: the run directory, network namespaces, links, the nftables table and cgroups. So
+ * several daemons with different state directories can share a machine, and each name shows its
+ * owner.
  */
 import { mkdirSync, realpathSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { SwarmError } from '../../lib/errors.ts'
 
 /**
- * The maximum length of a socket's path in the kernel, without the final zero byte. containerd
- * appends `.ttrpc` to the path of its own socket.
+ * The kernel's limit for the path of a unix socket, without the terminating zero byte. containerd
+ * needs extra room, because it also listens on its socket path plus `.ttrpc`.
  */
 const SOCKET_PATH_BYTES_MAX = 107
 const LONGEST_SOCKET_NAME = 'containerd.sock.ttrpc'
@@ -63,8 +62,8 @@ export function openHostPaths(stateDirectory: string, runDirectory?: string): Ho
       `the path "${run}" is too long for sockets; set XDG_RUNTIME_DIR or a shorter state directory`,
     )
   }
-  // Other users can open the parent directory, because it also contains the API's socket, which a
-  // group of users may use.
+  // The parent of the run directory is accessible to all users, because it also holds the API
+  // socket, which non-root users may be allowed to use.
   mkdirSync(dirname(run), { recursive: true, mode: 0o755 })
   mkdirSync(run, { recursive: true, mode: 0o700 })
   return {
@@ -85,9 +84,9 @@ export function openHostPaths(stateDirectory: string, runDirectory?: string): Ho
 }
 
 /**
- * Returns a short hash of the state directory's real path (FNV-1a, 32 bits). It only has to prevent
- * accidental collisions, not attacks. No library is used, because even the tables of a checksum
- * would take noticeable memory in the keeper.
+ * Returns a short hash of the state directory's real path (32-bit FNV-1a). It only has to prevent
+ * accidental collisions, not attacks. It is written by hand, because a checksum library's lookup
+ * tables would add noticeably to the keeper's memory.
  */
 function newHostHash(realPath: string): string {
   let hash = 0x811c9dc5

@@ -1,10 +1,10 @@
 /**
- * IdleWatch decides when a keeper is no longer needed. The keeper is always needed while a
- * container or a process of a task runs. Otherwise, it is not needed if the state directory was
- * deleted. It is also not needed if no daemon was connected for a minute and there is nothing that
- * the next daemon could use. The next daemon could use an ended container whose exit code was not
- * read, a published port, or a pipe of a container in an external containerd. The caller of this
- * class ends the keeper.
+ * IdleWatch decides when a keeper is no longer needed, so that the caller can end it. The keeper is
+ * always needed while a task's container or process runs. Otherwise it may end in two cases:
+ * - The state directory was deleted.
+ * - No daemon has been connected for a minute, and the keeper holds nothing for the next daemon: no
+ *   unread exit code, no published port, and no output pipe of a container in an external
+ *   containerd.
  */
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -12,8 +12,8 @@ import type { HostPaths } from './host-paths.ts'
 
 const LOOK_MS = 5_000
 /**
- * The time without a daemon after which the keeper may end. A restart or upgrade of the daemon
- * takes less time.
+ * How long the keeper must be without a connected daemon before it may exit. This is longer than a
+ * restart or upgrade of the daemon.
  */
 const IDLE_MS = 60_000
 
@@ -71,8 +71,8 @@ export class IdleWatch {
     const hasForeignPipe = !hasContainerd() && listNames(paths.pipeDirectory).length > 0
     if (hasProcess() || hasForeignPipe || bundles.some(isLiving)) return undefined
     const inode = findInode(paths.stateDirectory)
-    // If the state directory has been replaced by a new one, a new node uses this path. The daemon
-    // of the new node starts its own keeper, so this keeper is no longer needed.
+    // A different inode means that the state directory was deleted and created again for a new
+    // node. That node's daemon starts its own keeper, so this one is no longer needed.
     const isReplaced = inode !== undefined && inode !== this.#stateInode
     if (isReplaced || (inode === undefined && !isConnected())) return 'abandoned'
     const isIdle = nowMs - this.#connectedMs >= IDLE_MS
@@ -81,8 +81,8 @@ export class IdleWatch {
 }
 
 /**
- * Returns the folders in which containerd's shims store their containers. The folder of an ended
- * container stays until a daemon has read its exit code.
+ * Returns the bundle directories of containerd's containers. The bundle of an exited container
+ * remains until a daemon has read its exit code.
  */
 function listBundles({ runDirectory }: HostPaths): readonly string[] {
   const root = join(runDirectory, 'containerd', 'io.containerd.runtime.v2.task')

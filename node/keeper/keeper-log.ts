@@ -1,8 +1,8 @@
 /**
- * Writes the keeper's own log: JSON lines in the file `keeper.log` in the state directory. They
- * have the format of the library pino, which itself would take too much memory here. When the file
- * is long, its contents are copied to `keeper.log.1` and removed from it. It is not renamed,
- * because the keeper's standard error is written to the same file.
+ * Writes the keeper's own log as JSON lines to `keeper.log` in the state directory. The format is
+ * that of the logging library pino, which would take too much memory in the keeper. A large log is
+ * rotated by copying it to `keeper.log.1` and truncating it. Renaming would not work, because the
+ * keeper's standard error is redirected to the same file.
  */
 import { appendFileSync, writeSync } from 'node:fs'
 import type { Log, LogFields } from '../../lib/log.ts'
@@ -35,8 +35,8 @@ function append(path: string, line: LogFields): void {
   try {
     rotateLog({ path, bytesMax: FILE_BYTES_MAX })
   } catch {
-    // If the log cannot be rotated, for example because the disk is full, writing the message fails
-    // too. That error is handled below.
+    // A failed log rotation, for example on a full disk, is ignored. Writing the message will fail
+    // too, and that error is handled.
   }
   try {
     appendFileSync(path, text, { mode: 0o600 })

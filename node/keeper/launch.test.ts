@@ -18,8 +18,8 @@ beforeEach(() => {
 afterEach(() => rmSync(folder, { recursive: true }))
 
 /**
- * Lets the script supervise a program that fails with the exit status `status` at each start except
- * the last. Returns the times at which the program was started.
+ * Runs the keeper's supervisor script on a program that exits with `status` on every run except the
+ * last. Returns the start time of each run.
  */
 function supervise(status: number, starts: number): readonly number[] {
   const times = join(folder, 'times')

@@ -1,13 +1,12 @@
 /**
- * Starts the keeper in its own session, so that it survives the end of the daemon. A shell
- * supervises the keeper and restarts it after a crash, even while no daemon runs. A shell is used
- * because it needs the least memory. It ends when the keeper ends by itself (status 0), or when
- * another keeper has locked the state directory (status 75). The kernel releases the lock when its
- * owner dies.
+ * Starts the keeper in its own session, so that it outlives the daemon. A shell script supervises
+ * the keeper and restarts it after a crash, because a shell needs the least memory. The script
+ * stops when the keeper exits normally (status 0), or finds the state directory locked by another
+ * keeper (status 75). The kernel releases that lock when its owner dies.
  *
- * Starting a process blocks the daemon, because the kernel copies the daemon's page tables. The
- * daemon therefore starts the keeper early, while it has little memory. Later it does so only if
- * both the keeper and the shell have died.
+ * Forking blocks the daemon while the kernel copies its page tables. The daemon therefore starts
+ * the keeper early, while it still uses little memory. It starts another one only if both the
+ * keeper and the script have died.
  */
 import { spawn } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
@@ -19,18 +18,17 @@ import type { HostPaths } from './host-paths.ts'
 export const LOCKED_STATUS = 75
 
 /**
- * The shell script that supervises the keeper.
+ * The shell script that supervises the keeper. It restarts a crash-looping keeper at most once a
+ * second.
  *
- * `flock -F` locks the state directory and then becomes the keeper itself, so the keeper owns the
- * lock. Child processes do not inherit it, because Node.js does not pass on inherited descriptors.
- * On systems without flock, only the first keeper that opens the socket keeps running.
+ * `flock -F` locks the state directory and then execs the keeper, which thus holds the lock.
+ * Node.js does not pass the descriptor on to child processes. Without flock, only the first keeper
+ * to open the socket keeps running.
  *
- * With root rights, the keeper gets a real-time priority, but its helper threads and child
- * processes do not. When the keeper reads a pipe, the kernel wakes the process that waits to write.
- * That process must not run before the keeper has saved the data. A nice value is not enough for
- * this, because it has no effect between different sessions or control groups (`docs/keeper.md`).
- *
- * A keeper that fails repeatedly at its start is restarted at most once a second.
+ * Under root, the keeper's main thread gets a real-time priority, which helper threads and child
+ * processes do not inherit. Reading a container's output pipe wakes the blocked writer, which must
+ * not preempt the keeper before the output is saved. A nice value is not enough, because it has no
+ * effect across sessions or cgroups (`docs/keeper.md`).
  */
 export const SUPERVISOR: string = `
 ulimit -n "$(ulimit -Hn)" 2>/dev/null
@@ -63,15 +61,14 @@ done
 const NODE_FLAGS = ['--max-semi-space-size=1', '--max-old-space-size=96', '--v8-pool-size=1']
 
 /**
- * Without the JIT compiler and the start-up snapshot, the process needs less memory, but more
- * processor time for logs (`docs/keeper.md`). These flags work only with the JavaScript files of a
- * release. Running TypeScript files needs the compiler.
+ * Node.js flags that turn off the JIT compiler and the startup snapshot. The keeper then needs less
+ * memory, but more CPU time for logs (`docs/keeper.md`). They are used only for the JavaScript
+ * files of a release, because running TypeScript needs the JIT compiler.
  */
 const STRIPPED_FLAGS = ['--jitless', '--no-node-snapshot']
 
 /**
- * Environment variables that reduce the memory of the keeper. They allow one memory pool for
- * `malloc`, and two helper threads.
+ * Environment variables that reduce the keeper's memory: one `malloc` arena and two helper threads.
  */
 export const KEEPER_ENVIRONMENT: Readonly<Record<string, string>> = {
   MALLOC_ARENA_MAX: '1',
@@ -113,7 +110,8 @@ export function launchKeeper(paths: HostPaths): void {
       '--supervised',
     ],
     {
-      // The keeper must not use the daemon's working directory, which somebody may want to unmount.
+      // The keeper runs in `/`, so that it does not prevent unmounting the daemon's working
+      // directory.
       cwd: '/',
       detached: true,
       stdio: ['ignore', log, log],

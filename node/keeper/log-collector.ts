@@ -1,12 +1,13 @@
 /**
- * Reads the output of containers from named pipes (FIFOs) and writes it to their log files. The
- * folder `pipes/` contains a folder with named pipes for each task. If the keeper is killed, a new
- * one reads from the same pipes. In the meantime, the container keeps the pipes open, and the data
- * that was read last is in a journal (`log-journal.ts`). The collector does not look for newlines.
- * Each record of a log file contains the data of one read, which may begin and end within a line.
- * `agent/runtime/log-file.ts` defines the format. The keeper opens each pipe for reading *and*
- * writing, so that it never sees the end of the pipe. It reads through `net.Socket`, because
- * streams of `fs` would occupy the few threads of libuv.
+ * Copies the output of containers from named pipes (FIFOs) to their log files. Each task has its
+ * pipes in a subfolder of `pipes/`. If the keeper is killed, the containers keep the pipes open,
+ * and the next keeper continues with them. It recovers the last read from a journal
+ * (`log-journal.ts`).
+ *
+ * Output is not split into lines: each log record holds the data of one read
+ * (`agent/runtime/log-file.ts`). Pipes are opened for reading *and* writing, so that reads never
+ * return EOF. They are read through `net.Socket`, because `fs` streams would block libuv's small
+ * thread pool.
  */
 import {
   closeSync,
@@ -44,17 +45,16 @@ import { LogJournal, type LogPlace, type LogStream, readJournal, stampOf } from 
 import { type CommandResult, readLogLimits } from './protocol.ts'
 
 /**
- * The pause between two reads of the same pipe. With the pause, a container that writes single
- * lines causes 50 reads a second instead of 10,000. If a container writes much, the pause is
- * shorter, so that its pipe does not fill up and block it. The pause is never shorter than the read
- * before it. The keeper has priority over all other processes (`launch.ts`), so reading must take
- * at most half of a processor's time.
+ * The pause between two reads of a container's output pipe. It batches small writes: 50 reads a
+ * second instead of 10,000. The pause shrinks for a busy container, so that its pipe does not fill
+ * up and block it. But it is never shorter than the preceding read took, so that the keeper, which
+ * has real-time priority (`launch.ts`), uses at most half a CPU.
  */
 const REST_MS = 20
 const BUSY_REST_MS = 1
 /**
- * If a read returns more than `LATE_BYTES`, the pause before it was too long. If it returns less
- * than `EARLY_BYTES`, the pause was too short. The next pause is adjusted accordingly.
+ * Thresholds that adapt the pause between reads of a pipe. A read of more than `LATE_BYTES`
+ * shortens the next pause, and a read of less than `EARLY_BYTES` lengthens it.
  */
 const LATE_BYTES: number = LOG_PIECE_BYTES / 2
 const EARLY_BYTES: number = LOG_PIECE_BYTES / 16
@@ -75,7 +75,8 @@ const STREAMS = ['stdout', 'stderr'] as const
 /** The maximum size of a record in a log file. Each record contains the data of one read. */
 const RECORD_BYTES_MAX: number = LOG_HEAD_BYTES + LOG_PIECE_BYTES + LOG_TAIL_BYTES
 /**
- * `Atomics.wait` on this array blocks the thread for a given time, because the value never changes.
+ * A dummy array for sleeping synchronously. Its value never changes, so `Atomics.wait` on it blocks
+ * until the timeout.
  */
 const NEVER = new Int32Array(new SharedArrayBuffer(4))
 
@@ -106,8 +107,9 @@ type TaskLog = {
    */
   isFailing: boolean
   /**
-   * Whether the log could not be opened. `file` is then `/dev/null`, and `fileIndex` and `offset`
-   * describe the end of the present log. Before each write, the next log file is tried.
+   * Whether the task's log file could not be opened, so that `file` points to `/dev/null`.
+   * `fileIndex` and `offset` still mark the end of the log on disk. Each write first tries to open
+   * the next log file.
    */
   isClosed: boolean
 }
@@ -122,7 +124,10 @@ type Pipe = {
    */
   restMs: number
   leftMs: number
-  /** Whether the pipe was enlarged, because it was full once. */
+  /**
+   * Whether the pipe's kernel buffer has been enlarged, which happens when the pipe is first found
+   * full.
+   */
   isWide: boolean
 }
 
@@ -130,17 +135,13 @@ export class LogCollector {
   readonly #options: LogCollectorOptions
   readonly #tasks: Map<string, TaskLog> = new Map()
   readonly #journal: LogJournal
-  /**
-   * Pipes that were read recently. Each pipe is read again when its waiting time `leftMs` has
-   * passed.
-   */
+  /** The pipes that are pausing between two reads. Each is read again after its `leftMs`. */
   #resting: { readonly task: TaskLog; readonly pipe: Pipe }[] = []
   #hasEnded = false
 
   /**
-   * Takes over the pipes of the previous keeper. That keeper may have been killed after it had read
-   * output from a pipe, but before it had written this output to the log file. The output is then
-   * written first.
+   * Takes over the container output pipes of the previous keeper. If that keeper was killed between
+   * reading output and writing it to the log file, this output is recovered first.
    */
   constructor(options: LogCollectorOptions) {
     this.#options = options
@@ -153,8 +154,8 @@ export class LogCollector {
     this.#warmUp()
     for (const taskId of readdirSync(options.pipeDirectory)) {
       const isWhole = STREAMS.every((stream) => existsSync(this.#fifo(taskId, stream)))
-      // If a pipe is missing, the previous keeper crashed while it created the task's pipes. The
-      // daemon got no answer and will repeat its request.
+      // A task with an incomplete set of pipes is skipped. The previous keeper crashed while
+      // creating them, so the daemon got no answer and will retry.
       if (isWhole) this.#adopt(taskId)
     }
   }
@@ -169,8 +170,8 @@ export class LogCollector {
     mkdirSync(join(this.#options.pipeDirectory, taskId), { recursive: true, mode: 0o700 })
     const missing = Object.values(paths).filter((path) => !existsSync(path))
     if (missing.length > 0) {
-      // The file with the limits for the log is written before the pipes are created. If a folder
-      // contains pipes, it therefore also contains this file.
+      // The task's log limits are saved before its pipes are created, so that a keeper that finds
+      // the pipes after a crash also finds the limits.
       writeFileSync(this.#limitsPath(taskId), JSON.stringify(limits), { mode: 0o600 })
       const argv = ['mkfifo', '-m', '0600', ...missing]
       const { stderr } = await this.#run(argv)
@@ -219,9 +220,9 @@ export class LogCollector {
   }
 
   /**
-   * Calls the functions that handle output once, without real data. Node.js compiles a function
-   * when it is first called. Without this preparation, the compilation would delay the saving of
-   * the first output after it was read from its pipe.
+   * Runs the code path for container output once with dummy data, so that V8 compiles it in
+   * advance. Lazy compilation would otherwise widen the window in which the first output is read
+   * but not yet saved.
    */
   #warmUp(): void {
     const file = openSync('/dev/null', constants.O_RDWR)
@@ -255,9 +256,9 @@ export class LogCollector {
   }
 
   /**
-   * Continues with the pipes of a task that the previous keeper has opened. If the task's log cannot
-   * be opened, for example because the disk is full, its output is dropped until the next file of the
-   * log can be created. The task must not block, and the keeper must continue for all other tasks.
+   * Takes over a task's output pipes from the previous keeper. If the task's log cannot be opened,
+   * for example on a full disk, its output is dropped until a new log file can be created. This
+   * keeps the task from blocking and the keeper from failing.
    */
   #adopt(taskId: string): void {
     try {
@@ -269,8 +270,8 @@ export class LogCollector {
   }
 
   /**
-   * Opens the task's pipes and its log file. If the log file cannot be opened, the caller passes
-   * `nowhere`, an open file descriptor of /dev/null, to which the output is then written.
+   * Opens a task's pipes and its log file. `nowhere` is a file descriptor of /dev/null. The caller
+   * passes it in place of a log file that could not be opened.
    */
   #open(taskId: string, nowhere?: number): void {
     const directory = join(this.#options.logDirectory, taskId)
@@ -283,7 +284,8 @@ export class LogCollector {
     const limits = this.#readLimits(taskId)
     const task: TaskLog = {
       ...{ taskId, pipes, limits, fileIndex, file, offset },
-      // `#adopt` has logged the error already.
+      // A log that could not be opened starts as failing, so that the error is not logged a second
+      // time after `#adopt`.
       ...{ isFailing: isClosed, isClosed },
     }
     for (const stream of STREAMS) pipes.push(this.#openPipe(task, stream))
@@ -321,10 +323,10 @@ export class LogCollector {
   }
 
   /**
-   * Starts the pause before the next read of the pipe. After the pause, the keeper reads the pipe
-   * directly and not through its `net.Socket`. Through the socket, it takes four times longer until
-   * the data is in the journal, and a crash before that loses the data. The socket is only used to
-   * notice new output after a silence.
+   * Pauses reading from a container's output pipe. After the pause, the keeper reads the file
+   * descriptor directly. Reading through `net.Socket` takes four times longer to get the data into
+   * the journal, and a crash in that window loses it. The socket only wakes the keeper when an idle
+   * pipe has new output.
    */
   #rest(task: TaskLog, pipe: Pipe, sizeBytes: number): void {
     beginRest(pipe, sizeBytes)
@@ -355,8 +357,8 @@ export class LogCollector {
   }
 
   /**
-   * Enlarges the buffer of the pipe. This starts a process and needs memory in the kernel, so it is
-   * done only for containers with much output.
+   * Enlarges the kernel buffer of a container's output pipe. This costs a process start and kernel
+   * memory, so it is done only for containers with much output.
    */
   #widen(task: TaskLog, pipe: Pipe): void {
     if (pipe.isWide) return
@@ -371,8 +373,8 @@ export class LogCollector {
   }
 
   /**
-   * Reads a container's output pipe until it is empty or was read a certain number of times,
-   * because other pipes must be read too. Returns the number of bytes that were read.
+   * Reads a container's output pipe until it is empty, but at most `READS_MAX` times, so that other
+   * pipes do not starve. Returns the number of bytes read.
    */
   #readOn(task: TaskLog, pipe: Pipe): number {
     let sumBytes = 0
@@ -380,8 +382,8 @@ export class LogCollector {
       const sizeBytes = this.#read(task, pipe)
       sumBytes += sizeBytes
       if (sizeBytes < LOG_PIECE_BYTES) break
-      // The container gets a moment to fill the pipe again. A timer takes at least 1 ms, which is
-      // too long for a container that writes 50 MB/s, so the thread is blocked for a shorter time.
+      // Sleeps briefly, so that the container can refill its pipe. The sleep blocks the thread,
+      // because a timer takes at least 1 ms, which is too long for a container that writes 50 MB/s.
       Atomics.wait(NEVER, 0, 0, REFILL_MS)
     }
     return sumBytes
@@ -404,7 +406,10 @@ export class LogCollector {
     return place
   }
 
-  /** Writes the data in the buffer to the journal first, and then to the log file. */
+  /**
+   * Saves the container output that was just read: first to the crash-recovery journal, then to the
+   * log file.
+   */
   #write(task: TaskLog, place: LogPlace, sizeBytes: number): void {
     // With the log driver `none`, the output is read but not stored.
     if (task.limits.fileBytes === 0) return
@@ -412,8 +417,8 @@ export class LogCollector {
       this.#journal.put(sizeBytes)
       if (task.isClosed) this.#rotate(task)
       task.offset += writeAll(task.file, task.offset, this.#journal.record(place, sizeBytes))
-      // If the log file is full, it is rotated now and not before the write. The data is then in
-      // the journal as soon as possible after the read.
+      // A full log file is rotated after a write and not before the next one. A rotation between
+      // reading output and journaling it would widen the window in which a crash loses the output.
       if (task.offset + RECORD_BYTES_MAX > task.limits.fileBytes) this.#rotate(task)
       task.isFailing = false
     } catch (error) {
@@ -440,9 +445,9 @@ export class LogCollector {
   }
 
   /**
-   * If the previous keeper process has crashed, the journal still contains the last output that it
-   * had read from a container. This method writes that output to its place in the log file. If the
-   * output is already there, it is overwritten, so the log never contains it twice.
+   * Replays the journal after a crash of the keeper: writes the container output that was read last
+   * to its recorded offset in the log file. The write is idempotent, so output that was already
+   * saved is not duplicated.
    */
   #writeJournaledPiece(): void {
     const piece = readJournal(this.#options.journalPath)
@@ -506,8 +511,7 @@ function openLogFile(directory: string, index: number): number {
  */
 function readAvailable(file: number, buffer: Uint8Array): number {
   try {
-    // `readSync` is called with all of its arguments, because it would need time to compute default
-    // values.
+    // All optional arguments of `readSync` are passed, because computing their defaults costs time.
     return readSync(file, buffer, 0, buffer.length, -1)
   } catch (error) {
     if (error instanceof Error && 'code' in error && error.code === 'EAGAIN') return 0

@@ -21,9 +21,8 @@ import {
 } from '../../agent/runtime/log-file.ts'
 
 /**
- * The number of bytes before the data in each block. They contain the fields of the block. The last
- * of these bytes are free, so that `record` can write the header of a log record directly before
- * the data.
+ * The size of the header of a journal block. The end of the header is left free, so that `record`
+ * can put the header of a log file record directly in front of the data.
  */
 const HEAD_BYTES = 128
 const ID_OFFSET = 34
@@ -58,12 +57,12 @@ export class LogJournal {
   #number: number
 
   /**
-   * The first call of `put` overwrites the old contents, so callers must read them with
-   * `readJournal` before.
+   * Opens the journal. The first `put` overwrites the previous keeper's entry, so call
+   * `readJournal` first.
    */
   constructor(path: string, options: { readonly bufferBytes: number; readonly wallMs: number }) {
-    // The file is not emptied when it is opened. If the keeper crashes again before the first
-    // `put`, the data in the file is still available.
+    // The journal is opened without truncation, so that its old entry survives another crash before
+    // the first `put`.
     this.#file = openSync(path, constants.O_RDWR | constants.O_CREAT, 0o600)
     this.#number = options.wallMs
     this.#whole = Buffer.allocUnsafeSlow(HEAD_BYTES + options.bufferBytes + NUMBER_BYTES)
@@ -72,9 +71,9 @@ export class LogJournal {
   }
 
   /**
-   * Records where the next output of a container belongs in its log. This method must be called
-   * before the output is read from the container's pipe. After the reading, the caller must
-   * immediately save the output with `put`, because a crash before that would lose it.
+   * Records the position in the log file for a container's next output. Call it before reading the
+   * container's pipe. Call `put` immediately after the read, because a crash between the two loses
+   * the output.
    */
   begin(place: LogPlace): void {
     this.#number += 1
@@ -93,15 +92,15 @@ export class LogJournal {
   put(sizeBytes: number): void {
     const end = HEAD_BYTES + sizeBytes
     this.#view.setUint32(28, sizeBytes, true)
-    // The block's number is written both before and after the data. If a reader finds the same
-    // number in both places, the block is complete.
+    // A journal block has its sequence number both before and after the data. If the two differ,
+    // the write was torn.
     this.#view.setFloat64(end, this.#number, true)
     writeSync(this.#file, this.#whole, 0, end + NUMBER_BYTES, 0)
   }
 
   /**
-   * Returns the data in the format of a record in the log file. The record uses the memory of the
-   * buffer, so it is valid only until the next call of `begin`.
+   * Returns the buffered container output as a log file record. The record shares memory with the
+   * buffer, so it is valid only until the next `begin`.
    */
   record(place: LogPlace, sizeBytes: number): Uint8Array {
     frameLogPiece(this.#view, HEAD_BYTES, sizeBytes, stampOf(place))
@@ -117,8 +116,8 @@ export class LogJournal {
 }
 
 /**
- * Converts the time of a piece of output to the form that log files use: whole milliseconds and the
- * remaining nanoseconds. The result also contains the stream.
+ * Returns the stream and the timestamp of a piece of output as log files store them. The timestamp
+ * is split into whole milliseconds and remaining nanoseconds.
  */
 export function stampOf({ stream, timestampMs }: LogPlace): Omit<LogPiece, 'text'> {
   const wholeMs = Math.floor(timestampMs)

@@ -1,9 +1,9 @@
 /**
- * The keeper: one small process per host that survives the daemon and makes no decisions. It
- * supervises the host's own containerd, reads the output of containers, reserves published ports
- * and answers DNS queries. It also starts tasks that are plain processes, and runs host commands
- * for the daemon. The data that the next keeper needs is in files (`docs/keeper.md`). `launch.ts`
- * or systemd starts the keeper.
+ * The keeper: one small helper process per host that keeps running while the daemon restarts, and
+ * only acts on the daemon's requests. It supervises the node's containerd, collects the output of
+ * containers, reserves published ports and answers DNS queries. It also starts tasks that are plain
+ * processes, and runs host commands. It keeps its state in files, so that it can be restarted too
+ * (`docs/keeper.md`). `launch.ts` or systemd starts it.
  */
 import { rmdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -38,8 +38,8 @@ const { values } = parseArgs({
   options: {
     'state-dir': { type: 'string' },
     'run-dir': { type: 'string' },
-    // Whether the shell script in `launch.ts` has started this keeper. In this case, the keeper
-    // moves the process of the script into its own control group too.
+    // Whether the supervisor script in `launch.ts` started this keeper. If so, the keeper also
+    // moves the script's process into the keeper's cgroup.
     supervised: { type: 'boolean', default: false },
   },
 })
@@ -67,8 +67,8 @@ async function keep(paths: HostPaths): Promise<void> {
   const server = new KeeperServer(handle, log)
   const probes = new ProcessProbes()
   const processes = new ProcessTable(paths.processDirectory, (process) => {
-    // The keeper writes the remaining output to the log before it reports the end of the process.
-    // The daemon therefore finds every line in the log.
+    // Flushes the output of an exited process to its log before the exit is reported, so that the
+    // daemon sees a complete log.
     collector.close(process.taskId)
     probes.end(process.taskId)
     server.send({ kind: 'process-exited', process })
@@ -100,8 +100,8 @@ async function keep(paths: HostPaths): Promise<void> {
       case 'hello':
         return { protocol: PROTOCOL_VERSION, pid: process.pid }
       case 'probe':
-        // Two tests of the host's features would disturb each other, so the second one waits for
-        // the first one.
+        // A new probe of the host's features waits for the previous one, because concurrent probes
+        // would interfere with each other.
         if (request.isNew === true) probe = probe?.then(test, test)
         probe ??= test()
         return probe
@@ -161,8 +161,8 @@ async function keep(paths: HostPaths): Promise<void> {
     log.info({ why }, 'the keeper is no longer needed and ends')
     server.close()
     await containerd.stop()
-    // systemd restarts a keeper that ends with status 0, but not one that ends with
-    // `LOCKED_STATUS`. When a keeper is needed again, the daemon's unit starts it.
+    // Under systemd, an unneeded keeper exits with `LOCKED_STATUS`, because systemd would restart
+    // it after status 0. The daemon's unit starts a keeper again when one is needed.
     await end(why === 'abandoned', values.supervised ? 0 : LOCKED_STATUS)
   }
 
@@ -190,8 +190,8 @@ async function keep(paths: HostPaths): Promise<void> {
 }
 
 /**
- * Ends this process if another keeper answers on the socket. On systems without `flock`, this
- * replaces the lock.
+ * Exits if another keeper answers on the keeper's socket. On systems without `flock`, this check is
+ * what prevents a second keeper.
  */
 async function endWhereAnotherLives(paths: HostPaths): Promise<void> {
   const socket = await tryConnect(paths.keeperSocket)
@@ -199,8 +199,8 @@ async function endWhereAnotherLives(paths: HostPaths): Promise<void> {
 }
 
 /**
- * Moves the keeper out of the daemon's control group. It also tells the kernel to end other
- * processes first when memory runs out.
+ * Moves the keeper out of the daemon's cgroup, and lowers its OOM score so that the kernel kills
+ * other processes first.
  */
 function setApart(paths: HostPaths): void {
   if (process.getuid?.() !== 0) return
@@ -208,14 +208,14 @@ function setApart(paths: HostPaths): void {
   try {
     writeFileSync('/proc/self/oom_score_adj', String(OOM_SCORE_ADJ))
   } catch {
-    // In some containers, the keeper may not change how the kernel treats it when memory runs out.
-    // It then runs without this protection.
+    // Some containers forbid writing `oom_score_adj`. The keeper then runs without protection from
+    // the OOM killer.
   }
 }
 
 /**
- * Removes the keeper's files one by one and not the whole directory, because other programs may
- * have mounted file systems with user data in it.
+ * Removes the keeper's files from the run directory one by one. A recursive removal could delete
+ * user data on file systems that other programs have mounted there.
  */
 function removeRunFiles(paths: HostPaths): void {
   const names = [

@@ -1,8 +1,8 @@
 /**
- * Tests whether other nodes can be reached. A node is tested only if tasks on this node use tasks
- * there. The test sends UDP datagrams of one byte to a closed port. The kernel of a running host
- * refuses them immediately, even if the daemon there is stopped, busy or of another version.
- * `agent/network/reachability.ts` decides which nodes to test and when a node counts as
+ * Probes whether other nodes are reachable. Only nodes that run tasks used by this node's tasks are
+ * probed. A probe is a one-byte UDP datagram to a closed port. The kernel of a running host answers
+ * with ICMP "port unreachable", even if the daemon there is stopped, busy or of another version.
+ * `agent/network/reachability.ts` decides which nodes to probe and when a node counts as
  * unreachable.
  */
 import { createSocket, type Socket } from 'node:dgram'
@@ -11,19 +11,19 @@ import { type Peers, Reachability } from '../../agent/network/reachability.ts'
 import { systemRandom } from '../io/random.ts'
 
 /**
- * The UDP port to which this node sends probes, which test whether other nodes answer. Raft uses
- * the same port number over TCP, so administrators of firewalls already know it.
+ * The UDP port to which reachability probes are sent. Raft uses the same port number over TCP, so
+ * firewall administrators already know it.
  */
 const PORT = 7_946
 const PROBE = Buffer.from([0])
 /**
- * Probes to different nodes are sent together if they are due within this time, in milliseconds. So
- * the process does not have to wake up for each node.
+ * Probes that are due within this many milliseconds are sent as one batch, so that the process does
+ * not wake up for each node.
  */
 const TICK_MS = 20
 /**
- * Node.js reports this error if the kernel of the other host has refused a datagram. The other host
- * is then running.
+ * The error code for a UDP probe that the other host's kernel has refused. It proves that the host
+ * is up.
  */
 const REFUSED = 'ECONNREFUSED'
 
@@ -44,7 +44,7 @@ export class PeerProbe {
     return this.#reachability.unreachable
   }
 
-  /** Sets the nodes that are probed. Without any, all sockets are closed. */
+  /** Sets the nodes to probe. An empty list closes all probe sockets. */
   setPeers(peers: Peers): void {
     const { addresses } = peers
     for (const [address, socket] of this.#sockets)
@@ -55,8 +55,8 @@ export class PeerProbe {
     for (const address of addresses)
       if (!this.#sockets.has(address)) this.#sockets.set(address, this.#open(address))
     this.#reachability.setPeers(peers, performance.now())
-    // The new list of nodes may change which nodes are unreachable. `onChange` is not called in
-    // this case, because the caller of this function reads the unreachable nodes itself afterwards.
+    // New peers may change the set of unreachable nodes. This does not trigger `onChange`, because
+    // the caller of `setPeers` reads the set itself afterwards.
     this.#known = this.#reachability.unreachable
     this.#wait()
   }
@@ -64,7 +64,8 @@ export class PeerProbe {
   #open(address: string): Socket {
     const socket = createSocket(isIPv6(address) ? 'udp6' : 'udp4')
     socket.on('error', (error) => this.#noteError(address, error))
-    // Connecting fails if there is no route to the node. The next test then opens a new socket.
+    // `connect` fails if there is no route to the node. The next probe then retries with a new
+    // socket.
     socket.connect(PORT, address)
     return socket.unref()
   }
@@ -80,8 +81,8 @@ export class PeerProbe {
     const { dueMs } = this.#reachability
     if (dueMs === undefined) return
     const waitMs = Math.max(TICK_MS, dueMs - performance.now())
-    // If this process was suspended, answers of other nodes may be waiting. `setImmediate` lets
-    // Node.js read them before the process decides which nodes are unreachable.
+    // After this process was suspended, replies to probes may still be unread. `setImmediate` lets
+    // Node.js read them first, so that their nodes are not declared unreachable.
     this.#timer = setTimeout(() => setImmediate(() => this.#probe()), waitMs).unref()
   }
 

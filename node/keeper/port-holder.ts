@@ -17,8 +17,8 @@ export class PortHolder {
   readonly #log: Log
   readonly #tasks: Map<string, readonly HeldPort[]> = new Map()
   /**
-   * For each task, the operation on its ports that was started last. The next operation for the
-   * same task begins when this one has ended.
+   * For each task, the promise of the last queued operation on its ports. Operations for the same
+   * task are chained on it, so that they run one at a time.
    */
   readonly #turns: Map<string, Promise<unknown>> = new Map()
 
@@ -88,9 +88,9 @@ export class PortHolder {
     try {
       await this.#inTurn(request.taskId, () => this.#open(request))
     } catch (error) {
-      // The port cannot be opened if another program took it while no keeper was running.
-      // Connections that the kernel redirects still reach the task. Connections from this host
-      // itself reach it only when the port is free again.
+      // Another program may have bound the published port while no keeper was running. Connections
+      // that the kernel's NAT rules redirect still reach the task. Connections from this host fail
+      // until the port is free again.
       this.#log.warn({ task: request.taskId, error }, 'published port could not be held')
       setTimeout(() => {
         if (this.#names().includes(name)) void this.#reopen(name)

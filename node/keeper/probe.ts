@@ -1,8 +1,8 @@
 /**
- * Finds out which features the host supports, by using each of them. A kernel may announce a
+ * Detects which features the host supports by trying each of them, because a kernel may announce a
  * feature that does not work. For example, it may mount overlayfs on overlayfs, but then refuse to
- * create files. The tests change nothing on the host, except that they raise one limit. For each
- * missing feature, `node inspect` shows a warning that says how to get it.
+ * create files. The only lasting change on the host is a higher inotify limit. For each missing
+ * feature, `node inspect` shows a warning that says how to get it.
  */
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -14,8 +14,8 @@ import { findSelinux } from './selinux.ts'
 
 const TIMEOUT_MS = 10_000
 /**
- * The limit for inotify instances that is set on the host. With cgroup v2, the shim of each
- * container needs one. The kernel's default limit allows about 128 containers.
+ * The value to which the host's limit of inotify instances is raised. With cgroup v2, each
+ * container's shim needs one instance, so the kernel's default allows only about 128 containers.
  */
 const INOTIFY_INSTANCES = 8_192
 const INOTIFY_PATH = '/proc/sys/fs/inotify/max_user_instances'

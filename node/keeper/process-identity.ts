@@ -1,7 +1,7 @@
 /**
- * Identifies a process across restarts of the caller. The kernel may reuse a process id for a later
- * process, so the identity also contains the start time and the id of the host's boot. On systems
- * without /proc, both are empty, and only the process ids are compared.
+ * Identifies a process reliably, even after the caller has restarted. The kernel reuses PIDs, so
+ * the identity also contains the process's start time and the host's boot id. On systems without
+ * /proc, only the PID is compared.
  */
 import { existsSync, readFileSync } from 'node:fs'
 
@@ -19,8 +19,8 @@ export function identityOf(pid: number): ProcessIdentity {
 }
 
 /**
- * Whether this process still runs. Returns false if the process has ended, even if its id is still
- * reserved or a later process has the same id.
+ * Whether the process still runs. Returns false for a zombie, and if another process has reused the
+ * PID.
  */
 export function isAlive(identity: ProcessIdentity): boolean {
   if (identity.bootId !== readBootId()) return false
@@ -37,8 +37,8 @@ export function isAlive(identity: ProcessIdentity): boolean {
 type Stat = { readonly state: string; readonly startTime: string }
 
 /**
- * In the kernel's file `stat`, the second field is the process's name, which may contain spaces and
- * brackets. The other fields are therefore counted from the end of the name.
+ * Reads the state and the start time from /proc/PID/stat. Fields are counted from the last `)`,
+ * because the process name before it may contain spaces and parentheses.
  */
 function readStat(pid: number): Stat | undefined {
   let text: string

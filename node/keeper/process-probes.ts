@@ -1,8 +1,8 @@
 /**
  * Runs the health checks of tasks that are plain processes. Each check is a command with its own
  * process group. A task has at most one running check. The whole process group is killed when the
- * command ends, when its time is up, or when the task ends. The daemon decides when to run a check,
- * and what its result means.
+ * command exits or times out, or when the task ends. The daemon decides when to run a check, and
+ * what its result means.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { constants } from 'node:os'

@@ -36,10 +36,10 @@ const LOOK_MS = 250
 const KILLED_CODE = 137
 
 /**
- * The shell script that runs a task's command in its own process group and waits for it. Signals to
- * the group reach the shell too. Its empty traps ignore them, and the command does not inherit the
- * traps. The file with the exit code is renamed into place, so that it is always complete. Then the
- * remaining processes of the group are killed, as in a container.
+ * The wrapper script that runs a task's command in its own process group and waits for it. Empty
+ * traps let the wrapper survive signals to the group, and the command does not inherit them. The
+ * wrapper writes the exit code to a file atomically. It then kills the rest of the group, as
+ * happens when a container's main process exits.
  */
 const WAITER = `
 [ -w /proc/self/oom_score_adj ] && echo 0 2>/dev/null >/proc/self/oom_score_adj
@@ -60,8 +60,8 @@ export class ProcessTable {
   readonly #onExit: (status: ProcessStatus) => void
   readonly #running: Map<string, ProcessRecord> = new Map()
   /**
-   * Tasks whose processes an earlier keeper started. The kernel does not report the end of these
-   * processes to the current keeper. So the current keeper checks regularly whether they still run.
+   * The tasks whose processes an earlier keeper started. They are not children of this keeper, so
+   * it gets no exit notification and has to poll them.
    */
   readonly #adopted: Set<string> = new Set()
   #timer: NodeJS.Timeout | undefined
@@ -175,8 +175,8 @@ export class ProcessTable {
    */
   #spawn(request: StartProcessRequest, output: Output): number {
     const { taskId, argv, env, directory } = request
-    // The process gets its output pipes open for reading too. A pipe that nobody has open for
-    // reading accepts no output, so the process could otherwise not write while no keeper runs.
+    // The task's output pipes are opened read-write. A pipe without a reader rejects writes, so
+    // with write-only pipes the task could not write while the keeper is down.
     const stdout = openSync(output.stdout, fileConstants.O_RDWR)
     const stderr = openSync(output.stderr, fileConstants.O_RDWR)
     try {
@@ -242,9 +242,9 @@ export class ProcessTable {
   }
 
   /**
-   * Returns the data that identifies the task's process. If a keeper crashed while it started the
-   * process, this data is missing. The returned record then matches no process, so the task counts
-   * as ended.
+   * Returns the saved identity of a task's process. It is missing if a keeper crashed while
+   * starting the process. The result is then a placeholder that matches no process, so the task
+   * counts as ended.
    */
   #readRecord(taskId: string): ProcessRecord {
     const path = this.#path(taskId, 'process.json')

@@ -1,10 +1,9 @@
 /**
  * The protocol between the daemon and the keeper, on the keeper's unix socket. A frame consists of
  * a length (u32, big endian) and JSON. The daemon sends requests, each with an id. The keeper
- * answers each request once, in any order. It also sends events that were not requested. If the
- * connection breaks, the daemon may repeat any request, because the keeper recognises finished work
- * by the task's id. If daemon and keeper have different values of PROTOCOL_VERSION, the daemon ends
- * the keeper and starts its own.
+ * answers each request once, in any order, and also sends unsolicited events. Requests are
+ * idempotent by task id, so the daemon may retry them after a broken connection. If the two sides
+ * have different values of PROTOCOL_VERSION, the daemon replaces the keeper with its own.
  */
 import type { PublishedPort } from '../../agent/network/published.ts'
 import type { ProcessCommand, ProcessProbe, ProcessStatus } from '../../agent/runtime/process.ts'
@@ -15,13 +14,13 @@ import type { LogLimits } from '../../proto/log-driver.ts'
 
 /**
  * The version of the protocol between the daemon and the keeper, its helper process. A new daemon
- * replaces a running keeper only if their versions differ. The version must therefore be increased
- * whenever the meaning of a message changes, and also when a correction must reach running keepers.
+ * replaces a running keeper only if this version differs. So increase it whenever the meaning of a
+ * message changes, and whenever a bug fix must reach running keepers.
  */
 export const PROTOCOL_VERSION = 8
 /**
- * The maximum length of a frame. A longer frame ends the connection. For comparison, an `nft`
- * script for 1,000 tasks has 200 KiB.
+ * The maximum size of a frame between the daemon and the keeper. A larger frame closes the
+ * connection. For comparison, an `nft` script for 1,000 tasks is 200 KiB.
  */
 export const FRAME_BYTES_MAX: number = 8 * 1024 * 1024
 
@@ -78,7 +77,10 @@ export type KeeperRequest =
 
 export type CommandRequest = {
   readonly kind: 'run'
-  /** Commands with the same key run one after another, in the order of their arrival. */
+  /**
+   * Serialises commands: those with the same value in this field run one after another, in the
+   * order of their arrival.
+   */
   readonly key: string
   readonly argv: readonly string[]
   readonly input: string
@@ -90,8 +92,8 @@ export type OpenPortsRequest = TaskPorts & { readonly kind: 'open-ports' }
 export type TaskPorts = {
   readonly taskId: string
   /**
-   * The IP addresses to which connections are forwarded. For a single task, this is the address of
-   * its network link to the host.
+   * The IP addresses to which connections to the published ports are forwarded. For a single task,
+   * this is the task's address on its link to the host.
    */
   readonly backends: readonly string[]
   readonly ports: readonly HostPort[]
@@ -168,8 +170,8 @@ export class FrameReader {
   }
 
   /**
-   * Returns a buffer with at least the first `length` received bytes. The pieces of a long frame
-   * are joined only once, when the frame is complete.
+   * Returns one contiguous buffer with at least the first `length` received bytes. To avoid
+   * repeated copying, the chunks of a long frame are concatenated only once it is complete.
    */
   #join(length: number): Buffer {
     const [first] = this.#pieces
@@ -190,8 +192,7 @@ export function decodeRequest(fields: Fields): KeeperRequest {
     case 'hello':
       return { kind, protocol: fields.integer('protocol') }
     case 'probe':
-      // Daemons of earlier versions do not send the field `isNew`. This has the same meaning as
-      // false.
+      // Older daemons do not send `isNew`, so it defaults to false.
       return { kind, isNew: fields.has('isNew') && fields.flag('isNew') }
     case 'containerd':
     case 'list-ports':

@@ -1,28 +1,28 @@
 /**
- * Measures for `tsswarm doctor` which nodes can be reached over the test network, and with which
- * packet length (docs/doctor.md). It runs in this node's namespace of that network. It sends
- * datagrams to a closed port of each node. The kernel there refuses them, so no program has to run
- * on the other node. Usage: `node reach-worker.ts MTU ADDRESS…`. For each address, it prints one
- * line with the length of the longest packet that was answered.
+ * Measures reachability and the path MTU to other nodes for `tsswarm doctor` (docs/doctor.md). It
+ * runs in the network namespace of the doctor's test network. It sends UDP datagrams to a closed
+ * port of each node, whose kernel refuses them, so no program has to run there. Usage: `node
+ * reach-worker.ts MTU ADDRESS…`. For each address, it prints a line with the size of the largest
+ * packet that was answered.
  */
 import { createSocket } from 'node:dgram'
 
 /**
- * A port that is closed on the other nodes, because no program runs in their namespaces of the test
- * network.
+ * The UDP port to which test packets are sent. It is closed on the other nodes, because no program
+ * runs in their namespaces of the test network.
  */
 const PORT = 9
 const HEADERS_BYTES = 28
 const SHORT_BYTES = 64
 const ANSWER_MS = 400
 /**
- * How often a packet is sent before it counts as unanswered. Some packets get lost even on a
- * working path.
+ * How many times a test packet is sent before it counts as unanswered. Even a working path loses
+ * some packets.
  */
 const ATTEMPTS = 3
 /**
- * If packets of the maximum length get no answer, this number of different lengths is tried at the
- * same time to find the longest that works.
+ * How many packet sizes are tried in parallel to find the path MTU, after full-size packets got no
+ * answer.
  */
 const STEPS = 16
 

@@ -1,9 +1,8 @@
 /**
- * Rotates a log file that other programs keep open. The file is copied to `PATH.1` and then
- * emptied. Programs always write at the end of the file, so they can go on writing to the same
- * file. A line that another process writes after the copy and before the file is emptied would be
- * lost. Therefore that process is suspended for a moment (SIGSTOP). If the keeper dies in that
- * moment, the next keeper resumes the process (`resume`).
+ * Rotates a log file that other programs keep open, by copying it to `PATH.1` and truncating it.
+ * The programs append, so they need not reopen the file. A line written between the copy and the
+ * truncation would be lost, so the writing process is briefly suspended with SIGSTOP. If the keeper
+ * dies in that moment, the next keeper resumes the process (`resume`).
  */
 import {
   closeSync,
@@ -20,14 +19,14 @@ import {
 import { isAlive, type ProcessIdentity } from './process-identity.ts'
 
 /**
- * After the signal SIGSTOP, the threads of the writing process do not stop immediately. The keeper
- * checks up to this many times whether all of them have stopped, with a short pause after each
- * check.
+ * How many times the keeper polls for all threads of the log's writer to stop. SIGSTOP does not
+ * take effect immediately.
  */
 const CHECKS_MAX = 200
 const CHECK_MS = 0.1
 /**
- * `Atomics.wait` on this array blocks the thread for a given time, because the value never changes.
+ * A dummy array for sleeping synchronously. Its value never changes, so `Atomics.wait` on it blocks
+ * until the timeout.
  */
 const NEVER = new Int32Array(new SharedArrayBuffer(4))
 
@@ -85,18 +84,21 @@ function isStopped(pid: number): boolean {
   try {
     return readdirSync(`/proc/${pid}/task`).every((thread) => {
       const stat = readFileSync(`/proc/${pid}/task/${thread}/stat`, 'utf8')
-      // In the kernel's file `stat`, the state of a thread follows its name in brackets. The name
-      // may contain any character, so the search for the closing bracket starts at the end.
+      // In /proc's `stat` file, a thread's state follows its name in parentheses. The name may
+      // itself contain `)`, so the search starts at the end.
       return 'TtZX'.includes(stat.charAt(stat.lastIndexOf(')') + 2))
     })
   } catch {
-    // A thread, or the whole process, ended while this function read its state. The caller soon
-    // checks the process again.
+    // A thread or the whole process exited while its state was being read from /proc. The caller
+    // will poll again.
     return false
   }
 }
 
-/** Copies the bytes that another process has added to the file since it was copied. */
+/**
+ * Appends to the copy of a log file the bytes that were written to the original after it was
+ * copied.
+ */
 function appendRest(from: string, to: string): void {
   const [source, target] = [openSync(from, 'r'), openSync(to, 'a')]
   try {

@@ -1,6 +1,6 @@
 /**
- * Warns on hosts that enforce SELinux. Containers run there without SELinux labels, unless their
- * service sets them. Docker does the same without its option `selinux-enabled`.
+ * Warns on hosts that enforce SELinux, because containers run without SELinux labels unless their
+ * service sets them. Docker behaves the same without its option `selinux-enabled`.
  */
 import { readFileSync } from 'node:fs'
 

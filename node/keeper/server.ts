@@ -65,7 +65,7 @@ export class KeeperServer {
     return this.#connections.size > 0
   }
 
-  /** Accepts no further requests. Earlier requests are still answered. */
+  /** Stops accepting requests. Requests in progress are still answered. */
   close(): void {
     this.#server.close()
     for (const socket of this.#connections) socket.end()

@@ -1,11 +1,10 @@
 /**
- * Runs commands for the keeper, one at a time, in a small `sh` process that stays open. Node.js
- * needs 9 ms to start a program itself, and blocks its main thread for 6 ms of them. The same
- * thread answers DNS queries and forwards packets. With the shell, a start takes 2 ms and blocks
- * the thread for 0.2 ms. The shell does not interpret the commands: each program has its full path,
- * and every word is quoted. The shell ends when the keeper ends, because its input closes. A
- * command that leaves a process running must start it in its own session (`setsid`) and without
- * output.
+ * Runs commands for the keeper, one at a time, in a small long-lived `sh` process. Spawning a
+ * program from Node.js takes 9 ms and blocks the main thread, which also forwards packets, for 6
+ * ms. Through the shell it takes 2 ms and blocks for 0.2 ms. The shell expands nothing: each
+ * program has its full path, and every word is quoted. The shell exits with the keeper, because its
+ * input closes. A command that leaves a background process must detach it (`setsid`) and redirect
+ * its output.
  */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -17,8 +16,8 @@ import type { CommandRequest, CommandResult } from './protocol.ts'
 const OUTPUT_BYTES_MAX: number = 4 * 1024 * 1024
 const MARK_BYTES = 16
 /**
- * The maximum length of the line that the shell prints after each command. It contains a random
- * mark, a space, an exit code and a newline.
+ * The maximum length of the terminator line that the shell prints after each command: a random
+ * marker, a space, the exit code and a newline.
  */
 const END_LENGTH_MAX: number = 2 * MARK_BYTES + 5
 const PATH_DEFAULT = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
@@ -28,13 +27,13 @@ type Command = Omit<CommandRequest, 'kind' | 'key'>
 type Output = {
   readonly pieces: Buffer[]
   /**
-   * The last bytes of the command's output. They are searched for the line that the shell prints
-   * after the command.
+   * The last bytes of a command's output, which are searched for the terminator line that the shell
+   * prints when the command has ended.
    */
   tail: Buffer
   /**
-   * The line that the shell prints after the command, as found in `tail`. Null until the line has
-   * arrived.
+   * The match of the terminator line with which the shell marks the end of a command's output. Null
+   * until that line has arrived.
    */
   end: RegExpExecArray | null
 }
@@ -56,8 +55,8 @@ export class Shell {
    */
   readonly #child: ChildProcessWithoutNullStreams = spawn('sh', [], { detached: true })
   /**
-   * A random text that the shell prints after each command, to mark the end of the command's
-   * output. The output itself cannot contain this text by accident.
+   * A marker that the shell prints after each command to delimit its output. It is random, so that
+   * the output cannot contain it by accident.
    */
   readonly #mark: string = randomBytes(MARK_BYTES).toString('hex')
   readonly #end: RegExp = new RegExp(`${this.#mark} (\\d+)\\n$`)
@@ -136,8 +135,7 @@ export class Shell {
     try {
       if (this.#child.pid !== undefined) process.kill(-this.#child.pid, 'SIGKILL')
     } catch {
-      // This error means that the command's processes have already ended, so they need not be
-      // killed.
+      // Killing fails if the command's processes have already exited, which is harmless.
     }
     this.#lose(error)
   }
@@ -160,8 +158,8 @@ function textOf({ pieces, end }: Output): string {
 }
 
 /**
- * Returns the full path of a program by searching PATH, as the kernel does. With the full path, the
- * shell never uses its built-in commands instead.
+ * Returns the full path of a program by searching PATH. With a full path, the shell cannot run a
+ * builtin of the same name instead.
  */
 function findProgram(name: string): string {
   const folders = name.includes('/') ? [''] : (process.env['PATH'] ?? PATH_DEFAULT).split(':')

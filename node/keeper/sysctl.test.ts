@@ -1,6 +1,6 @@
 /**
- * Tests which kernel settings the keeper refuses to change. Successful changes are part of an
- * end-to-end test of the tasks' networks.
+ * Tests which kernel settings the keeper refuses to change. Successful changes are covered by an
+ * end-to-end test of task networking.
  */
 import { expect, test } from 'vitest'
 import { writeSysctl } from './sysctl.ts'

@@ -18,8 +18,8 @@ export class ConnectionSender implements LogSender {
   #socket: Socket | undefined
   #openedMs = 0
   /**
-   * The packets that were sent last. They are sent again if the server resets the connection. The
-   * list is empty if the server acknowledges lines.
+   * The last batch sent to the log server, kept for resending after a connection reset. It stays
+   * empty if the protocol has acknowledgements.
    */
   #last: readonly Uint8Array[] = []
   #lost: readonly Uint8Array[] = []
@@ -39,9 +39,8 @@ export class ConnectionSender implements LogSender {
   async send({ packets, acks }: Batch): Promise<void> {
     const { reconnectMs = Number.POSITIVE_INFINITY, writeMs, ackMs } = this.#target
     if (performance.now() - this.#openedMs > reconnectMs) this.close()
-    // The server may have closed the connection without Node.js having processed this event yet.
-    // Data that is written to such a connection is lost. `setImmediate` lets Node.js process the
-    // event first.
+    // The log server may have closed the connection without Node.js having noticed yet, and data
+    // written now would be lost. `setImmediate` lets Node.js handle the close event first.
     await new Promise((resolve) => setImmediate(resolve))
     const socket = this.#socket ?? (await this.#open())
     try {
@@ -69,14 +68,14 @@ export class ConnectionSender implements LogSender {
   async #open(): Promise<Socket> {
     const socket = this.#dial()
     const end = Promise.withResolvers<never>()
-    // The connection may end while no code waits for this promise. Without this handler, the
-    // unhandled error would end the thread.
+    // Prevents an unhandled rejection, which would end the thread, if the connection closes while
+    // nobody awaits this promise.
     end.promise.catch(() => undefined)
     const fail = (error: Error): void => {
       if (this.#socket === socket) {
         this.#socket = undefined
-        // If the log server resets the connection, it may not have read the last lines. A server
-        // that has read everything closes the connection without a reset.
+        // A connection reset means that the log server may not have read the last batch, so it is
+        // marked for resending. A server that has read everything closes without a reset.
         if ('code' in error && RESETS.includes(String(error.code))) this.#lost = this.#last
       }
       end.reject(error)

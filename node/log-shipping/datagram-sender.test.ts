@@ -3,7 +3,8 @@ import { expect, test } from 'vitest'
 import { DatagramSender } from './datagram-sender.ts'
 
 test('without a route to the log server, the error says so', async () => {
-  // A link-local address without the name of a network interface can never be reached.
+  // The log server fe80::1 is always unreachable, because a link-local address needs an interface
+  // name.
   const sender = new DatagramSender({ kind: 'udp', host: 'fe80::1', port: 514 })
 
   await expect(sender.send({ packets: [Buffer.from('line')], acks: [] })).rejects.toThrow(

@@ -10,8 +10,8 @@ import type { LogAddress } from '../../proto/log-target.ts'
 import type { Batch, LogSender } from './log-sender.ts'
 
 /**
- * After each datagram, the sender waits this long for an error message from the log server's host.
- * Such a message says that the datagram was refused.
+ * How long the sender waits after a datagram for an ICMP "port unreachable" error from the log
+ * server's host.
  */
 const REFUSAL_MS = 20
 

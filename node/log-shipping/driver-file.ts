@@ -1,8 +1,7 @@
 /**
- * Reads and writes the file that describes a container's log driver. It is in the container's log
- * folder and contains the driver with its options, and the data about the container that log
- * messages contain. The file stores only the variables and labels of the container that the options
- * select.
+ * Reads and writes the file that describes a container's log driver, in the container's log folder.
+ * The file holds the driver, its options, and the container metadata that goes into log messages.
+ * Environment variables and labels are stored only if the options select them.
  */
 import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

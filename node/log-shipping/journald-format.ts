@@ -14,9 +14,8 @@ import {
 } from './shipped-line.ts'
 
 /**
- * Returns a function that formats the lines of one container and numbers them. The numbers start
- * again whenever the daemon restarts. `epoch` must be a different string for each start of the
- * daemon, so that equal numbers can be told apart.
+ * Returns a function that formats the log lines of one container and gives each a sequence number.
+ * The numbers restart with the daemon, so `epoch` must be unique for each run of the daemon.
  */
 export function newJournaldFormat(source: ShippedSource, epoch: string): LineFormat {
   const { containerId, containerName, imageName, tag, attributes } = source

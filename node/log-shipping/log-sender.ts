@@ -15,8 +15,8 @@ export type Batch = {
 
 export interface LogSender {
   /**
-   * Whether the server has reset the connection, so that it may not have read the lines that were
-   * sent last. The next `send` repeats them.
+   * Whether the last batch may be lost, because the log server has reset the connection. The next
+   * `send` sends that batch again.
    */
   readonly hasLost: boolean
   send(batch: Batch): Promise<void>

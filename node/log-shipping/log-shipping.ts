@@ -31,7 +31,7 @@ export type FromShipping =
 
 const RESTART_MS = 5_000
 const MEMORY_MB = 64
-/** How much time the thread has to finish the lines that it is sending when the daemon stops. */
+/** The grace period in which the log shipping thread may finish sending when the daemon stops. */
 const END_MS = 1_000
 
 export class NodeLogShipping implements LogShipping {

@@ -5,10 +5,9 @@
  */
 
 /**
- * The bytes that mark the type of a value. If the value's size is at most `shortMax`, a single byte
- * contains the type and the size: `short` plus the size. Longer values start with one of the three
- * `codes`, followed by a size of 8, 16 or 32 bits. The first code is undefined for types without a
- * size of 8 bits.
+ * The type bytes of one MessagePack type. A value with a size up to `shortMax` starts with the
+ * single byte `short` + size. A larger value starts with one of the three `codes`, followed by its
+ * size in 8, 16 or 32 bits. The first code is undefined if the type has no 8-bit form.
  */
 type Kind = {
   readonly short: number

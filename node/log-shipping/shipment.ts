@@ -27,9 +27,15 @@ const RETRY_MS_MAX = 10_000
  * are dropped.
  */
 const FAREWELL_MS = 10_000
-/** Dropped log lines are reported to the main thread at most once in this time, in milliseconds. */
+/**
+ * The minimum interval between two reports of dropped log lines to the main thread, in
+ * milliseconds.
+ */
 const REPORT_MS = 2_000
-/** A file with this name exists in the log folder if the container has ended. */
+/**
+ * The name of the marker file that appears in a container's log folder when the container has
+ * ended.
+ */
 export const ENDED_FILE = 'ended'
 
 export type ShipmentNews = {
@@ -90,8 +96,8 @@ export class Shipment {
     const { signal, sender } = this.#options
     try {
       while (!signal.aborted) {
-        // The end of the container is checked first, and then its log is read. So if the container
-        // has ended, the log contains everything that it wrote.
+        // Checks whether the container has ended before reading its log. In the opposite order, the
+        // container's last lines could be missed.
         const isLast = this.#isOver()
         const read = await this.#read()
         if (read !== undefined) await this.#ship(read)
@@ -137,9 +143,8 @@ export class Shipment {
     const { folder, signal } = this.#options
     const start = await findStart(folder, { ...everything, stdout: true, stderr: true, signal })
     if (!(await this.#files.begin(start))) return false
-    // If the log file at the saved position was removed, reading starts at the oldest file that
-    // still exists. The lines that were already sent were in the removed file, so no lines must be
-    // skipped.
+    // The log file with the saved position was removed, so reading restarts at the oldest remaining
+    // file. None of its lines were sent yet, so none are skipped.
     this.#skipLines = 0
     const first = this.#files.position.index
     this.#save({ index: first, offset: 0, lines: 0 })
@@ -166,8 +171,8 @@ export class Shipment {
   }
 
   /**
-   * Adds lines to the number of dropped lines, because log files were removed before they were
-   * read. The number of lost lines is estimated from the average length of the lines that follow.
+   * Counts the lines of log files that were removed before they were read as dropped. Their number
+   * is estimated from the file size and the average length of the following lines.
    */
   #noteGap(files: number, { pieces }: ReadPieces): void {
     let [bytes, lines] = [0, 0]
@@ -253,8 +258,8 @@ export class Shipment {
   }
 
   /**
-   * Waits until it is time for the next attempt to send the lines. Returns false if the lines must
-   * be dropped instead (see `#isTooLate`), or if the signal is aborted.
+   * Waits before the next attempt to send log lines. Returns false if the lines must be dropped
+   * instead (see `#isTooLate`), or if shipping is aborted.
    */
   async #untilRetry(): Promise<boolean> {
     for (;;) {
@@ -266,9 +271,8 @@ export class Shipment {
   }
 
   /**
-   * Whether the log lines that are being sent must be given up. This is the case if too many bytes
-   * are waiting to be sent. It is also the case if the container's log files were removed and the
-   * server has not accepted the lines within a certain time since then.
+   * Whether to stop retrying and drop the current log lines. This happens if the backlog of unsent
+   * bytes is too large, or if the container's log files were removed more than `FAREWELL_MS` ago.
    */
   #isTooLate(): boolean {
     const { folder } = this.#options
@@ -324,9 +328,8 @@ export class Shipment {
 }
 
 /**
- * Returns the message of an error. If a host with several addresses cannot be reached, Node.js
- * throws an AggregateError, which has no text of its own. In this case, the messages of its parts
- * are used.
+ * Returns the message of an error. For an unreachable host with several addresses, Node.js throws
+ * an AggregateError without a message, so the messages of the inner errors are used.
  */
 function describe(error: unknown): string {
   if (error instanceof AggregateError) return error.errors.map(describe).join(', ')

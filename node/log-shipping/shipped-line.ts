@@ -9,7 +9,7 @@ export type ShippedLine = {
   readonly data: Uint8Array
   readonly stream: 'stdout' | 'stderr'
   readonly timestampMs: number
-  /** The nanoseconds that have passed since the last full millisecond of the line's time. */
+  /** The sub-millisecond part of the line's timestamp, in nanoseconds. */
   readonly timestampNs: number
   /** Set if a long line is sent in several parts. The first part has `ordinal` 1. */
   readonly part?:

@@ -8,9 +8,8 @@ import { join } from 'node:path'
 
 export type ShippedState = {
   /**
-   * A position in the log at which a line ends. `index` is the number of the log file, and `offset`
-   * the position in this file. All lines before this position were sent or dropped, and so were the
-   * next `lines` lines after it.
+   * The checkpoint of log shipping: `offset` is a line boundary in the log file with the number
+   * `index`. Everything before it was sent or dropped, and so were the `lines` lines after it.
    */
   readonly index: number
   readonly offset: number
@@ -29,7 +28,8 @@ const NOTHING_SHIPPED: ShippedState = {
 }
 const NAME = 'shipped'
 /**
- * The length of the file in bytes. It never changes, so each write replaces the whole earlier text.
+ * The fixed size of the checkpoint file in bytes. Each write therefore overwrites the previous
+ * contents completely.
  */
 const LENGTH = 200
 

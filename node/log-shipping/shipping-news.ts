@@ -1,7 +1,7 @@
 /**
- * Creates the node's warnings about log drivers from the reports about single containers. There is
- * one warning for each log server that cannot be reached, or for which lines were dropped within
- * the last hour.
+ * Turns the log shipping reports of individual containers into warnings of the node. There is one
+ * warning for each log server that is unreachable, or for which lines were dropped within the last
+ * hour.
  */
 
 export type TaskNews = {
@@ -20,7 +20,7 @@ type Known = TaskNews & {
   readonly droppedAtMs: number
 }
 
-/** How long the warning about dropped log lines is shown after the last line was dropped. */
+/** How long the warning about dropped log lines stays visible after the last drop. */
 const TOLD_MS = 3_600_000
 
 export class ShippingNews {

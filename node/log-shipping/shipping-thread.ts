@@ -1,8 +1,7 @@
 /**
- * The thread that sends container logs to log servers and compresses full log files. It finds the
- * containers by the files that describe their log drivers. It searches for these files at its
- * start, and whenever the main thread sends the message `look`. It reports errors and dropped lines
- * to the main thread.
+ * The thread that sends container logs to log servers and compresses full log files. It discovers
+ * containers by scanning for their log driver files, at startup and whenever the main thread sends
+ * the message `look`. It reports errors and dropped lines to the main thread.
  */
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -35,9 +34,7 @@ const post = (message: FromShipping): void => main.postMessage(message)
 const { logDirectory }: ShippingStart = workerData
 const epoch = newId(systemRandom)
 const running = new Set<string>()
-/**
- * The containers whose full log files are compressed, each with the maximum number of its files.
- */
+/** Maps each container with log compression to its maximum number of log files. */
 const compressed = new Map<string, number>()
 const abort = new AbortController()
 
@@ -110,8 +107,8 @@ function newSender(target: LogTarget): LogSender {
 }
 
 /**
- * Compresses the full log files of all containers, one container after another. Doing it for
- * several at the same time would not be faster, because the processor limits the speed.
+ * Compresses the full log files of all containers, one container at a time. Compression is
+ * CPU-bound, so running several at once would not be faster.
  */
 function compressAll(): void {
   const work = async (): Promise<void> => {

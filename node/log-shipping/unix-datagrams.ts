@@ -1,8 +1,8 @@
 /**
- * Sends datagrams to a Unix socket, as journald and the node's syslog require. Node.js cannot do
- * this itself, so each sender runs a small Perl program. The program reads datagrams, each preceded
- * by its length, and sends them. For each datagram it prints a line, which is empty or contains the
- * error. The program ends when its input is closed, so it never outlives this process.
+ * Sends datagrams to a Unix socket, as journald and the local syslog require. Node.js cannot do
+ * this, so each sender runs a small Perl program. The program reads length-prefixed datagrams from
+ * its input and sends them. For each it prints a line: empty on success, or the error. It exits
+ * when its input closes, so it never outlives this process.
  */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { existsSync } from 'node:fs'
@@ -81,8 +81,8 @@ export class UnixDatagrams implements LogSender {
       fail(isMissing ? new Error('perl is missing on this node: install it') : error)
     })
     program.on('exit', () => fail(new Error('the program that sends datagrams has ended')))
-    // Writing to the program that sends the datagrams fails if this program has ended. Such errors
-    // are ignored here, because the event `exit` reports the end too.
+    // Writes to the Perl helper fail once it has exited. These errors are ignored, because the
+    // `exit` event reports the same failure.
     program.stdin.on('error', () => undefined)
     program.stderr.resume()
     createInterface({ input: program.stdout }).on('line', (text) => {

@@ -1,9 +1,8 @@
 /**
- * LogBroker serves requests for the logs of a service, on the manager that received the request. It
- * asks the agents for the logs, receives their streams, and passes the lines on to the reader
- * through queues of limited size. A slow reader therefore slows down the agents. The state machine
- * `Logs` (`manager/dispatcher/logs.ts`) decides which agents to ask, and when the logs are
- * complete.
+ * LogBroker serves a client's request for the logs of a service, on the manager that received the
+ * request. It asks the agents for the logs and passes their lines on to the client through bounded
+ * queues, so a slow client applies backpressure to the agents. The state machine `Logs`
+ * (`manager/dispatcher/logs.ts`) decides which agents to ask, and when the logs are complete.
  */
 import { newId } from '../../lib/id.ts'
 import type { LogEvent, LogsRequest } from '../../manager/api/backend.ts'
@@ -73,9 +72,9 @@ export class LogBroker implements LoopPart {
     const ask = start?.kind === 'start' ? start.start.subscriptionId : ''
     const taskIds = this.#logs.findAsked(ask, nodeId)
     const reader = this.#readers.get(subscriptionOf(ask))
-    // An agent has opened a stream for a log request that does not exist. Either the reader of the
-    // logs has disconnected, or the agent has invented the request's id. The stream ends in the
-    // same way in both cases, so that agents cannot find out which requests exist.
+    // An agent has opened a stream for an unknown log request: the client has disconnected, or the
+    // agent has made up the id. Both cases end the stream in the same way, so that agents cannot
+    // probe for valid ids.
     if (taskIds === undefined || reader === undefined) return
     this.#step({ kind: 'started', ask })
     try {

@@ -13,7 +13,7 @@ class Source implements AsyncIterable<Item> {
   isClosed = false
 
   /**
-   * The name of an item contains its time: `a5` has the time 5 ms, and `b5.1` is one nanosecond
+   * Each test item has its timestamp in its name: `a5` is at 5 ms, and `b5.1` is one nanosecond
    * later.
    */
   constructor(...names: readonly string[]) {

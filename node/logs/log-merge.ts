@@ -1,7 +1,7 @@
 /**
- * Merges several sequences of log lines, each sorted by time, into one sorted sequence. To limit
- * memory, it keeps only one item of each sequence. The next item of a sequence is requested when
- * the previous one was used. If a sequence has no next item yet, all others wait for it.
+ * Merges several streams of log lines, each sorted by time, into one sorted stream. To limit
+ * memory, it buffers only one item per stream. The merge therefore stalls while any stream has not
+ * delivered its next item.
  */
 
 export type Timed = {
@@ -14,9 +14,8 @@ export type Timed = {
 }
 
 /**
- * The maximum number of sequences of log lines that are merged. If there are more, they are read
- * one after another, so the lines are not sorted by time. Limited memory is more important than the
- * order.
+ * The maximum number of log streams that are merged by time. With more streams, they are read one
+ * after another and the output is unsorted, to keep memory bounded.
  */
 const SOURCES_MAX = 64
 

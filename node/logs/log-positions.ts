@@ -1,8 +1,8 @@
 /**
- * LogPositions records for each task which log lines a reader has already received. If the stream
- * from an agent breaks, the task's log is requested again, starting with the time of the last line
- * that arrived. Lines that the reader already has are then dropped. Lines that a container has
- * written together have the same time and also arrive together.
+ * LogPositions records for each task which log lines a client has already received. If the stream
+ * from an agent breaks, the task's log is requested again from the timestamp of the last line, and
+ * duplicates are dropped. This relies on lines with the same timestamp arriving together, as they
+ * come from a single write of the container.
  */
 import { NEWLINE } from '../../lib/lines.ts'
 import type { LogLine } from '../../proto/gen/logs.ts'
@@ -18,7 +18,7 @@ export class LogPositions {
    */
   readonly #known = new Map<string, Position>()
 
-  /** Records that this line is sent to the reader. */
+  /** Records that a task's log line has been sent to the client. */
   note(taskId: string, { stream, timestampMs, timestampNs }: LogLine): void {
     const position = this.#tasks.get(taskId) ?? {}
     position[stream] = { timestampMs, timestampNs }
@@ -33,8 +33,8 @@ export class LogPositions {
     const last = this.#known.get(taskId)?.[line.stream]
     if (last === undefined || line.timestampMs > last.timestampMs) return false
     if (line.timestampMs < last.timestampMs || line.timestampNs < last.timestampNs) return true
-    // A last line without a newline arrives separately, after the other lines with the same time.
-    // So even if the reader has received other lines with this time, it may not have this one yet.
+    // An unterminated last line arrives later than the other lines with the same timestamp. So it
+    // may be new to the client, even if the client has already seen that timestamp.
     const isWhole = line.text.length === 0 || line.text.at(-1) === NEWLINE
     return line.timestampNs === last.timestampNs && isWhole
   }

@@ -16,10 +16,7 @@ import { mergeByTime, type Timed } from './log-merge.ts'
 
 const PIECES_MAX = 512
 const BYTES_MAX = 64 * 1024
-/**
- * The maximum time for which output is held back, so that it can be sent together with later
- * output.
- */
+/** The maximum time for which log output is buffered to be sent in one batch. */
 const FLUSH_MS = 50
 
 export type LogPublisherOptions = {
@@ -31,15 +28,17 @@ export type LogPublisherOptions = {
 
 type Send = (message: LogMessage) => Promise<void>
 
-/** An item that is sent: some output of a task, or the end of its log. */
+/**
+ * One item of the log stream to the manager: a chunk of a task's output, or the marker for the end
+ * of its log.
+ */
 type Part =
   | { readonly kind: 'piece'; readonly taskId: string; readonly piece: LogPiece }
   | { readonly kind: 'end'; readonly taskId: string; readonly error: string }
 
 /**
- * Messages are sent in the order of their times. The message that marks the end of a task's log
- * gets this lowest possible time. So it is sent immediately and does not delay the logs of other
- * tasks.
+ * The timestamp of the marker for the end of a task's log. Messages are merged by time, so this
+ * lowest value lets the marker go out at once, without delaying the logs of other tasks.
  */
 const NO_TIME: Timed = { timestampMs: 0, timestampNs: 0 }
 
@@ -54,8 +53,8 @@ export class LogPublisher {
 
   /**
    * Sends the requested logs in the background until everything is sent or the request is
-   * cancelled. A manager may split a request into several messages with the same id, each with
-   * other tasks.
+   * cancelled. A manager may split a request into several messages with the same id, each listing
+   * different tasks.
    */
   subscribe(subscription: LogSubscription): void {
     const abort = new AbortController()
@@ -104,8 +103,8 @@ export class LogPublisher {
   }
 
   /**
-   * Yields the output of the task and then the end of its log. The end contains the error if the
-   * log could not be read.
+   * Yields a task's output, followed by an end marker. The marker carries the error if the log
+   * could not be read.
    */
   async *#read(
     taskId: string,
@@ -140,8 +139,8 @@ async function publishParts(parts: AsyncIterable<Part>, send: Send): Promise<voi
 }
 
 /**
- * Groups output of the same task, so that it is sent in one message. Output waits at most
- * `FLUSH_MS` for further output. The end of a log is always the last item of its group.
+ * Batches consecutive output of one task into one message. Output is buffered for at most
+ * `FLUSH_MS`. An end-of-log marker always ends its batch.
  */
 async function* inBatches(parts: AsyncIterable<Part>): AsyncGenerator<readonly Part[]> {
   const iterator = parts[Symbol.asyncIterator]()

@@ -1,14 +1,16 @@
 /**
- * LogReader combines the log lines from several agents for one reader. Without `follow`, it waits
+ * LogReader combines the log lines from several agents for one client. Without `follow`, it waits
  * for the streams of all agents and sorts the lines by time. With `follow`, it passes the lines on
- * as they arrive. The size of the queue for each stream is limited, and an agent waits while its
- * queue is full.
+ * as they arrive. The queues are bounded, and an agent waits while its queue is full.
  */
 import type { LogEvent } from '../../manager/api/backend.ts'
 import { mergeByTime, type Timed } from './log-merge.ts'
 import { LogPositions } from './log-positions.ts'
 
-/** If the lines in a queue need at least this much memory, the agent has to wait. */
+/**
+ * The high-water mark of a queue of log lines, in bytes. At this size, the sending agent has to
+ * wait.
+ */
 const WAITING_BYTES: number = 128 * 1024
 /** The estimated memory that a log line needs in addition to its text, in bytes. */
 const LINE_BYTES = 100
@@ -21,9 +23,7 @@ export class LogReader {
    * for each agent, and this field is undefined.
    */
   readonly #common: Queue | undefined
-  /**
-   * For each request to an agent, by its id, the queue with the log lines that the agent has sent.
-   */
+  /** The queues of log lines received from agents, keyed by the id of the request to the agent. */
   readonly #queues = new Map<string, Queue>()
   readonly positions: LogPositions = new LogPositions()
   #warning = ''
@@ -58,8 +58,8 @@ export class LogReader {
   }
 
   /**
-   * Must be called when the reader has disconnected. The streams of the agents then no longer wait
-   * until the reader accepts more lines.
+   * Must be called when the client has disconnected. It releases the agents' streams that are
+   * blocked on full queues.
    */
   cancel(): void {
     this.#common?.cancel()

@@ -1,8 +1,8 @@
 /**
  * Defines the messages between the main thread and the consensus thread, which runs Raft. The main
- * thread sends inputs for Raft, several in one message. The consensus thread sends events, such as
- * committed entries. Byte arrays are transferred and not copied. The class `ConsensusPort` belongs
- * to the main thread. It starts the consensus thread.
+ * thread sends batches of inputs for Raft. The consensus thread sends events, such as committed
+ * entries. Byte arrays are transferred instead of copied. The main thread uses the class
+ * `ConsensusPort` to start the consensus thread and talk to it.
  */
 import { Worker } from 'node:worker_threads'
 import { CODES, SwarmError } from '../../lib/errors.ts'
@@ -40,15 +40,15 @@ export type ToThread =
   | { readonly kind: 'inputs'; readonly inputs: readonly ConsensusInput[] }
   | { readonly kind: 'identity'; readonly identity: TransportIdentity }
   /**
-   * Names nodes whose connections must be refused because they are no longer managers. Each node
-   * comes with a time in milliseconds, and its certificates are refused if they expire before that
-   * time. The time 0 means that the node is accepted again.
+   * Blocks Raft connections from nodes that are no longer managers. Each entry is a node id and a
+   * cutoff time in milliseconds. The node's certificates that expire before the cutoff are refused.
+   * A cutoff of 0 lifts the block.
    */
   | { readonly kind: 'bar'; readonly nodes: readonly (readonly [string, number])[] }
   | { readonly kind: 'keys'; readonly keys: DataKeys }
   /**
-   * The manager `nodeId` was found at the address `host`. The Raft group's configuration still
-   * contains another address for this manager.
+   * Reports that the manager `nodeId` has moved to the address `host`, while the Raft configuration
+   * still has its old address.
    */
   | { readonly kind: 'found'; readonly nodeId: string; readonly host: string }
   | { readonly kind: 'close' }
@@ -78,8 +78,8 @@ export type ConsensusHandlers = {
   /** Called when the consensus thread has ended with an error. The whole node must then end. */
   readonly onFatal: (reason: string) => void
   /**
-   * Called when a newer Raft group of the same cluster has replaced this manager's group. `epoch`
-   * is the epoch of the newer group.
+   * Called when this manager's Raft group has been superseded through `force-new-cluster`. `epoch`
+   * is the generation number of the new group.
    */
   readonly onShutOut: (epoch: number) => void
   readonly log: Log
@@ -97,8 +97,8 @@ export class ConsensusPort {
   constructor(start: ConsensusStart, handlers: ConsensusHandlers) {
     this.#worker = new Worker(new URL('./consensus-thread.ts', import.meta.url), {
       workerData: start,
-      // The consensus thread needs little memory. A small memory area for new objects keeps its
-      // garbage collections short.
+      // A small young generation keeps garbage collection pauses short. The consensus thread needs
+      // little memory.
       resourceLimits: { maxYoungGenerationSizeMb: 16 },
     })
     let isListening = false
@@ -109,8 +109,8 @@ export class ConsensusPort {
       })
     })
     this.listening = new Promise((resolve, reject) => {
-      // If the consensus thread fails while it starts, the code that started it gets the error. If
-      // it fails later, nobody waits for it, so the node must end.
+      // A failure of the consensus thread during startup is passed to the caller that awaits the
+      // start. A later failure has no such caller, so it ends the node.
       const fail = (error: Error, reason: string): void => {
         if (isListening && !this.#isClosing) handlers.onFatal(reason)
         else reject(refusalOf(error, start.directory))
@@ -178,7 +178,7 @@ export class ConsensusPort {
     return this.#metrics
   }
 
-  /** Ends the thread. Resolves when the log is closed and the thread has ended. */
+  /** Stops the consensus thread. Resolves when the Raft log is closed and the thread has exited. */
   async close(): Promise<void> {
     this.#isClosing = true
     this.#postInputs(this.#notifier.flush(Number.POSITIVE_INFINITY))

@@ -1,11 +1,13 @@
 /**
  * The consensus thread runs Raft, its log on disk, and the connections to the other managers. It is
- * separate from the main thread, so that no burst of API requests, no scheduling and no garbage
- * collection delays a heartbeat. Ticks of the clock, messages from other managers and inputs from
- * the main thread go to the state machine `Consensus`, which returns the necessary actions. This
- * thread carries out these actions in a fixed order. First it sends messages. Then it writes all
- * pending data to the log with one write and one sync. Last come the actions that must wait until
- * this data is on disk. If the log fails, the process ends.
+ * separate from the main thread, so that API requests, scheduling and garbage collection cannot
+ * delay a heartbeat. It feeds clock ticks, messages from other managers and inputs from the main
+ * thread into the state machine `Consensus`, and carries out the resulting actions in this order:
+ * 1. It sends messages.
+ * 2. It appends all pending data to the log, with one write and one sync.
+ * 3. It runs the actions that require this data to be on disk.
+ *
+ * If the log fails, the process ends.
  */
 import { writeSync } from 'node:fs'
 import { parentPort, workerData } from 'node:worker_threads'
@@ -29,20 +31,17 @@ import { systemRandom } from '../io/random.ts'
 import type { ConsensusStart, FromThread, ToThread } from './consensus-port.ts'
 
 /**
- * Raft returns its work in batches: data to write, messages to send and events to report. After
- * this many batches in a row, the thread first handles other events.
+ * The maximum number of consecutive batches of Raft output (writes, messages and events) that the
+ * thread processes before it yields to the event loop.
  */
 const ROUNDS_MAX = 64
 /**
- * On a full disk, the thread tries to write again after half a second, and logs a warning once a
- * minute. Both times are given in ticks of the Raft clock.
+ * On a full disk, writing the Raft log is retried every half second, and a warning is logged once a
+ * minute. Both intervals are in Raft ticks.
  */
 const RETRY_TICKS = 10
 const WARN_TICKS = 1_200
-/**
- * If the disk is full when this thread starts, the thread checks at this interval whether there is
- * space again.
- */
+/** How often the consensus thread polls for free space if the disk is full at startup. */
 const SPACE_LOOK_MS = 1_000
 
 const STDERR = 2
@@ -98,8 +97,8 @@ let snapshotsInstalled = 0
 let newKeys: DataKeys | undefined
 
 /**
- * Passes an input to the consensus state machine. If several inputs arrive together, the work that
- * results from them is done together, with one write and one sync of the disk.
+ * Passes an input to the consensus state machine. Inputs that arrive together are batched into one
+ * disk write and one sync.
  */
 function feed(step: () => void): void {
   guarded(step)
@@ -157,8 +156,8 @@ function prepareSegment(): void {
 }
 
 /**
- * Starts to encrypt the log with the new keys. For this, the log begins a new segment file. If the
- * disk has no space for the file, the old keys stay in use until a later call succeeds.
+ * Switches the Raft log to the new encryption keys, which requires a new segment file. If the disk
+ * has no space for it, the old keys stay in use until a later call succeeds.
  */
 function useNewKeys(): void {
   if (newKeys === undefined) return
@@ -171,12 +170,13 @@ function useNewKeys(): void {
 }
 
 /**
- * Kills the process, because the main thread is blocked and cannot end it. This function must work
- * even if everything else fails.
+ * Kills the process from the consensus thread, for when the main thread is blocked and cannot exit.
+ * It must work even if everything else has failed.
  */
 function endProcess(reason: string): never {
   try {
-    // `process.stderr` cannot be used, because in this thread it depends on the main thread.
+    // Writes directly to the file descriptor. In a worker thread, `process.stderr` goes through the
+    // main thread, which is blocked.
     writeSync(STDERR, `${JSON.stringify({ level: 'error', msg: 'the node ends', reason })}\n`)
   } finally {
     process.kill(process.pid, 'SIGKILL')
@@ -225,9 +225,9 @@ function armHold(): void {
 }
 
 /**
- * Sends events to the main thread. Only the bytes that the events contain are copied, and the
- * copies are transferred. Without this step, the large blocks of memory around these bytes would be
- * copied too.
+ * Posts events to the main thread. Their byte arrays are copied into tight buffers, which are then
+ * transferred. Otherwise `postMessage` would clone the much larger buffers that these arrays are
+ * views of.
  */
 function postEvents(events: readonly MainEvent[]): void {
   if (events.length === 0) return
@@ -296,9 +296,9 @@ function close(): void {
 }
 
 /**
- * Calls `work`. If an assertion fails in it, the node must end, because Raft, the log and the
- * cluster's state may be wrong. Normally the main thread ends the node. If the main thread is
- * blocked, this thread does so.
+ * Calls `work`, and ends the node if an assertion fails in it, because Raft, the log or the
+ * cluster's state may be corrupt. Normally the main thread performs the exit. If it is blocked, the
+ * consensus thread kills the process.
  */
 function guarded(work: () => void): void {
   try {

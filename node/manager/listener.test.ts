@@ -142,7 +142,7 @@ test('silent connections do not keep members out', async () => {
   for (const socket of silent) socket.on('error', () => undefined)
   await Promise.all(silent.map((socket) => once(socket, 'connect')))
 
-  // On a busy machine, a TLS handshake may take longer than allowed. Nodes then connect again.
+  // On a busy machine, a TLS handshake may time out. Nodes then reconnect.
   const identity = await identityOf('n1', 'worker')
   await vi.waitFor(async () => expect((await dial(port, identity)).destroyed).toBe(false))
   for (const socket of silent) socket.destroy()

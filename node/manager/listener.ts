@@ -1,10 +1,11 @@
 /**
  * The manager's port for nodes, 2377/tcp. It uses TLS 1.3 and asks for a client certificate. Nodes
- * with a valid certificate get access to all gRPC services. Clients without one can only use the
- * calls for joining the cluster. There may be at most 64 such clients, and 4 from the same address.
- * Each may stay for 5 s and send 64 KiB. After the loss of a manager, thousands of agents connect
- * at once. Their TLS handshakes are done a few at a time (`io/tls-gate.ts`). All at once, each
- * handshake would take longer than an agent waits, and none would succeed.
+ * with a valid certificate may use all gRPC services. Clients without one may only call the methods
+ * for joining the cluster. They are limited to 64 in total and 4 per address, and each gets 5 s and
+ * 64 KiB.
+ *
+ * When a manager is lost, thousands of agents reconnect at once. If all their TLS handshakes ran
+ * concurrently, every one would time out. So only a few run at a time (`io/tls-gate.ts`).
  */
 import type { X509Certificate } from 'node:crypto'
 import { createServer, type Server, type TLSSocket } from 'node:tls'
@@ -31,13 +32,13 @@ const STRANGER_BYTES_MAX = 64 * 1024
  */
 const TURN_MS = 1_000
 /**
- * The server name that joining nodes and managers ask for in TLS. Agents ask for the node id of the
- * manager instead.
+ * The TLS server name (SNI) that joining nodes and other managers send. Agents send the manager's
+ * node id instead.
  */
 const SERVER_NAME = 'swarm-manager'
 /**
- * The maximum number of simultaneous calls on one connection of a node. Agents have one or two,
- * managers a few hundred.
+ * The maximum number of concurrent gRPC calls on one node's connection. An agent needs one or two,
+ * and a manager a few hundred.
  */
 const STREAMS_MAX = 1_024
 
@@ -68,7 +69,9 @@ export class Listener {
   #server: Server | undefined
   #sockets = new Set<TLSSocket>()
   #membersOf = new Map<string, Map<TLSSocket, Member>>()
-  /** Connections without the certificate of a current node. The oldest comes first. */
+  /**
+   * The connections of clients that have no certificate of a current cluster member, oldest first.
+   */
   #strangers = new Set<Stranger>()
 
   constructor(options: ListenerOptions) {
@@ -160,8 +163,8 @@ export class Listener {
     }
     const role = this.#options.findRole(claims)
     if (role === undefined) {
-      // The node was removed from the cluster. Its connection is accepted for a short time, so that
-      // each call can be refused with the reason. The node then reports the reason to its operator.
+      // A node that was removed from the cluster may still connect briefly, so that its calls can
+      // be refused with a reason that it shows to its operator.
       this.#acceptBriefly(socket, this.#injectMember)
       return
     }
@@ -169,9 +172,9 @@ export class Listener {
     const { nodeId } = member.claims
     const ofNode = this.#membersOf.get(nodeId) ?? new Map<TLSSocket, Member>()
     this.#membersOf.set(nodeId, ofNode.set(socket, member))
-    // The connection is closed when the node's certificate expires. If the certificate already
-    // looks expired here although TLS has accepted it, this host's clock is wrong. The connection
-    // then stays open, because reconnecting would not help.
+    // Schedules the connection to close when the node's certificate expires. If the certificate
+    // seems to have expired although TLS just accepted it, this host's clock is wrong. The
+    // connection then stays open, because reconnecting would not help.
     const leftMs = certificate.validToDate.getTime() - Date.now()
     const timer =
       leftMs > 0 ? setTimeout(() => socket.destroy(), Math.min(leftMs, 2 ** 31 - 1)) : undefined
@@ -225,9 +228,9 @@ export class Listener {
   }
 
   /**
-   * Makes room for a new connection from a client without a certificate. If there are too many such
-   * connections, the oldest one is closed, unless it has only just begun. Returns false if there is
-   * no room.
+   * Makes room for a new client without a certificate. If such clients are at their limit, the
+   * oldest is disconnected, unless it is still in its grace period. Returns false if there is no
+   * room.
    */
   #makeRoomFor({ addr, sinceMs }: Stranger): boolean {
     const all = [...this.#strangers]

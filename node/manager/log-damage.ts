@@ -1,7 +1,7 @@
 /**
- * Reports a damaged Raft log with a path that the user can open. The code that reads the log knows
- * only paths relative to the state directory. Errors from the consensus thread have lost their
- * class, so they are recognised by their fields.
+ * Adds the full file path to errors about a damaged Raft log, because the code that reads the log
+ * knows only relative paths. Such errors are recognised by their fields, since an error loses its
+ * class when it is passed between threads.
  */
 import { join } from 'node:path'
 import type { SwarmError } from '../../lib/errors.ts'

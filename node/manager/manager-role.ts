@@ -1,7 +1,7 @@
 /**
- * ManagerRole starts and stops everything that a node runs while it is a manager: the consensus
- * thread, the manager's state machine, the port for other nodes with its services, and the classes
- * that collect logs and usage, and connect users to containers.
+ * ManagerRole starts and stops everything that a node runs only while it is a manager: the
+ * consensus thread, the manager's state machine, and the gRPC port for other nodes. It also runs
+ * the brokers that collect logs and resource usage, and that connect users to containers.
  */
 import type { Log } from '../../lib/log.ts'
 import {
@@ -74,9 +74,8 @@ export class ManagerRole {
   readonly #host: RpcHost
   #port: ConsensusPort | undefined
   /**
-   * The nodes whose connections the consensus thread refuses, because they are no longer managers.
-   * The value for a node is a time in milliseconds: its certificates are refused if they expire
-   * before that time.
+   * Maps each former manager to a cutoff time in milliseconds. The consensus thread refuses
+   * connections from that node if its certificate expires before the cutoff.
    */
   #barred = new Map<string, number>()
   #isClosed = false
@@ -155,8 +154,8 @@ export class ManagerRole {
     shell.attach(port)
     shell.watch((changes, view) => {
       this.logs.applied(changes, view)
-      // The cluster object contains the list of removed nodes. If this object has changed, the node
-      // checks again which connections of other nodes it may keep.
+      // The cluster object lists the removed nodes. So when it changes, the connections from other
+      // nodes are authorised again.
       if (changes === undefined || changes.some(({ table }) => table === 'clusters')) {
         this.#listener.recheck()
         const [cluster] = view.clusters.list()
@@ -191,8 +190,8 @@ export class ManagerRole {
   }
 
   /**
-   * Resolves when this manager has received the cluster's current state, or is the leader of a new
-   * cluster without any state.
+   * Resolves when this manager has caught up with the cluster's state, or leads a new cluster that
+   * has no state yet.
    */
   async untilCaughtUp(): Promise<void> {
     await this.#until(() => {
@@ -210,8 +209,8 @@ export class ManagerRole {
   }
 
   /**
-   * Signs a new certificate for this node without a network connection. With its old certificate,
-   * the node may be unable to connect to a manager.
+   * Renews this node's certificate through the local manager, without using the network. The old
+   * certificate may no longer be accepted for connections to managers.
    */
   renewOwn(csrPem: string): Promise<CertificateReply> {
     return renewCertificateOf(this.#host, csrPem, { nodeId: this.#options.nodeId, role: 'manager' })

@@ -1,7 +1,8 @@
 /**
- * Connects the manager's state machine to the outside world. It passes data to the consensus
- * thread, calls other managers over gRPC, and handles the streams of agents. For the rest of the
- * daemon, it offers functions that return promises. All rules are in the folder `manager/`.
+ * The I/O layer around the manager's state machine. It passes data to the consensus thread, calls
+ * other managers over gRPC, and serves the streams of agents. It offers the rest of the daemon a
+ * promise-based interface. All decisions are made by the pure code in the top-level folder
+ * `manager/`.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
@@ -34,19 +35,19 @@ import type { ConsensusPort } from './consensus-port.ts'
 import { ForwardCall } from './write-forwarding.ts'
 
 /**
- * The time limit for two kinds of requests to another manager: to forward a command to an agent,
- * and to return a hash of the state.
+ * The timeout of two calls to another manager: forwarding a command for an agent, and fetching the
+ * hash of that manager's state.
  */
 const PEER_DEADLINE_MS = 10_000
 /**
- * The time limit for heartbeats of agents that this manager forwards to the leader. A busy leader
- * answers within this time. If the leader is dead, the managers elect a new one in less time.
+ * The timeout for forwarding agents' heartbeats to the leader. It is long enough for a busy leader
+ * to answer, and for an election to replace a dead one.
  */
 const RELAY_DEADLINE_MS = 3_000
 /**
- * If no data arrives on a connection to another manager for this time, the connection is tested. If
- * no answer arrives within `KEEPALIVE_TIMEOUT_MS`, it is closed. A busy manager must be able to
- * answer in time, because reconnecting would only add to its load.
+ * The idle time after which a connection to another manager gets a keepalive ping. Without a reply
+ * within `KEEPALIVE_TIMEOUT_MS`, the connection is closed. The timeout must allow for a busy
+ * manager, because reconnecting would only add to its load.
  */
 const KEEPALIVE_MS = 2_000
 const KEEPALIVE_TIMEOUT_MS = 5_000
@@ -86,8 +87,8 @@ export class ManagerShell implements LoopPart {
   /** The connections to other managers, by address. */
   #channels = new Map<string, Link>()
   /**
-   * The gRPC calls through which this manager forwards writes to the leader. A call that is no
-   * longer used for new writes stays here until all of its earlier writes were answered.
+   * The open gRPC calls that forward writes to the leader. This includes retired calls, which take
+   * no new writes but still wait for answers.
    */
   #forwards = new Set<ForwardCall>()
   #watchers = new Set<(changes: readonly Change[] | undefined, view: View) => void>()
@@ -142,10 +143,9 @@ export class ManagerShell implements LoopPart {
   }
 
   /**
-   * Keeps a connection open to every other manager, because each of them may become the leader.
-   * After the loss of a leader, thousands of agents reconnect to the new one at once. If this
-   * manager had to connect then, it would wait behind them, and so would the heartbeats that it
-   * forwards.
+   * Keeps a connection open to every other manager, because any of them may become the leader.
+   * After a failover, thousands of agents reconnect to the new leader at once. A connection opened
+   * only then would queue behind them and delay the heartbeats that this manager forwards.
    */
   #connectMembers(nowMs: number): void {
     if (nowMs < this.#connectMs) return
@@ -167,8 +167,8 @@ export class ManagerShell implements LoopPart {
   }
 
   /**
-   * Applies committed log entries until the time for this round is over. The remaining entries
-   * follow in the next rounds.
+   * Applies committed log entries until the main loop's time slice is used up. The remaining
+   * entries follow in later rounds.
    */
   #stepEvents({ isOver }: RoundTime): void {
     let event = this.#events.shift()
@@ -182,9 +182,8 @@ export class ManagerShell implements LoopPart {
   #membersChanged(): void {
     const { members, leaderId } = this.#manager.status()
     this.#options.onMembers(members, leaderId)
-    // If the leader has changed, requests that were forwarded to the old leader are cancelled. The
-    // old leader may be cut off from the network, and these requests would otherwise wait until
-    // their time limit.
+    // When the leader changes, requests that were forwarded to the old leader are cancelled. It may
+    // be partitioned, and the requests would hang until their timeout.
     for (const call of this.#forwards)
       if (leaderId !== 0 && call.to !== leaderId) call.cancel(LEADER_GONE)
   }
@@ -270,8 +269,8 @@ export class ManagerShell implements LoopPart {
   }
 
   /**
-   * If this manager is the leader, it transfers the leadership to another manager. It gives up if
-   * nobody takes over within two seconds.
+   * Transfers Raft leadership to another manager if this one is the leader. Gives up if nobody
+   * takes over within two seconds.
    */
   async handOver(): Promise<void> {
     if (!this.#manager.isLeading || this.#manager.status().members.length < 2) return
@@ -291,8 +290,8 @@ export class ManagerShell implements LoopPart {
     const over = newStopping()
     for (const end of this.#sessions.values()) end.close(over)
     this.#sessions = new Map()
-    // Some writes have not been answered yet. The manager's state machine answers them now, because
-    // only it knows which of them can safely be repeated.
+    // Lets the manager's state machine answer the writes that are still pending at shutdown. Only
+    // the state machine knows which of them are safe to retry.
     this.#manager.step({ kind: 'close' })
     for (const output of this.#manager.ready() ?? [])
       if (output.kind === 'answer') this.#carryOut(output)
@@ -394,8 +393,8 @@ export class ManagerShell implements LoopPart {
   }
 
   /**
-   * Ends the process if a newer version of tsswarm has changed the cluster's state. This version
-   * does not understand such data and would lose it.
+   * Exits the process if a newer version of tsswarm has written to the cluster's state. The running
+   * version would not understand that data and would lose it.
    */
   #endIfDowngraded(output: Extract<ManagerOutput, { readonly kind: 'applied' }>): void {
     if (!output.isReset && !output.changes.some(({ table }) => table === 'clusters')) return
@@ -499,8 +498,8 @@ class SessionEnd {
     this.closed = new Promise((resolve, reject) => {
       this.#end = { resolve, reject }
     })
-    // The session may end while no code waits for the promise `closed`. Without this handler,
-    // Node.js would end the process because of the unhandled error.
+    // Prevents an unhandled rejection, which would end the process, if the session ends while
+    // nobody awaits `closed`.
     this.closed.catch(() => undefined)
   }
 

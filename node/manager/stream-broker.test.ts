@@ -70,8 +70,8 @@ test('another node with the right id and the right node with another id are refu
   await expect(call(broker, 'n2', id).served).rejects.toThrow('this stream is unknown')
   await expect(call(broker, 'n1', 'guessed').served).rejects.toThrow('this stream is unknown')
 
-  // The refused connections must not affect the node that was asked to connect. This node can still
-  // use the id of the stream, but only once.
+  // After the refused attempts, the node that was asked to connect can still use the stream id, but
+  // only once.
   call(broker, 'n1', id)
   await opening
   await expect(call(broker, 'n1', id).served).rejects.toThrow('this stream is unknown')

@@ -1,8 +1,8 @@
 /**
  * StreamBroker connects the manager that serves a user's request to a container on another node. It
- * sends a random id to that node's agent, and the agent opens a connection to this manager with the
- * same id. The data therefore does not pass through the leader, or through the manager to which the
- * agent is normally connected. Only the node that was asked may use the id.
+ * sends a random stream id to that node's agent, which connects back to this manager and presents
+ * the id. The data therefore bypasses the leader and the agent's usual manager. Only the node that
+ * was asked may use the id.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../lib/errors.ts'
@@ -20,7 +20,10 @@ import { FOLLOWED_NODES_MAX } from '../usage/usage-collector.ts'
  */
 const COMING_MS = 10_000
 const RETRY_MS = 200
-/** Users can have 1,000 streams, in addition to the streams on which nodes report their usage. */
+/**
+ * The maximum number of open streams to agents: 1,000 for users, plus those on which nodes report
+ * their resource usage.
+ */
 const STREAMS_MAX = 1_000 + FOLLOWED_NODES_MAX
 
 export type StreamBrokerOptions = {
@@ -89,8 +92,8 @@ export class StreamBroker {
     const body = first.done === true ? undefined : first.value.body
     const id = body?.kind === 'hello' ? body.hello.streamId : ''
     const waiting = this.#waiting.get(id)
-    // The error is the same if the id is unknown or belongs to another node. A node can therefore
-    // not find out which streams other nodes have.
+    // An unknown stream id and another node's stream id cause the same error, so that a node cannot
+    // probe for the ids of other nodes.
     if (waiting === undefined || waiting.nodeId !== nodeId)
       throw new SwarmError('not-found', 'this stream is unknown')
     this.#waiting.delete(id)

@@ -1,10 +1,9 @@
 /**
- * Forwards users' requests from one manager to the leader. All requests share a single gRPC call.
- * If each request had its own call, the call would cost both sides several times as much as the
- * request itself (docs/performance.md). `ForwardCall` is the sender's end of the call, and
- * `serveForwards` the leader's end. Answers may arrive in any order. If there is no answer, the
- * outcome is unknown, because the leader may have received the request.
- * `manager/forwarded-writes.ts` decides whether the request may be repeated.
+ * Forwards users' write requests from a manager to the leader. All requests share one streaming
+ * gRPC call, because a call per request would cost several times as much as the request itself
+ * (docs/performance.md). `ForwardCall` is the sender's end, and `serveForwards` the leader's end.
+ * Answers may arrive in any order. An unanswered request has an unknown outcome, because the leader
+ * may have received it. `manager/forwarded-writes.ts` decides whether it may be retried.
  */
 import { CODES, SwarmError } from '../../lib/errors.ts'
 import type {
@@ -40,8 +39,8 @@ export class ForwardCall {
   readonly #options: ForwardCallOptions
   readonly #sender: StreamSender<ForwardedWrite>
   /**
-   * For each write that the leader has not answered yet, the time until which this manager waits
-   * for the answer. The keys are the numbers of the requests, and the oldest request comes first.
+   * The deadline of each forwarded write that the leader has not answered yet, keyed by request id,
+   * oldest first.
    */
   readonly #waiting = new Map<number, number>()
   #isOpen = true
@@ -49,8 +48,8 @@ export class ForwardCall {
 
   constructor(options: ForwardCallOptions) {
     this.#options = options
-    // The length of this queue need not be limited. Each request in it belongs to a waiting caller,
-    // and the number of callers is limited.
+    // The send queue needs no limit. Each request in it has a waiting caller, and the number of
+    // callers is limited.
     this.#sender = new StreamSender(options.stream, () => undefined)
     this.#read().then(
       () => this.#finish(undefined),

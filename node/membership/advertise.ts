@@ -33,8 +33,8 @@ export function resolveAdvertise(
 }
 
 /**
- * Returns the IP address to which other nodes send packets of overlay networks. `text` is an IP
- * address or the name of an interface. If it is empty, the result is empty too.
+ * Returns the data path address, to which other nodes send overlay traffic for this node. `text` is
+ * an IP address or the name of an interface. If `text` is empty, so is the result.
  */
 export function resolveDataPath(
   text: string,
@@ -77,8 +77,8 @@ function onlyAddress(interfaces: Interfaces): string {
 }
 
 /**
- * Whether tsswarm or Docker has created this interface for containers. Its addresses do not count
- * as addresses of this machine.
+ * Whether a network interface is one that tsswarm or Docker created for containers. The addresses
+ * of such interfaces are never chosen as this machine's address.
  */
 function isOwnLink(name: string): boolean {
   return /^(?:ts[a-z0-9]|docker|veth|br-|cni)/.test(name)

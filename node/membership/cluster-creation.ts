@@ -15,7 +15,7 @@ import { systemRandom } from '../io/random.ts'
 
 export type CreatedCluster = {
   readonly cluster: Cluster
-  /** The object that describes the first manager's node. */
+  /** The Node object of the cluster's first manager. */
   readonly node: Node
   readonly certificates: Omit<Identity, 'record'>
 }

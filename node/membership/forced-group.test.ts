@@ -33,9 +33,8 @@ beforeEach(() => {
 afterEach(() => rmSync(old.stateDirectory, { recursive: true }))
 
 /**
- * Writes the Raft log of a manager with Raft id 7. The log contains the first snapshot of a
- * cluster. Unless `isYoung` is set, it also contains the entry that creates the cluster object,
- * which is not committed yet.
+ * Writes the Raft log of a manager with Raft id 7, starting with a cluster's first snapshot. Unless
+ * `isYoung` is set, an uncommitted entry follows that creates the cluster object.
  */
 function writeLog(isYoung = false): void {
   using disk = new NodeDisk(old.stateDirectory)

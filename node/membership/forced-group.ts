@@ -1,10 +1,9 @@
 /**
- * Performs the disk operations of `force-new-cluster` (docs/disasters.md). The command creates a
- * new Raft group that contains only this manager. This file reads the manager's log, creates the
- * log of the new group from it, and replaces the old log in one atomic step. After a crash before
- * that step, the old group is still there. After a crash after that step, the log belongs to the
- * new group, but the folder `identity/` still contains the old Raft id. `findForcedGroup` detects
- * this at the next start. `manager/force-new-cluster.ts` decides what the new log contains.
+ * Performs the disk operations of `force-new-cluster`, which creates a new Raft group with only
+ * this manager (docs/disasters.md). It builds the new group's log from the old log, and swaps the
+ * two atomically. A crash before the swap leaves the old group intact. A crash after it leaves the
+ * new log with the old Raft id in `identity/`, which `findForcedGroup` detects at the next start.
+ * `manager/force-new-cluster.ts` decides what the new log contains.
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -32,8 +31,8 @@ export type OldMember = {
 }
 
 /**
- * The Raft id of the member to which a log belongs, and the epoch of its Raft group. Each
- * `force-new-cluster` creates a group with a higher epoch.
+ * Identifies the owner of a Raft log: the member's Raft id, and the epoch (generation number) of
+ * its group. Each `force-new-cluster` increases the epoch.
  */
 export type ForcedGroup = { readonly raftId: number; readonly epoch: number }
 

@@ -1,8 +1,8 @@
 /**
- * GroupMember manages this node's membership in the Raft group of the managers, and its Raft log on
- * disk. It creates the log of a new cluster, asks the group to accept this node, and replaces a log
- * that cannot be used. Its methods return the changed fields of the node's saved data, and
- * `local-manager.ts` saves them. `manager/member-join.ts` decides which nodes the group accepts.
+ * GroupMember manages this node's membership in the managers' Raft group, and its Raft log on disk.
+ * It creates the log of a new cluster, joins an existing group, and replaces an unusable log. Its
+ * methods return updates to the node's persistent record, which `local-manager.ts` saves.
+ * `manager/member-join.ts` decides which nodes the group accepts.
  */
 import { existsSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
@@ -73,8 +73,7 @@ export class GroupMember {
    */
   bootstrap(clusterId: string, member: Parameters<typeof newBootstrapSnapshot>[0]): void {
     const { stateDirectory, vault } = this.#options
-    // If an earlier `init` was interrupted, a log that belongs to no cluster may be left. It is
-    // removed.
+    // Removes any Raft log that an interrupted `swarm init` has left behind.
     this.removeLog()
     using disk = new NodeDisk(stateDirectory)
     const { wal } = openWal(disk, LOG_FOLDER, {
@@ -95,14 +94,14 @@ export class GroupMember {
   }
 
   /**
-   * If this node cannot use its old Raft id any more, it becomes a new member of the Raft group.
-   * Returns the data to save, or undefined if the old id is still valid.
+   * Rejoins the Raft group as a new member if this node's old Raft id is no longer usable. Returns
+   * the fields to save in the node's record, or undefined if the old id is still valid.
    */
   async replace(identity: Identity): Promise<Partial<NodeRecord> | undefined> {
     const { raftId, epoch, advertiseAddr } = identity.record
     if (this.#isRebuildWanted) return this.#rebuild(identity)
-    // A Raft id may only be used together with its log. Without the log, the node does not know for
-    // which candidates it has voted, so it needs a new id.
+    // A node that has lost its Raft log must rejoin under a new Raft id, because it has forgotten
+    // its votes.
     if (raftId === 0 || !this.hasLog()) return this.#joinGroup(identity)
     const forced = findForcedGroup(this.#oldMember(identity))
     if (forced === undefined) return undefined
@@ -123,9 +122,9 @@ export class GroupMember {
   }
 
   /**
-   * Asks managers whether this node belongs to their Raft group. Returns the Raft id that the
-   * group's leader has for this node, and the epoch of the group. The group also learns the current
-   * address of this node.
+   * Asks the managers whether this node is a member of their Raft group, and reports its current
+   * address to them. Returns the Raft id under which the leader knows this node, and the group's
+   * epoch (generation number).
    */
   async ask(identity: Identity): Promise<{ raftId: number | undefined; epoch: number }> {
     const { raftId, advertiseAddr } = identity.record
@@ -144,15 +143,15 @@ export class GroupMember {
    * id.
    */
   async #joinGroup(identity: Identity): Promise<Partial<NodeRecord>> {
-    // If this folder contains a Raft log, it belongs to a former member that no longer exists. It
-    // is removed, because the new member starts with an empty log.
+    // Removes any Raft log left from an earlier membership, because a new member starts with an
+    // empty log.
     this.removeLog()
     return this.#askToJoin(identity, this.#options.listManagers(identity))
   }
 
   /**
-   * Asks the Raft group to replace this member by a new one, because its log cannot be used. The
-   * old log is renamed only after the group has agreed.
+   * Asks the Raft group to replace this node's membership with a new one, because the local log is
+   * unusable. The old log is moved aside only after the group has agreed.
    */
   async #rebuild(identity: Identity): Promise<Partial<NodeRecord>> {
     const { stateDirectory, log, loop } = this.#options
@@ -187,7 +186,7 @@ export class GroupMember {
   }
 }
 
-/** Returns the address that other nodes use for this one, with the port of Raft. */
+/** Returns this node's advertised address with the Raft port. */
 export function raftAddrOf(record: NodeRecord): string {
   return formatAddress({
     host: parseAddress(record.advertiseAddr, 0).host,

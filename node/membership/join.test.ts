@@ -93,8 +93,8 @@ async function managerAt(aheadDays: number): Promise<string> {
 }
 
 /**
- * Lets a node renew its certificate with managers whose clocks are wrong. Returns by how many days
- * the chosen manager's clock was ahead. If the node accepted no certificate, it returns the error.
+ * Renews a node's certificate against managers with skewed clocks. Returns the clock skew, in days,
+ * of the manager whose certificate the node accepted. Returns the error if it accepted none.
  */
 async function renewedAt(heldDays: number, clocksDays: readonly number[]): Promise<unknown> {
   const held = claimsAt(heldDays)

@@ -29,8 +29,8 @@ const CALL_MS = 5_000
 const ISSUE_MS = 15_000
 const MEMBERS_MS = 20_000
 /**
- * Any manager may answer. TLS therefore checks that the server's certificate has the manager role,
- * and not a certain node id.
+ * The TLS server name that every manager's certificate contains. Any manager may answer a join
+ * request, so the client verifies the role instead of a node id.
  */
 const SERVER_NAME = 'swarm-manager'
 
@@ -75,12 +75,13 @@ export async function requestCertificate(options: {
 }
 
 /**
- * Requests a new certificate for this node, with the role that the cluster currently wants for it.
- * The clock of a manager may be wrong, so the managers are asked one after another until one of
- * them signs a certificate that is valid and need not be renewed yet. If none does, the valid
- * certificate that expires last is returned, provided that it has another role or expires later
- * than the current certificate `held`. Otherwise an error is thrown. If no other manager can be
- * reached, a manager signs its own certificate.
+ * Requests a new certificate for this node, with the node's desired role. A manager's clock may be
+ * wrong, so managers are tried in turn until one signs a certificate that is valid and not yet due
+ * for renewal.
+ *
+ * Failing that, the result is the valid certificate that expires last, if it has a different role
+ * or a later expiry than the current one, `held`. Otherwise the function throws. A manager that can
+ * reach no other manager signs its own certificate.
  */
 export async function renewCertificate(options: {
   readonly managers: readonly string[]
@@ -116,8 +117,8 @@ export async function renewCertificate(options: {
 }
 
 /**
- * Throws if the certificate does not belong to the node's key. An external certificate authority
- * may have mixed up its requests.
+ * Throws if a certificate does not match the node's private key. An external CA may have mixed up
+ * its requests.
  */
 function refuseForeignKey(keyPem: string, certificatePem: string): void {
   if (!isKeyOf(keyPem, certificatePem))
@@ -160,7 +161,7 @@ async function fetchRoot(addr: string, digest: string): Promise<string> {
       .getRootCertificate({}, { deadlineMs: CALL_MS })
       .catch((cause: unknown) => {
         if (!(cause instanceof SwarmError && cause.code === 'unimplemented')) throw cause
-        // The server does not know this call, so it is a worker. Workers listen at their address
+        // A node that does not implement this gRPC call is a worker. Workers listen on their port
         // only to send images to other nodes.
         throw new SwarmError('unavailable', `${addr} is not a manager`, { cause })
       })
@@ -214,8 +215,8 @@ export function askManagers<T>(
 }
 
 /**
- * Always returns false: a refusal by one manager is never final, and the next manager is asked. The
- * first one may have outdated data, or may not know yet that it was removed from the cluster.
+ * Treats no refusal as final, so that the next manager is always tried. The refusing manager may
+ * have stale data, or may not know yet that it was removed from the cluster.
  */
 function neverFinal(): boolean {
   return false

@@ -1,8 +1,8 @@
 /**
- * LocalManager starts and stops the manager on this node. This can happen several times while the
- * daemon runs. Before a start, the node becomes a member of the Raft group. Functions that watch
- * the cluster's state stay registered while the manager is stopped. `role-changes.ts` decides when
- * this node is a manager. `manager/manager-role.ts` contains the running manager.
+ * LocalManager starts and stops the manager on this node, possibly several times while the daemon
+ * runs. Before a start, it makes the node a member of the Raft group. Watchers of the cluster's
+ * state stay registered across stops. `role-changes.ts` decides when this node is a manager.
+ * `manager/manager-role.ts` contains the running manager.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
@@ -25,9 +25,9 @@ import { ManagerRole } from '../manager/manager-role.ts'
 import type { GroupMember } from './group-member.ts'
 
 /**
- * The maximum number of changes of the cluster's state that can wait for a watcher between two
- * rounds of the main loop. If there are more, the watcher must read the whole state again.
- * Normally, far fewer changes arrive in a round.
+ * The maximum number of state changes that are queued for a watcher between two rounds of the main
+ * loop. On overflow, the watcher must reload the whole cluster state. Normal load stays far below
+ * this limit.
  */
 const WATCHED_EVENTS_MAX = 20_000
 /**
@@ -35,10 +35,7 @@ const WATCHED_EVENTS_MAX = 20_000
  * they must read it again.
  */
 const RESET: readonly Delivery[] = [{ kind: 'reset', index: 0 }]
-/**
- * The maximum time for which the start of a manager waits until the manager has received the
- * cluster's state.
- */
+/** How long a starting manager waits to catch up with the cluster's state. */
 const CAUGHT_UP_MS = 20_000
 const DEMOTED_MS = 10_000
 
@@ -77,8 +74,8 @@ export class LocalManager {
   }
 
   /**
-   * Whether a newer Raft group of the cluster has replaced the group of this manager. The manager's
-   * log must then not be used any more.
+   * Whether this manager's Raft group has been superseded through `force-new-cluster`. If so, its
+   * Raft log must not be used any more.
    */
   get isShutOut(): boolean {
     return (this.#options.identity.present?.record.shutOutBy ?? 0) > 0
@@ -111,8 +108,8 @@ export class LocalManager {
 
   async #start(identity: Identity, images: ImageExchange | undefined): Promise<void> {
     const { config, vault, identity: own, member, loop, log, signer, ...rest } = this.#options
-    // The ports are checked before the node joins the Raft group. Otherwise the group could get a
-    // member that cannot start.
+    // Checks the manager's ports before the node joins the Raft group, so that the group does not
+    // gain a member that cannot start.
     const { listenAddr, raftListenAddr } = identity.record
     await requirePorts([listenAddr, raftListenAddr].map((addr) => parseAddress(addr)))
     const joined = await member.replace(identity)
@@ -189,8 +186,8 @@ export class LocalManager {
   }
 
   /**
-   * Records that a newer Raft group of this cluster has replaced this manager's group. `epoch` is
-   * the number of the newer group. The manager must then stop.
+   * Records that this manager's Raft group has been superseded through `force-new-cluster`, so the
+   * manager must stop. `epoch` is the generation number of the new group.
    */
   shutOut(epoch: number): void {
     if (this.isShutOut) return
@@ -200,8 +197,8 @@ export class LocalManager {
   }
 
   /**
-   * Returns the message that tells users that a newer Raft group has replaced the group of this
-   * manager. Returns undefined if no group has replaced it.
+   * Returns a message for the user if this manager's Raft group has been superseded through
+   * `force-new-cluster`. Otherwise returns undefined.
    */
   findShutOutReason(): string | undefined {
     const { epoch = 0, shutOutBy = 0 } = this.#options.identity.present?.record ?? {}
@@ -217,8 +214,8 @@ export class LocalManager {
     const { vault, identity, member } = this.#options
     // Autolock applies only to managers. The node is now a worker, so its keys are decrypted.
     vault.setLock(undefined)
-    // The Raft id is removed before the log. Otherwise, after a crash between the two steps, the
-    // node would still have a Raft id but no longer the log that belongs to it.
+    // The Raft id is cleared before the Raft log is removed, so that a crash between the two steps
+    // cannot leave an id without its log.
     identity.record({ raftId: 0, shutOutBy: 0 })
     member.removeLog()
   }

@@ -1,9 +1,12 @@
 /**
- * Decides in which order a node asks managers for a certificate or for membership. Each address is
- * tried once. The manager to which the agent is connected comes first, because it is running. The
- * members in the node's own Raft log follow, although this list may be outdated. After them come
- * the addresses that were saved on disk. The node itself comes last, because it may have left the
- * Raft group without knowing it. `node.ts` and the simulator use this file.
+ * Decides in which order a node asks managers for a certificate or for Raft membership. Each
+ * address is tried once:
+ * 1. the manager to which the agent is connected, because it is known to be up
+ * 2. the members in the node's own Raft log, which may be outdated
+ * 3. the addresses saved on disk
+ * 4. the node itself, because it may have been removed from the Raft group without knowing it
+ *
+ * `node.ts` and the simulator use this file.
  */
 export type ManagersKnown = {
   /** The managers that the agent knows. The manager to which the agent is connected comes first. */

@@ -53,8 +53,8 @@ export class AnswerCache {
     if (lifetime === undefined) return
     const before = this.#entries.get(key)
     if (before !== undefined) this.#delete(key, before)
-    // The message is copied, because the original buffer may be a small part of a much larger one
-    // that would stay in memory.
+    // The DNS answer is copied before it is cached. It may be a slice of a much larger buffer,
+    // which the cache would otherwise keep in memory.
     const message = Buffer.alloc(answer.length)
     answer.copy(message)
     this.#add(key, {

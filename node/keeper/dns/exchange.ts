@@ -9,8 +9,8 @@ import { connect } from 'node:net'
 import { isAnswerTo, isFailure, splitMessages, withLength } from './packet.ts'
 
 /**
- * The maximum number of requests to name servers for one DNS query. With more requests, the total
- * time would exceed the 5 s that programs wait for an answer.
+ * The maximum number of attempts to get an answer for one DNS query. More attempts would exceed the
+ * 5 s timeout of DNS clients.
  */
 const ATTEMPTS_MAX = 3
 const SILENCE_MS = 1_500
@@ -21,10 +21,7 @@ export type ExchangeOptions = {
   readonly transport: Transport
   /** The port to which queries are sent on every name server. */
   readonly port: number
-  /**
-   * Called with the address of a DNS server that did not answer in time, so that the next server
-   * was asked.
-   */
+  /** Called with the address of a name server whose answer has timed out. */
   readonly onSilence: (server: string) => void
 }
 
@@ -105,8 +102,8 @@ function askOverUdp(query: Buffer, { server, port }: Destination, onEnd: OnEnd):
   socket.on('connect', () => {
     if (isOpen) socket.send(query)
   })
-  // If this host has no route to the name server, the socket's event `error` reports it. No
-  // callback is passed to `connect`, because it would be called even if connecting has failed.
+  // `connect` gets no callback, because Node.js would call it even on failure. If there is no route
+  // to the name server, the socket emits `error`.
   socket.connect(port, server)
   return close
 }

@@ -10,8 +10,8 @@ import { exchange, type Transport } from './exchange.ts'
 const UNDER_WAY_MAX = 512
 const UNDER_WAY_MAX_ASKER = 64
 /**
- * After a name server has failed to answer a query, it is asked only after all other name servers.
- * This lasts for the given time, in milliseconds.
+ * How long a name server stays last in the order of servers after it has failed to answer, in
+ * milliseconds.
  */
 const SILENT_MS = 30_000
 
@@ -41,8 +41,7 @@ export class Forwarder {
   /** The number of unanswered queries of each client. */
   readonly #waiting: Map<string, number> = new Map()
   /**
-   * Name servers that did not answer recently. Each comes with the time until which it is asked
-   * only after all others.
+   * Maps each name server that recently failed to answer to the time until which it is tried last.
    */
   readonly #silent: Map<string, number> = new Map()
 
@@ -56,8 +55,8 @@ export class Forwarder {
    */
   async forward(query: Buffer, forwarding: Forwarding): Promise<Buffer | undefined> {
     const { asker, servers, transport } = forwarding
-    // Two queries may share an answer only if they are equal except for their ids. Any other
-    // difference may lead to a different answer.
+    // The cache key contains the whole DNS query except its id, because any other difference may
+    // change the answer.
     const key = `${transport} ${servers.join()} ${query.toString('latin1', 2)}`
     const known = this.#cache.find(key, query, this.#options.nowMs())
     if (known !== undefined) return known
@@ -97,7 +96,10 @@ export class Forwarder {
     return exchanged
   }
 
-  /** Returns the name servers in another order. Those that did not answer recently come last. */
+  /**
+   * Returns the name servers in the order in which to try them. Those that recently failed to
+   * answer come last.
+   */
   #inOrder(servers: readonly string[]): readonly string[] {
     const now = this.#options.nowMs()
     for (const [server, untilMs] of this.#silent) if (untilMs <= now) this.#silent.delete(server)

@@ -42,8 +42,8 @@ const names = newNames({
 })
 
 /**
- * Returns the messages that a fake external name server sends for a query. If the list is empty,
- * the server does not answer.
+ * The behaviour of a fake external name server: returns the messages that it sends for a query. An
+ * empty list means no answer.
  */
 type Reply = (query: DecodedPacket) => readonly Buffer[]
 
@@ -141,8 +141,8 @@ test('an answer that is too large for UDP is complete over TCP', async () => {
   const whole = await new Promise<readonly Buffer[]>((resolve) => {
     const socket = connect({ port, host: TASK, localAddress: TASK })
     let received = Buffer.alloc(0)
-    // Sends two queries over one TCP connection. They are written in two parts, and the first part
-    // ends within a query.
+    // Sends two DNS queries over one TCP connection, in two writes that are split in the middle of
+    // a query.
     const bytes = Buffer.concat([newQuery('tasks.web', 1), newQuery('web', 2)].map(withLength))
     socket.write(bytes.subarray(0, 20), () => socket.write(bytes.subarray(20)))
     socket.on('data', (more) => {
@@ -215,7 +215,8 @@ test('the task gets an error if no server answers', async () => {
 })
 
 test('a name server to which this host has no route fails one query, and no others', async () => {
-  // A link-local address without the name of a network interface can never be reached.
+  // The name server fe80::1 is always unreachable, because a link-local address needs an interface
+  // name.
   const unreachable = { ...asker(TASK, false), nameServers: ['fe80::1'] }
   const server = new NameServer(newNames({ networks: [front], askers: [unreachable] }), {
     random: newSeededRandom(1),

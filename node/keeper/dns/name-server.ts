@@ -55,7 +55,10 @@ export class NameServer {
     this.#options = options
   }
 
-  /** Replaces the table of names. Queries that arrive later use the new table. */
+  /**
+   * Replaces the table from which the resolver answers names in the cluster. Later queries use the
+   * new table.
+   */
   setNames(names: Names): void {
     this.#names = names
   }

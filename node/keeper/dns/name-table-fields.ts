@@ -27,7 +27,7 @@ function readAsker(fields: Fields): Asker {
   return {
     address: fields.text('address'),
     networkIds: fields.texts('networkIds'),
-    // In files that an older version has written, the next two fields may be missing.
+    // `serviceId` and the field after it are optional, because files from older versions lack them.
     serviceId: fields.has('serviceId') ? fields.text('serviceId') : '',
     stack: fields.has('stack') ? fields.text('stack') : '',
     isInternal: fields.flag('isInternal'),

@@ -4,9 +4,9 @@
  * not changed, because they may contain unknown records, and the question must be returned exactly
  * as it was sent. No input causes an exception.
  *
- * The library dns-packet is not used, because the keeper runs without a JIT compiler. There the
- * library needs 56 ms to find out how many of 2,000 records fit into a message, and this code needs
- * 1 ms. The tests compare the two.
+ * The library dns-packet is too slow for the keeper, which runs without a JIT compiler. To fit as
+ * many of 2,000 records as possible into a message, the library needs 56 ms and this code 1 ms. The
+ * tests compare the results of the two.
  */
 import type { NameRecord, Question } from '../../../agent/network/name-answer.ts'
 import { defined } from '../../../lib/assert.ts'
@@ -15,16 +15,15 @@ import { findAddress } from '../../../lib/cidr.ts'
 /** The maximum length of a query. Longer ones are refused, because valid queries are shorter. */
 export const QUERY_BYTES_MAX = 1_232
 /**
- * The maximum length of an answer over UDP. `UDP_BYTES` applies to clients that do not use the DNS
- * extension EDNS, and `UDP_BYTES_MAX` to all others. Network links transmit packets of both lengths
- * without splitting them.
+ * The maximum size of a DNS answer over UDP: `UDP_BYTES` for clients without EDNS, and
+ * `UDP_BYTES_MAX` for clients with it. Both sizes avoid IP fragmentation.
  */
 const UDP_BYTES = 512
 const UDP_BYTES_MAX = 1_232
 export const TCP_BYTES_MAX = 65_535
 /**
- * How long clients may cache an answer, in seconds. A task that is stopped keeps running for at
- * least this time after its name was removed, so clients never connect to a task that is gone.
+ * The TTL of the resolver's DNS answers, in seconds. A stopping task keeps running at least this
+ * long after its DNS name is removed, so a cached answer never points to a stopped task.
  */
 const TTL_S = 2
 
@@ -33,10 +32,15 @@ const LABEL_BYTES_MAX = 63
 const NAME_BYTES_MAX = 255
 /** The size in bytes of the length field that precedes each DNS message over TCP. */
 const LENGTH_BYTES = 2
-/** The length of a record's fields between its name and its data: type, class, TTL and length. */
+/**
+ * The size of the fixed fields between the name and the data of a DNS record: type, class, TTL and
+ * length.
+ */
 const RECORD_HEAD_BYTES = 10
 const RECORD_BYTES_MAX = 2 + RECORD_HEAD_BYTES + 6 + NAME_BYTES_MAX
-/** A compressed name that refers to the name in the question. */
+/**
+ * A DNS compression pointer to the name in the question section, which directly follows the header.
+ */
 const QUESTION_NAME = [0xc0, HEADER_BYTES]
 const ADDITIONAL_MAX = 2
 
@@ -53,8 +57,8 @@ const TYPE_OPT = 41
 const CLASS_IN = 1
 
 /**
- * The EDNS record of an answer. It contains the maximum length of messages that this resolver
- * accepts, and no options.
+ * The EDNS OPT record that the resolver adds to its answers. It advertises the maximum UDP message
+ * size and has no options.
  */
 const OWN_OPTIONS = [0, 0, TYPE_OPT, UDP_BYTES_MAX >> 8, UDP_BYTES_MAX & 0xff, 0, 0, 0, 0, 0, 0]
 
@@ -86,8 +90,8 @@ export function readQuery(bytes: Buffer): Query | undefined {
     const labels: string[] = []
     let at = HEADER_BYTES
     for (let length = bytes.readUInt8(at); length > 0; length = bytes.readUInt8(at)) {
-      // In a DNS message, a length byte above this limit refers to an earlier name in the same
-      // message. A query contains no earlier name, so a query with such a byte is invalid.
+      // A label length above 63 marks a DNS compression pointer. A query has no earlier name to
+      // point to, so such a query is invalid.
       if (length > LABEL_BYTES_MAX) return undefined
       labels.push(bytes.toString('utf8', at + 1, at + 1 + length))
       at += 1 + length
@@ -168,8 +172,8 @@ export function isFailure(message: Buffer): boolean {
 }
 
 /**
- * Returns how long the answer may be cached. Returns undefined if it must not be cached, because it
- * is a failure, truncated, unreadable, or has no TTL.
+ * Returns how long a DNS answer may be cached. Returns undefined for an answer that must not be
+ * cached: one that reports a failure, is truncated, is malformed, or has no TTL.
  */
 export function readLifetime(message: Buffer): Lifetime | undefined {
   if (isFailure(message) || (message.readUInt16BE(2) & IS_TRUNCATED) !== 0) return undefined
@@ -182,8 +186,8 @@ export function readLifetime(message: Buffer): Lifetime | undefined {
       if (type === TYPE_OPT) continue
       offsets.push(at + 4)
       seconds = Math.min(seconds, message.readInt32BE(at + 4))
-      // The answer that a name does not exist contains the SOA record of the domain. The last field
-      // of this record limits how long the answer may be cached (RFC 2308).
+      // A negative DNS answer contains the zone's SOA record. The last field of that record limits
+      // how long the answer may be cached (RFC 2308).
       if (type === TYPE_SOA && answers === 0) {
         seconds = Math.min(seconds, message.readInt32BE(end - 4))
       }
@@ -194,7 +198,7 @@ export function readLifetime(message: Buffer): Lifetime | undefined {
   return Number.isFinite(seconds) && seconds > 0 ? { seconds, offsets } : undefined
 }
 
-/** Returns the message with its length before it, as DNS over TCP requires. */
+/** Prefixes a message with its length, as DNS over TCP requires. */
 export function withLength(message: Buffer): Buffer {
   const length = Buffer.alloc(LENGTH_BYTES)
   length.writeUInt16BE(message.length)
@@ -202,8 +206,8 @@ export function withLength(message: Buffer): Buffer {
 }
 
 /**
- * Splits data from a TCP connection into complete messages. The rest is the beginning of the next
- * message.
+ * Splits data from a TCP connection into complete DNS messages. Also returns the leftover bytes,
+ * which begin the next message.
  */
 export function splitMessages(received: Buffer): {
   readonly messages: readonly Buffer[]
@@ -306,8 +310,8 @@ function skipQuestion(message: Buffer): number {
 }
 
 /**
- * Returns the position after the name that starts at `offset`. A name ends with an empty label or
- * with a reference to an earlier name.
+ * Returns the offset after the DNS name that starts at `offset`. A name ends with an empty label or
+ * a compression pointer.
  */
 function skipName(message: Buffer, offset: number): number {
   let at = offset

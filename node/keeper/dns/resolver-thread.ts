@@ -1,7 +1,7 @@
 /**
- * The thread in which the DNS resolver for tasks runs. The keeper's main thread has a real-time
- * priority, and queries of tasks must not use it. This thread reads the table of names from a file,
- * at its start and whenever the main thread requests it.
+ * The thread that runs the DNS resolver for tasks. It is separate from the keeper's main thread, so
+ * that DNS queries from tasks are not served at that thread's real-time priority. It loads the
+ * table of DNS names from a file, at startup and whenever the main thread asks.
  */
 import { readFileSync } from 'node:fs'
 import { parentPort, workerData } from 'node:worker_threads'
@@ -16,8 +16,8 @@ import type { FromResolver, ResolverStart } from './resolver.ts'
 
 const RESOLV_CONF = '/etc/resolv.conf'
 /**
- * The interval at which the node's own name servers are read again. They may change when the node
- * moves to another network.
+ * How often /etc/resolv.conf is read again. The node's name servers may change when it moves to
+ * another network.
  */
 const REREAD_MS = 5_000
 

@@ -103,8 +103,8 @@ test('the next keeper gives the same answers on the same port', async () => {
 test('after a crash the new thread has the latest table', async () => {
   const resolver = newResolver()
   const port = await resolver.open(ADDRESS)
-  // This invalid address makes the thread of the resolver crash. Managers never assign such an
-  // address.
+  // The malformed address in this name table crashes the resolver's thread on purpose. Managers
+  // never assign such an address.
   await resolver.setNames(tableWith('no:address'))
   expect(await askForWeb(port, 'AAAA', 500)).toBeUndefined()
 

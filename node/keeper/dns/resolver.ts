@@ -25,8 +25,8 @@ export type ResolverStart = {
 }
 
 /**
- * Messages from the resolver's thread. `error` is the reason why the thread could not use the file
- * with the DNS names, or undefined if there was no error.
+ * The messages that the DNS resolver's thread sends to the main thread. `error` says why loading
+ * the file of DNS names failed, and is undefined on success.
  */
 export type FromResolver =
   | { readonly kind: 'listening'; readonly port: number; readonly error: string | undefined }
@@ -43,8 +43,8 @@ export class Resolver {
    */
   #thread: Worker | undefined
   /**
-   * Callers that wait until the thread has read a new table of names, in the order of their
-   * requests.
+   * The callbacks of callers that wait for the resolver's thread to load a new table of DNS names,
+   * oldest first.
    */
   #loads: ((error: string | undefined) => void)[] = []
 
@@ -106,9 +106,8 @@ export class Resolver {
       workerData: start,
     })
     const listening = Promise.withResolvers<number>()
-    // If the thread fails at its first start, the caller of `open` gets the error. At a later
-    // start, nobody waits for this promise. The error is then ignored here, because it would
-    // otherwise end the process.
+    // Prevents an unhandled rejection, which would end the process. `open` awaits this promise at
+    // the first start of the resolver's thread, but nobody awaits it after a restart.
     listening.promise.catch(() => undefined)
     const place = { address, port: listening.promise }
     this.#place = place
@@ -137,8 +136,8 @@ export class Resolver {
   }
 
   /**
-   * Marks the thread as ended. Callers that wait until it has read new names stop waiting, because
-   * the next thread reads these names at its start.
+   * Marks the resolver's thread as ended, and releases the callers that wait for it to load new DNS
+   * names. The next thread loads these names at startup.
    */
   #forgetThread(): void {
     const loads = this.#loads

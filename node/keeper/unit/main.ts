@@ -1,9 +1,8 @@
 /**
- * The program of the systemd unit `tsswarm-keeper.service`, which calls it as `tsswarm keeper` with
- * the daemon's flags. It reads the settings and then becomes the keeper process itself. If the
- * keeper crashes, systemd restarts it. Without systemd, the shell script in `launch.ts` restarts
- * it. A daemon may also start a keeper by itself. All of these keepers use the same lock, so two of
- * them never run at the same time.
+ * The entry point of the systemd unit `tsswarm-keeper.service`, which runs `tsswarm keeper` with
+ * the daemon's flags. It reads the settings and then execs the keeper. systemd restarts the keeper
+ * after a crash, as the shell script in `launch.ts` does on other hosts. A daemon may also start a
+ * keeper itself. All keepers take the same lock, so only one runs at a time.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import { parseConfig } from '../../config.ts'
