@@ -27,15 +27,15 @@ import { printFigures } from './report.ts'
 
 const MANAGERS = 3
 /**
- * The time that is allowed for each agent to join. A join takes three handshakes, a signature and a
- * write.
+ * The time allowed per agent for joining the cluster. A join needs three TLS handshakes, the
+ * signing of a certificate, and a write to the store.
  */
 const JOIN_MS_EACH = 500
 const WAIT_MS = 600_000
 const POLL_MS = 500
 /**
- * The interval at which running tasks are counted. It is long, because the leader goes through all
- * tasks for each request.
+ * The polling interval for counting running tasks. It is long, because each request makes the
+ * leader scan all tasks.
  */
 const RUNNING_POLL_MS = 2_000
 /** The interval of each agent's timer. It is shorter than the two seconds between heartbeats. */
@@ -135,8 +135,8 @@ async function measureSteady(
 type Watch = { readonly count: number; readonly afterMs: number }
 
 /**
- * Observes the list of nodes after the loss of the leader. Returns when all agents have sessions
- * again, but at the earliest `afterMs` milliseconds after the call.
+ * Polls the list of nodes after the leader was killed. Returns when all agents have sessions again
+ * and at least `afterMs` milliseconds have passed.
  */
 async function watchLoss(
   managers: readonly Host[],

@@ -1,10 +1,9 @@
 /**
  * Measures how fast services are created over HTTP. The services have no tasks, so only the API is
- * measured. The benchmark compares clusters of one and three managers with a Docker Engine whose
- * swarm has one manager, for 1, 8 and 32 clients. All candidates use the same disk and the same
- * load generator. They are measured in turn, so that other programs on this machine affect all of
- * them. The results are the medians of the rounds. Options: `--seconds N --rounds N --clients 1,8
- * --managers 1,3 --nice=-10`.
+ * measured. The benchmark compares tsswarm clusters of one and three managers with a Docker swarm
+ * of one manager, for 1, 8 and 32 clients. All three use the same disk and load generator. They are
+ * measured alternately, so that background load affects them equally. The results are the medians
+ * of the rounds. Options: `--seconds N --rounds N --clients 1,8 --managers 1,3 --nice=-10`.
  */
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'

@@ -1,7 +1,8 @@
 /**
- * Measures the dashboard in Chromium, with one real manager and simulated agents: the first view,
- * the delay of changes, the frames while scrolling, and the manager's CPU time for each viewer.
- * Options: `--nodes N --tasks N --services N --rounds N --screenshot FILE`.
+ * Measures the dashboard in Chromium, with one real manager and simulated agents. It reports the
+ * time to the first view, the time until a change is displayed, the frame times while scrolling,
+ * and the manager's CPU time per viewer. Options: `--nodes N --tasks N --services N --rounds N
+ * --screenshot FILE`.
  */
 import { get } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -18,7 +19,10 @@ import { startAgents } from './cluster/simulated-agents.ts'
 import { type Figure, printFigures } from './report.ts'
 
 const WAIT_MS = 300_000
-/** With several viewers, their cost stands out from that of the manager's other work. */
+/**
+ * The number of simultaneous dashboard viewers. A single viewer would use too little CPU time to
+ * stand out from the manager's other work.
+ */
 const VIEWERS = 10
 const CPU_SECONDS = 5
 const USAGE_SECONDS = 5
@@ -75,7 +79,7 @@ export async function run(args: readonly string[]): Promise<void> {
 
 async function openPage(browser: Browser, url: string): Promise<Page> {
   const page = await browser.newPage({ viewport: { width: 1_440, height: 900 } })
-  // Without the cache, each visit is like the first one.
+  // The browser's cache is disabled, so that each page load behaves like a first visit.
   const session = await page.context().newCDPSession(page)
   await session.send('Network.enable')
   await session.send('Network.setCacheDisabled', { cacheDisabled: true })
@@ -105,7 +109,7 @@ async function measureFirstView(page: Page, rounds: number): Promise<readonly Fi
   ]
 }
 
-/** Measures from the request that creates a service to the frame that shows the service. */
+/** Measures the time from the request that creates a service until the dashboard displays it. */
 async function measureChanges(page: Page, manager: Host, rounds: number): Promise<Figure> {
   const samples: number[] = []
   for (let round = 0; round < rounds; round++) {
@@ -137,8 +141,8 @@ async function measureScrolling(page: Page, path: string, rounds: number): Promi
 }
 
 /**
- * Compares the manager's CPU time with and without viewers. If services are given, one of them
- * replaces all its tasks every second.
+ * Compares the manager's CPU time with and without dashboard viewers. If `services` is not empty,
+ * one of these services is updated every second, which replaces all its tasks.
  */
 async function measureCpu(
   manager: Host,

@@ -1,9 +1,8 @@
 /**
- * Measures how long removed tasks still get new connections. The time begins when the removal of a
- * task is acknowledged. It ends when no host of the task's network routes connections to the task
- * any more. One host has 200 tasks on 10 networks, another host has three more tasks on each
- * network, and all settings are defaults. It needs root on Linux. Option: `--rounds N` is the
- * number of measured changes in each network.
+ * Measures how long removed tasks still get new connections: from the acknowledgement of a task's
+ * removal until no host routes connections to the task. One host has 200 tasks on 10 networks,
+ * another host has three more tasks on each network, and all settings are defaults. It needs root
+ * on Linux. Option: `--rounds N` is the number of measured changes in each network.
  */
 import type { ChildProcess } from 'node:child_process'
 import { createInterface } from 'node:readline'
@@ -20,8 +19,8 @@ const FAR = 3
 const WAIT_MS = 30_000
 const MUST_MS = 200
 /**
- * Matches a rule of nftables that distributes connections randomly among tasks, and reads the
- * number of these tasks.
+ * Matches the nftables rule that balances connections among tasks, and captures the number of
+ * tasks.
  */
 const CHOICE = /random mod (\d+) map/g
 
@@ -97,8 +96,8 @@ type Watched = {
     readonly namespace: string
     readonly monitor: ChildProcess
     /**
-     * Maps a number of tasks to the last time at which the firewall was changed to distribute
-     * connections among exactly this many tasks.
+     * For each number of tasks, the last time at which the firewall switched to balancing
+     * connections among that many tasks.
      */
     readonly toldMs: Map<number, number>
   }[]

@@ -1,10 +1,10 @@
 /**
  * Measures how long writes are interrupted when a cluster of three managers loses its leader. The
- * benchmark writes through another manager. It measures the time from the loss to the first
- * acknowledged write that was sent after the loss. The leader's daemon is killed. As root on Linux,
- * the leader's host is also cut off from the network, and in another test the leader's main thread
- * is blocked for 20 s. At the end, all acknowledged writes must exist. Options: `--kills N --cuts N
- * --stalls N --nice=-10`.
+ * benchmark writes through a follower, and measures the time from the loss until a newly sent write
+ * is acknowledged. The first scenario kills the leader's daemon. Two more scenarios need root on
+ * Linux: one cuts the leader's host off from the network, and one blocks its main thread for 20 s.
+ * At the end, all acknowledged writes must exist. Options: `--kills N --cuts N --stalls N
+ * --nice=-10`.
  */
 import { parseArgs } from 'node:util'
 import { callApi } from '../deploy/quickstart/api.ts'
@@ -36,7 +36,7 @@ const MANAGERS = 3
 const WRITE_EVERY_MS = 20
 const STALL_MS = 20_000
 const WAIT_MS = 30_000
-/** The pause between two losses of the leader, in which the cluster returns to its normal state. */
+/** The pause that lets the cluster recover before the benchmark takes the leader down again. */
 const SETTLE_MS = 2_000
 
 export async function run(args: readonly string[]): Promise<void> {

@@ -70,8 +70,8 @@ function timeNodeLs(host: Host, runs: number): readonly number[] {
 }
 
 /**
- * Returns the process ids of the keepers, which are the helper processes of the daemons. Each
- * keeper was started by a shell, whose process is left out.
+ * Returns the PIDs of the keepers (the daemons' helper processes), without the shells that launched
+ * them.
  */
 function listKeepers(state: State): readonly number[] {
   return findProcesses(state.hosts.map((host) => host.stateDirectory)).filter((pid) => {

@@ -1,13 +1,12 @@
 /**
- * Measures how much output of a container is lost or delayed when the keeper is killed repeatedly
- * while no daemon runs. The keeper is the helper process that writes the output of containers to
- * log files. The container writes 1 MB/s of numbered lines. The results are the number of missing
+ * Measures how much container output is lost or delayed when the keeper is killed repeatedly while
+ * no daemon runs. The keeper is the helper process that writes the output of containers to log
+ * files. The container writes 1 MB/s of numbered lines. The results are the number of missing
  * lines, the longest time without lines, and the time until a new keeper answers.
  *
- * The benchmark creates its own host in the same way as the quickstart, and needs root on Linux.
- * Options: `--seconds N` is the time without a daemon, and `--every MS` is the time after which
- * each keeper is killed. With `--every 50`, a keeper is killed while it still processes the output
- * from before its start.
+ * The benchmark creates its own host like the quickstart, and needs root on Linux. Options:
+ * `--seconds N` is the time without a daemon, and `--every MS` is the lifetime of each keeper. With
+ * `--every 50`, a keeper is killed while it is still catching up on the backlog of output.
  */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -39,8 +38,8 @@ const WAIT_MS = 60_000
 const MUST_BE_BACK_MS = 2_000
 const LINE_BYTES = 100
 /**
- * A shell script that writes about 1 MB/s of numbered lines. Its pauses include the time that the
- * program `usleep` needs to start.
+ * A shell script that writes about 1 MB/s of numbered lines. Its sleep time allows for the startup
+ * time of `usleep`.
  */
 const WRITER =
   'awk \'BEGIN { for (;;) { for (k = 0; k < 200; k++) printf("%08d %090d\\n", i++, 0); fflush(); system("usleep 12000") } }\''
@@ -106,7 +105,10 @@ async function findRunningTask(host: Host): Promise<string | undefined> {
 
 type Killing = { readonly endMs: number; readonly everyMs: number }
 
-/** Kills the keeper repeatedly. Returns the time after each kill until the next keeper answered. */
+/**
+ * Kills the keeper (the daemon's helper process) repeatedly. Returns how long it took after each
+ * kill until a new keeper answered.
+ */
 async function killAgainAndAgain(keeper: KeeperClient, killing: Killing): Promise<number[]> {
   const outagesMs: number[] = []
   let pid = await keeper.pid()

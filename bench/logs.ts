@@ -1,12 +1,13 @@
 /**
- * Measures a container that writes much output while a reader of its log is suspended. The
- * container writes 20 MB/s in lines of 200 bytes, and then 50 MB/s in lines of 4 KiB. The benchmark
- * compares its speed with writing to a plain file. It also reports lost heartbeats, and how much
- * the memory of daemon and keeper grows. Only the ratios within one run are meaningful, because
- * other load affects the absolute numbers. It creates its own host in the same way as the
- * quickstart, and needs root on Linux. Options: `--seconds N` is the time for which the reader is
- * suspended, and `--rate MB` replaces the two rates (0 means no limit). `--nice=-15` sets the
- * priority of all processes that handle the output, except the writer.
+ * Measures whether a suspended log reader slows down a container that writes a lot of output. The
+ * container writes 20 MB/s in lines of 200 bytes, and then 50 MB/s in lines of 4 KiB. Its speed is
+ * compared with writing to a plain file. The benchmark also reports lost heartbeats and the memory
+ * growth of the daemon and of the keeper (the process that writes the logs). Background load
+ * affects the absolute numbers, so only the ratios within one run are meaningful.
+ *
+ * It creates its own host like the quickstart, and needs root on Linux. Options: `--seconds N` is
+ * how long the reader is suspended, and `--rate MB` replaces the two rates (0 means no limit).
+ * `--nice=-15` sets the priority of all processes that handle the output, except the writer.
  */
 import { spawn } from 'node:child_process'
 import { parseArgs } from 'node:util'
@@ -37,7 +38,6 @@ const WAIT_MS = 180_000
 const PLAIN_SECONDS = 8
 /**
  * How many seconds a client follows the container's log before the benchmark suspends the client.
- * The time for which the container writes is also computed from this value.
  */
 const FOLLOWED_SECONDS = 4
 const SAMPLE_MS = 250
@@ -49,8 +49,8 @@ const LOADS = [
 ] as const
 
 /**
- * A program that writes lines at a given rate, and writes faster after a delay. At the end it
- * prints the achieved rate in MB/s to stderr.
+ * An awk program that writes lines at a given rate, and catches up if it falls behind. At the end
+ * it prints the achieved rate in MB/s to stderr.
  */
 const WRITER = `
 function now(  up) { getline up < "/proc/uptime"; close("/proc/uptime"); return up + 0 }
@@ -105,8 +105,8 @@ async function measure(host: Host, load: Load, stoppedMs: number): Promise<void>
   const name = `writer-${load.lineBytes}`
   await startWriter(host, name, { ...load, seconds: stoppedMs / 1_000 + 3 * FOLLOWED_SECONDS })
   const keeperPid = await findKeeper(host)
-  // The container first writes a plain file for comparison. It prints nothing before this file is
-  // complete, so the benchmark waits for any output.
+  // The container first writes to a plain file, as a baseline. It logs nothing until it has
+  // finished, so any log output marks the end of that phase.
   await waitFor('the writer to have written a plain file', WAIT_MS, async () =>
     (await lastWords(host, name)) === '' ? undefined : true,
   )
@@ -191,8 +191,8 @@ async function startWriter(
   const script = [
     `${write(PLAIN_SECONDS)} > /tmp/file 2> /tmp/plain`,
     'rm /tmp/file',
-    // The benchmark waits for the line `plain` in the log. This pause gives it time to see the line
-    // before many others follow.
+    // The line `plain` tells the benchmark that the baseline run has ended. The sleep lets the
+    // benchmark see this line before the log is flooded.
     'echo plain; sleep 2',
     `${write(seconds)} 2> /tmp/logged`,
     'echo speeds $(cat /tmp/plain /tmp/logged)',
@@ -218,7 +218,7 @@ async function startWriter(
 }
 
 async function lastWords(host: Host, service: string): Promise<string> {
-  // The log is still empty while the task that writes it waits for a node.
+  // The result is empty while the service's task is not scheduled yet and so has no log.
   return (await tsswarmLogs(host, service)).trim().split('\n').at(-1) ?? ''
 }
 
@@ -237,8 +237,8 @@ async function findKeeper(host: Host): Promise<number> {
 }
 
 /**
- * Returns how often the agent on the host has connected to a manager. It connects again if no
- * heartbeat was answered for two periods.
+ * Returns how often the host's agent has connected to a manager. An agent reconnects if its
+ * heartbeats go unanswered for two heartbeat periods.
  */
 async function countSessions(host: Host): Promise<number> {
   const { body } = await callApi({ socket: host.socket, path: '/tsswarm/v1/metrics' })

@@ -25,8 +25,8 @@ const [DEATH_EVERY, FAILURE_EVERY] = [50, 70] as const
 const FAILURE_MS = 2_000
 const CALL_EVERY_MS = 200
 /**
- * If a connection gets no answer for this time, it counts as failed. The time is long, because five
- * hosts share the processors of one machine.
+ * A connection counts as failed after this timeout. It is long, because five simulated hosts share
+ * the processors of one machine.
  */
 const SILENT_MS = 20_000
 const CREATE = ['service', 'create', '--detach', '--name']
@@ -105,8 +105,8 @@ async function changeService(
   const replicas = random.integer(REPLICAS_MAX + 1)
   const kind = services.has(name) ? random.integer(4) : undefined
   const networks = drawNetworks(random)
-  // The change is repeated until it succeeds. An attempt can fail because the manager has just lost
-  // its leader. Even then, the change may have been made.
+  // The request is retried, because it can fail during a leader election. A failed attempt may
+  // still have been applied, so "already exists" and "not found" count as success.
   await waitFor(`a change of ${name}`, WAIT_MS, async () => {
     const host = cluster.hosts.find(({ pid }) => pid !== 0) ?? cluster.host(1)
     const change =
@@ -141,9 +141,9 @@ function drawNetworks(random: Random): readonly string[] {
 // The second part of the test puts a published port under load.
 
 /**
- * An HTTP server that answers all connections in one process. The server in the image starts a
- * process for each connection. While twenty containers start on one machine, clients of that server
- * would wait for the processor, and the benchmark would not measure the network.
+ * An HTTP server that handles all connections in one process. The image's own server forks for each
+ * connection. While twenty containers start on one machine, that would make the benchmark measure
+ * CPU contention instead of the network.
  */
 const SERVER = `
 import socket
@@ -194,8 +194,8 @@ type Load = {
 }
 
 /**
- * Opens `rate` new connections per second to the addresses in turn, even if earlier connections are
- * still waiting. The returned function ends the load.
+ * Opens `rate` connections per second, round-robin over the addresses, without waiting for earlier
+ * connections. The returned function stops the load.
  */
 function startLoad(addresses: readonly string[], rate: number): () => Promise<Load> {
   const failed: string[] = []

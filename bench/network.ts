@@ -1,12 +1,14 @@
 /**
- * Measures overlay networks with the production code, on two simulated hosts with a keeper each.
- * First it compares four ways to reach a task: the service's virtual IP, the task's own address, a
- * plain VXLAN network link and a published port. It measures the throughput of one TCP connection,
- * round trips and new connections. The four are measured in turn, so that other load affects all of
- * them. Then it measures how long a host with 200 tasks on 10 networks needs to apply the change of
- * one task on the other host. It needs root on Linux, iperf3 and python3. Options: `--rounds N` is
- * the number of measurements for each way, `--seconds S` the duration of each part of a
- * measurement, `--changes N` the number of changes, and `--nice=-15` the priority.
+ * Measures overlay networks with the production code on two simulated hosts. First it compares four
+ * paths to a task: the service's virtual IP, the task's own address, a plain VXLAN link and a
+ * published port. For each path it measures TCP throughput, round trips and new connections. The
+ * paths are measured alternately, so that background load affects them equally. Then it measures
+ * how long a host with 200 tasks on 10 networks needs to apply the change of one task on the other
+ * host.
+ *
+ * It needs root on Linux, iperf3 and python3. Options: `--rounds N` is the number of measurements
+ * per path, `--seconds S` the duration of each part of a measurement, `--changes N` the number of
+ * task changes, and `--nice=-15` the priority.
  */
 import { rmSync } from 'node:fs'
 import { parseArgs } from 'node:util'
@@ -34,8 +36,7 @@ export async function run(args: readonly string[]): Promise<void> {
     },
   })
   const folder = newBenchFolder('network')
-  // The servers and the keepers (the daemon's helper processes) that the benchmark starts later get
-  // the same priority as this process.
+  // Child processes that the benchmark starts later inherit this priority.
   raisePriority(Number(values.nice), [process.pid])
   const hosts = await openHosts(NET, folder, 2)
   try {

@@ -1,15 +1,14 @@
 /**
  * Measures the time from the creation of services to running tasks. Three managers run as daemons
- * on loopback with logs on disk and mutual TLS. The agents run in other processes and only simulate
- * containers. Services are created over HTTP, and the time ends when all tasks are running in the
- * leader's state.
+ * on loopback, with Raft logs on disk and mutual TLS. The agents run in other processes and only
+ * simulate containers. Services are created over HTTP, and the time ends when the leader sees all
+ * tasks as running.
  *
- * The benchmark also reports how long the managers' main threads were busy without a pause
- * (`load/slices.ts`). Other programs on this machine lengthen these times, so the CPU time is
- * reported too, with and without moments in which the machine stood still
- * (`cluster/standstills.ts`). The first round, in which V8 compiles the code, is reported
- * separately. The last table covers all other rounds. Options: `--agents N --tasks N --services N
- * --rounds N --nice=-10`.
+ * The benchmark also reports how long the managers' main threads were blocked (`load/slices.ts`).
+ * Background load inflates these times, so the CPU time is reported too, with and without processor
+ * stalls (`cluster/standstills.ts`). The first round warms up V8 and is reported separately. The
+ * last table covers all other rounds. Options: `--agents N --tasks N --services N --rounds N
+ * --nice=-10`.
  */
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
@@ -28,13 +27,14 @@ const PROCESSES = 2
 const WAIT_MS = 300_000
 const POLL_MS = 20
 /**
- * The interval at which the benchmark checks whether all tasks are removed. It is long, because the
- * manager lists all tasks for each check. This leaves garbage in its memory, which it would have to
- * collect during the next measurement.
+ * The polling interval while the benchmark waits for all tasks to be removed. It is long, because
+ * each poll makes the manager list all tasks, and collecting that garbage would disturb the next
+ * measurement.
  */
 const REMOVED_POLL_MS = 1_000
 /**
- * After a measurement, the managers need this time to write the remaining measured values to disk.
+ * How long to wait after a round, so that the managers can write their remaining timing samples to
+ * disk.
  */
 const SETTLE_MS = 1_500
 const MUST_PER_S = 3_000
@@ -93,9 +93,9 @@ export async function run(args: readonly string[]): Promise<void> {
             each.workMs[who].map((slices) => quantile(slices, P999)),
           ),
         })),
-        // A slice is one piece of work that blocks the main thread. One round of the benchmark has
-        // only a few hundred slices, so its 99.9th percentile would simply be the longest slice.
-        // The percentile is therefore computed over all rounds together.
+        // The 99.9th percentile of the main thread's blocking times is computed over all rounds
+        // together. A single round has only a few hundred samples, so its percentile would just be
+        // the maximum.
         ...(['leader', 'others'] as const).map((who) => {
           const slices = rounds.flatMap((each) => each.workMs[who].flat())
           return {
@@ -134,9 +134,8 @@ type Found = {
   /** The number of tasks that reached the state `running` per second. */
   readonly perSecond: number
   /**
-   * The CPU time that the managers' main threads used for each uninterrupted piece of work, in
-   * milliseconds. Moments in which the whole processor stood still, for example because this
-   * virtual machine was paused, are subtracted.
+   * The CPU time in milliseconds of each uninterrupted piece of work on the managers' main threads.
+   * It excludes stalls of the whole processor, such as pauses of this virtual machine.
    */
   readonly workMs: {
     readonly leader: readonly (readonly number[])[]

@@ -97,8 +97,8 @@ async function measure(cluster: Cluster): Promise<Measured> {
 }
 
 /**
- * Returns the addresses of the node's tasks, each after a space, as in the firewall rules
- * (nftables) of other hosts.
+ * Returns the IP addresses of the node's tasks. Each has a leading space, as it has in nftables
+ * rules, so that it can be searched for in those rules.
  */
 async function listAddresses(cluster: Cluster, nodeId: string): Promise<readonly string[]> {
   const filters = encodeURIComponent(
@@ -113,8 +113,8 @@ async function listAddresses(cluster: Cluster, nodeId: string): Promise<readonly
 }
 
 /**
- * Makes sure that some tasks run on the node. A node that has just returned gets tasks only when
- * new ones are created.
+ * Makes sure that some tasks run on the node. Existing tasks are not moved to a node that has just
+ * returned, so new ones must be created.
  */
 async function spread(cluster: Cluster, nodeId: string): Promise<readonly TaskView[]> {
   const first = cluster.host(1)

@@ -30,8 +30,8 @@ export async function run(args: readonly string[]): Promise<void> {
       layers: { type: 'string', default: '4' },
       nice: { type: 'string', default: '0' },
       /**
-       * The benchmark starts itself with this option in a child process, which only pushes the
-       * image. So the memory for the push is not included in the measured memory.
+       * An internal option: the benchmark runs itself with it in a child process that only pushes
+       * the image. This keeps the push out of the memory measurement.
        */
       'push-to': { type: 'string' },
     },
@@ -121,7 +121,7 @@ function prepare(host: ImageHost, registry: string): Promise<void> {
 async function pullByClient(host: ImageHost, registry: string): Promise<void> {
   const address = ['--address', host.world.paths.containerdSocket]
   const pull = ['images', 'pull', '--plain-http', `${registry}/${IMAGE}`]
-  // The length of the output is not limited, because the client prints its progress repeatedly.
+  // The output buffer is unlimited, because `ctr` prints its progress over and over.
   await execute('ctr', [...address, '--namespace', 'tsswarm', ...pull], { maxBuffer: Infinity })
 }
 

@@ -44,9 +44,9 @@ export async function run(args: readonly string[]): Promise<void> {
 type Measured = { readonly backMs: readonly number[]; readonly changes: readonly string[] }
 
 /**
- * Stops the daemon of a worker for `awayMs` milliseconds, and then that of a manager to which the
- * benchmark sends no requests. Measures each time how long it takes from the stop until all nodes
- * are ready again.
+ * Stops the daemon of a worker for `awayMs` milliseconds, and then does the same with a manager
+ * that the benchmark does not use for requests. Each time, it measures how long it takes from the
+ * stop until all nodes are ready again.
  */
 async function measure(
   cluster: Cluster,

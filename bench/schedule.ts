@@ -1,15 +1,14 @@
 /**
- * Measures the scheduler: `npm run bench -- schedule [SCENARIO…] [times N]`. The time begins with
- * pending tasks in the cluster's state, and ends when nodes were assigned to all of them. It
- * includes reading the whole state at the start.
+ * Measures the scheduler: `npm run bench -- schedule [SCENARIO…] [times N]`. The measurement starts
+ * with pending tasks in the store and ends when all are assigned to nodes. It includes the
+ * scheduler's initial read of the whole store.
  *
- * The scheduler runs in the leader's `ControlLoops`. The result of each round is one log entry, and
- * a subscriber reads every event. The variant `writer` adds the other work of a leader, such as
- * encoding and decoding log entries. The digest of all changes is computed at the end and reported
- * separately.
+ * The scheduler runs in the leader's `ControlLoops`. Each round produces one log entry, and a
+ * subscriber reads every event. The variant `writer` adds a leader's other work, such as encoding
+ * and decoding log entries. The time for computing the digest is reported separately.
  *
  * Each sample runs in its own process. A first run with other objects warms up V8 and is reported
- * separately. The reference values of SwarmKit were measured in the same way (docs/scheduler.md).
+ * separately. SwarmKit's reference values were measured in the same way (docs/scheduler.md).
  */
 import { spawnSync } from 'node:child_process'
 import { newId } from '../lib/id.ts'
@@ -31,7 +30,7 @@ type Scenario = {
   readonly nodes: number
   readonly tasks: number
   readonly tasksPerService: number
-  /** Whether the tasks have a constraint. Half of the nodes satisfy it. */
+  /** Whether the tasks have a placement constraint, which half of the nodes satisfy. */
   readonly hasConstraint: boolean
   /** The time in milliseconds that SwarmKit needs for this scenario. */
   readonly referenceMs: number
@@ -56,8 +55,8 @@ const ENTRY = 2_000
 const WALL_MS = 1_700_000_000_000
 const HEAP_MIB = 3_600
 /**
- * The maximum number of nodes in the first run of a scenario, which warms up V8. The largest
- * scenario has more nodes, so its first run is smaller than its measured run.
+ * The maximum number of nodes in the run that warms up V8. Only the largest scenario has more nodes
+ * in its measured run.
  */
 const WARM_NODES = 5_000
 const WARM_TASKS = 100_000
@@ -250,8 +249,8 @@ function newService(
   const ofService = { ...base, serviceId: id, serviceAnnotations, spec, specVersion: 1 }
   return Array.from({ length: count }, (_, i): Change => {
     const made = { ...ofService, id: newTaskId(id, random), slot: i + 1 }
-    // As in production, every object is decoded from bytes. Otherwise the objects would share
-    // memory, and V8 would represent them differently than in production.
+    // Each object is encoded and decoded, as in production. Otherwise the objects would share
+    // memory, and V8 would lay them out differently.
     return { kind: 'create', table: 'tasks', object: decodeTask(encodeTask(made)) }
   })
 }

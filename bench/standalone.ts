@@ -1,6 +1,6 @@
 /**
- * Measures `docker run` and `docker build` on a host without a swarm, and compares them with a
- * Docker Engine. The same docker command asks the two daemons in turn, so that both run under the
+ * Measures `docker run` and `docker build` on a host without a swarm, and compares tsswarm with a
+ * Docker Engine. The same docker CLI calls the two daemons alternately, so that both run under the
  * same load. The builds use the classic builder. The benchmark needs root on Linux and Debian's
  * package `docker.io`. Options: `--runs N --builds N`.
  */
@@ -78,7 +78,10 @@ function writeContext(folder: string): string {
   return folder
 }
 
-/** Runs a command with both daemons in turn. The first round only warms them up. */
+/**
+ * Times a docker command against tsswarm and the Docker Engine alternately. The first round is only
+ * a warm-up.
+ */
 async function compare(
   name: string,
   { own, engine }: Sockets,

@@ -1,9 +1,8 @@
 /**
- * Measures how fast replicas start on one host with containerd. The time begins with the command
- * `tsswarm service create --replicas 20` and ends when the managers know that all replicas are
- * running. The benchmark creates its own host in the same way as the quickstart. The image is
- * already on the host, in the airgap folder. It needs root on Linux. Options: `--replicas N
- * --rounds N --nice=-10`.
+ * Measures how fast replicas start on one host with containerd, from the command `tsswarm service
+ * create --replicas 20` until the managers see all replicas as running. The benchmark creates its
+ * own host like the quickstart. The image is preloaded from the host's airgap folder, so no pull is
+ * measured. It needs root on Linux. Options: `--replicas N --rounds N --nice=-10`.
  */
 import { parseArgs } from 'node:util'
 import { callApi } from '../deploy/quickstart/api.ts'

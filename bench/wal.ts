@@ -60,8 +60,7 @@ function newAppend(wal: Wal, bytes: number): () => void {
 }
 
 /**
- * Returns a function that writes to a file whose space is already reserved. At the end of the file,
- * it continues at the beginning.
+ * Returns a function that writes to a preallocated file, and wraps around at the end of the file.
  */
 function newRawWrite(disk: NodeDisk, bytes: number): () => void {
   const path = `raw-${bytes}`

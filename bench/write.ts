@@ -1,10 +1,10 @@
 /**
- * Compares the replication of 1 KB writes with the database etcd, on three managers and three
- * members of etcd. Both use the same disk and the same load generator. For 1, 16, 64 and 256
- * clients, the benchmark reports the number of writes per second, their latency, and the ratios.
- * Both are measured in turn, so that other programs on this machine affect both. The results are
- * the medians of the rounds. Options: `--seconds N --rounds N --clients 1,16 --only tsswarm|etcd
- * --nice=-10`. `--nice` helps if other programs use the machine.
+ * Compares the replicated writes of three tsswarm managers with those of three etcd members. Both
+ * use the same disk, the same load generator and values of 1 KB. For 1, 16, 64 and 256 clients, the
+ * benchmark reports writes per second, latency, and the ratios between the two systems. They are
+ * measured alternately, so that background load affects both. The results are the medians of the
+ * rounds. Options: `--seconds N --rounds N --clients 1,16 --only tsswarm|etcd --nice=-10`. `--nice`
+ * helps on a busy machine.
  */
 import { parseArgs } from 'node:util'
 import { removeFolder } from '../deploy/quickstart/processes.ts'

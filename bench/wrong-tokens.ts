@@ -1,7 +1,7 @@
 /**
- * Measures how 1,000 wrong tokens per second affect a caller with a valid token (docs/access.md).
- * It starts one manager, and alternates between no load, wrong tokens on open connections, and a
- * new TLS connection for each wrong token.
+ * Measures how a flood of 1,000 invalid tokens per second affects a caller with a valid token
+ * (docs/access.md). It starts one manager and alternates between three cases: no flood, invalid
+ * tokens on open connections, and a new TLS connection for each invalid token.
  */
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
@@ -34,7 +34,10 @@ function ask({ url, ca, token }: Target, agent: Agent): Promise<number> {
   })
 }
 
-/** Sends wrong tokens at the rate, as far as the machine allows, until all of them are refused. */
+/**
+ * Sends `count` requests with invalid tokens, at `RATE` per second if the machine keeps up. Throws
+ * unless all of them get the status 401.
+ */
 async function flood(target: Target, { count, keepAlive }: Load): Promise<void> {
   const agent = new Agent({ keepAlive, maxSockets: 16 })
   const startMs = performance.now()

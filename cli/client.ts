@@ -34,7 +34,7 @@ export type Endpoint = {
   readonly port: number
   /** Certificates and key in PEM format. Undefined for connections without TLS. */
   readonly tls: { readonly ca: string; readonly cert: string; readonly key: string } | undefined
-  /** The token in TSSWARM_TOKEN, with the fingerprint that it contains. */
+  /** The access token from TSSWARM_TOKEN, and the CA fingerprint that is embedded in the token. */
   readonly token: { readonly text: string; readonly fingerprint: string } | undefined
 }
 
@@ -59,15 +59,14 @@ export type Connection = {
 }
 
 /**
- * How current the data of a read must be. The leader confirms `linearizable` reads. `stale` reads
+ * The consistency level of a read. `linearizable` reads are confirmed by the leader. `stale` reads
  * use the manager's local state, which may be outdated.
  */
 export type Consistency = 'linearizable' | 'stale'
 
 /**
- * Parses the value of a flag or environment variable that says where reads get their data from:
- * `linearizable` or `stale`. An empty value means `linearizable`. Throws a usage error for any
- * other value.
+ * Parses the consistency level for reads: `linearizable` or `stale`. An empty value means
+ * `linearizable`. Throws a usage error for any other value.
  */
 export function parseConsistency(text: string | undefined): Consistency {
   if (text === undefined || text === '' || text === 'linearizable') return 'linearizable'
@@ -95,7 +94,7 @@ export class Client {
     this.node = node
   }
 
-  /** Returns a client whose requests this daemon forwards to another node of the swarm. */
+  /** Returns a client whose requests the connected daemon forwards to the given node. */
   atNode(node: string): Client {
     return new Client(this.#endpoint, this.#consistency, node)
   }
@@ -255,9 +254,9 @@ export class Client {
       method,
       target: `${path}${encodeQuery(query)}`,
       headers: {
-        // This header identifies tsswarm's own client. It knows all fields of a spec, so the daemon
-        // removes the fields that an update from this client omits. In updates from Docker's
-        // clients, the daemon keeps the fields that their version does not know.
+        // This header tells the daemon that the client knows all fields of a spec. If tsswarm's
+        // client omits a field in an update, the daemon therefore removes the field. For Docker's
+        // clients, it keeps the fields that they cannot know.
         'User-Agent': 'tsswarm',
         Host: socketPath === undefined ? `${hostname}:${port}` : 'tsswarm',
         ...(token === undefined ? {} : { Authorization: `Bearer ${token.text}` }),
@@ -331,14 +330,13 @@ export class Client {
 }
 
 /**
- * The number of attempts to update an object. An attempt fails if the object has changed since it
- * was read, and the system itself changes some objects.
+ * The maximum number of attempts to update an object. An attempt fails with a version conflict if a
+ * user or the cluster itself has changed the object since it was read.
  */
 const UPDATE_ATTEMPTS_MAX = 5
 
 /**
- * Calls `update`, which reads, edits and writes an object. If someone else changed the object
- * between reading and writing, the call is repeated.
+ * Calls `update`, which does a read-modify-write of an object, and retries on a version conflict.
  */
 export async function untilInSequence<T>(update: () => Promise<T>): Promise<T> {
   for (let attempt = 1; ; attempt += 1) {
@@ -433,8 +431,7 @@ async function readAll(body: AsyncIterable<Buffer>): Promise<string> {
 }
 
 /**
- * Matches Docker commands in quotes in the daemon's messages, but only commands that tsswarm has
- * too.
+ * Matches a quoted `docker …` command in a message of the daemon, if tsswarm has the same command.
  */
 const SHARED_COMMANDS =
   /(["'`])docker (?=(?:swarm|node|service|network|secret|config|volume|info|events)\b)/g

@@ -163,7 +163,10 @@ export const ENTRIES: readonly Entry[] = [
   },
 ]
 
-/** Returns the entries for top-level commands that share a module and take the flag `--node`. */
+/**
+ * Returns the list entries for several top-level commands that are defined in one module. Each of
+ * them gets the flag `--node`.
+ */
 function listOfModule(
   load: () => Promise<readonly CommandSpec[]>,
   summaries: Readonly<Record<string, string>>,

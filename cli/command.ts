@@ -1,8 +1,8 @@
 /**
- * Defines the format in which each command is described: name, flags, examples and function. This
- * file creates commander's commands from these descriptions and reads the given values. It supports
- * Docker's conventions, such as `--detach=false`, and arguments after IMAGE that belong to the
- * container. Every command has `--json`. `run.ts` selects the command.
+ * Defines how a command is declared: its name, flags, examples and the function that runs it. This
+ * file registers such declarations with the library commander and reads the parsed values. It
+ * supports Docker's conventions, such as `--detach=false`, and arguments after IMAGE that belong to
+ * the container. Every command has `--json`. `run.ts` selects the command.
  */
 import { type Command, Option } from 'commander'
 import { assert } from '../lib/assert.ts'
@@ -18,7 +18,7 @@ export type World = {
   readonly isStdinTty: boolean
   /**
    * Writes a string to stdout without escaping control characters, so that it can control the
-   * terminal. Strings from other people must be escaped with `escapeLine` before.
+   * terminal. Untrusted text must first be escaped with `escapeLine`.
    */
   readonly write: (text: string) => void
   /**
@@ -31,12 +31,12 @@ export type World = {
   readonly print: (line: string) => void
   /** Prints a line on stderr. Control characters are escaped (`run.ts`). */
   readonly warn: (line: string) => void
-  /** The width of the terminal on stdout. Undefined if it is not a terminal. */
+  /** The width of the terminal in columns. Undefined if stdout is not a terminal. */
   readonly columns: number | undefined
   readonly nowMs: () => number
   readonly sleep: (ms: number, signal: AbortSignal) => Promise<void>
   /**
-   * Calls the listener on Ctrl-C. The process then does not end. Returns a function that removes
+   * Makes Ctrl-C call the listener instead of ending the process. Returns a function that removes
    * the listener.
    */
   readonly onInterrupt: (listener: () => void) => () => void
@@ -154,8 +154,7 @@ function addFlag(command: Command, { flags, help, isList }: FlagSpec): void {
   const option = new Option(flags, help)
   if (isList) option.argParser((value: string, before: unknown) => [...asTexts(before), value])
   command.addOption(option)
-  // Each flag without a value also has a negated form (`--no-…`). An argument such as
-  // `--switch=false` is converted to this form.
+  // Each boolean flag also gets a negated form (`--no-…`), to which `--flag=false` is converted.
   if (option.isBoolean() && !option.negate)
     command.addOption(new Option(`--no-${nameOfFlag(flags)}`).hideHelp())
 }

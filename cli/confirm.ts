@@ -1,7 +1,7 @@
 /**
- * Asks for confirmation before something is destroyed. There are two cases. For commands with a
- * confirmation in Docker, `--force` is required if there is no terminal. For other irreversible
- * commands, only users at a terminal are asked, so that scripts for Docker keep working.
+ * Asks for confirmation before something is destroyed. If Docker's version of the command also
+ * asks, a script without a terminal must pass `--force`. For other irreversible commands, only
+ * users at a terminal are asked, so that scripts written for Docker keep working.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { Client } from './client.ts'
@@ -26,16 +26,16 @@ export async function confirm(world: World, flags: Flags, deed: Deed): Promise<v
 }
 
 /**
- * Asks for confirmation in commands that have none in Docker. Does not ask if `--yes` was given or
- * if there is no terminal.
+ * Asks for confirmation in a command for which Docker does not ask. The question is skipped if
+ * `--yes` was given or if there is no terminal.
  */
 export async function confirmLoss(world: World, flags: Flags, deed: Deed): Promise<void> {
   if (world.isStdinTty && !flags.has('yes')) await ask(world, deed)
 }
 
 /**
- * Returns those of the given objects that exist. The user only has to confirm the loss of existing
- * objects.
+ * Filters the given objects down to those that exist, so that the user is not asked to confirm the
+ * removal of missing ones.
  */
 export async function listPresent(
   client: Client,

@@ -16,7 +16,9 @@ export type DockerContext = {
   readonly tls: { readonly ca: string; readonly cert: string; readonly key: string }
 }
 
-/** Throws an error unless Docker accepts the name and has no context with it yet. */
+/**
+ * Throws if the name is not a valid name for a Docker context, or if such a context already exists.
+ */
 export function checkContextName(env: World['env'], name: string): void {
   if (name === 'default' || !/^[a-zA-Z0-9][\w.+-]+$/.test(name))
     throw usageError(

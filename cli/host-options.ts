@@ -20,9 +20,8 @@ export const HOST_OPTIONS = [
 ] as const
 
 /**
- * Returns whether the argument is the name of an option that selects the daemon, such as `--host`.
- * Its value is then the next argument. An argument like `--host=ADDRESS`, which already contains
- * the value, does not count.
+ * Returns whether the argument is a flag that selects the daemon and takes the next argument as its
+ * value, such as `--host`. The form `--host=ADDRESS` does not count.
  */
 export function isHostFlag(arg: string): boolean {
   return HOST_OPTIONS.some(([flags]) => flags.match(/-[\w-]+/g)?.includes(arg))

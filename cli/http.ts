@@ -1,7 +1,8 @@
 /**
- * A minimal HTTP/1.1 client for one request per connection. Loading the client of Node.js takes
- * longer than running a whole command (docs/cli.md has figures). This client supports the necessary
- * part of RFC 9112: bodies with a length, in chunks, or until the end of the connection.
+ * A minimal HTTP/1.1 client for one request per connection. It exists because loading the HTTP
+ * client of Node.js takes longer than running a whole command (docs/cli.md has figures). It
+ * supports the necessary part of RFC 9112: bodies with a Content-Length, chunked bodies, and bodies
+ * that end when the connection closes.
  */
 import type { Duplex } from 'node:stream'
 
@@ -37,7 +38,7 @@ export async function exchange(socket: Duplex, request: HttpRequest): Promise<Ht
   try {
     for (;;) {
       const { status, headers } = await readHead(source)
-      // Replies with a status of 1xx are skipped, because the final reply follows them.
+      // Informational replies (status 1xx) are skipped, because the final reply follows them.
       if (status >= 200)
         return { status, headers, body: untilEnd(socket, bodyOf(source, status, headers)) }
     }
@@ -82,8 +83,8 @@ export async function uploadTo(
     headers: { ...request.headers, 'Transfer-Encoding': 'chunked' },
   })
   const failed = sendChunks(socket, body).then(
-    // After the whole body was sent, this promise never resolves, so that `Promise.race` waits for
-    // the reply.
+    // A completed upload must not win the `Promise.race` against the reply, so it turns into a
+    // promise that never resolves.
     () => new Promise<never>(() => undefined),
     (error: unknown) => {
       socket.destroy()
@@ -162,7 +163,7 @@ async function* untilEnd(socket: Duplex, body: AsyncIterable<Buffer>): AsyncGene
   }
 }
 
-/** Reads lines and given numbers of bytes from a connection. */
+/** A buffered reader that reads a line or a given number of bytes from a connection. */
 class ByteSource {
   readonly #chunks: AsyncIterator<Buffer>
   #pending: Buffer = Buffer.alloc(0)

@@ -24,11 +24,11 @@ export const INSPECT_FLAGS: readonly FlagSpec[] = [
 export type Inspection = {
   readonly refs: readonly string[]
   readonly find: (ref: string) => Promise<Json>
-  /** Undefined if the command does not have the flag `--pretty`. */
+  /** Formats an object for `--pretty`. Undefined if the command does not have this flag. */
   readonly formatPretty?: (object: Json) => string
   /**
-   * The key of the user's default format in Docker's config.json. Undefined for kinds of objects
-   * without a default format.
+   * The key in Docker's config.json under which the user can set a default format for this kind of
+   * object. Undefined if there is no such key.
    */
   readonly configKey?: string
 }

@@ -8,7 +8,7 @@ import type { Terminal, World } from './command.ts'
 import { run } from './run.ts'
 
 let isReading = false
-/** The signals that users send and that a process can handle. */
+/** The signals that users commonly send and that a process can catch. */
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const
 const world: World = {
   env: process.env,

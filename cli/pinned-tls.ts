@@ -26,8 +26,9 @@ export async function connectPinned(
 }
 
 /**
- * The host name does not matter, because only managers can get a server's certificate from the CA.
- * The usage does, because users have client certificates from the same CA.
+ * Whether the certificate is a valid server certificate from the CA with this fingerprint. The host
+ * name is not checked, because the CA issues server certificates only to managers. The key usage is
+ * checked, because the same CA also issues client certificates to users.
  */
 function isServerOf(certificate: X509Certificate | undefined, fingerprint: string): boolean {
   const ca = certificate?.issuerCertificate

@@ -12,7 +12,10 @@ import { REFUSED_COMMANDS } from './usage-hint.ts'
 
 const ALIASES: Readonly<Record<string, string>> = { deploy: 'up', ls: 'list', rm: 'remove' }
 
-/** Top-level commands that refuse the same flags as another command, such as `swarm init`. */
+/**
+ * Top-level aliases of other commands, such as `init` for `swarm init`. They refuse the same flags
+ * as the original command.
+ */
 const SHORTCUTS = ['init', 'images', 'pull', 'push', 'rmi', 'cp', 'create']
 
 const specs = new Map<string, CommandSpec>()

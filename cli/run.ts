@@ -40,8 +40,8 @@ export async function run(args: readonly string[], given: World): Promise<number
 }
 
 /**
- * Escapes control characters in all printed lines. Names, labels and errors can contain text from
- * other people, which must not control the terminal.
+ * Escapes control characters in all printed lines, because names, labels and errors are untrusted
+ * and could contain terminal escape sequences.
  */
 function withoutControls(world: World): World {
   return Object.create(world, {

@@ -1,6 +1,7 @@
 /**
- * Tests the start-up cache, which contains the program's sources without their types. Each state of
- * the sources must get its own folder, and several processes may create the cache at the same time.
+ * Tests the start-up cache, which contains the program's sources with their types stripped. Each
+ * version of the sources must get its own folder, and several processes may create the cache at the
+ * same time.
  */
 import { execFileSync, spawn } from 'node:child_process'
 import {

@@ -1,13 +1,13 @@
 /**
- * The start-up cache of a checkout. It contains the sources as JavaScript, so that a start does not
- * have to remove their types.
+ * Caches a checkout's sources as JavaScript, so that a start need not strip their types.
  *
- * Each state of the sources has its own folder, a *generation*, which is named after the hash of
- * its content. The folder is renamed to this name when it is complete, and never changes
- * afterwards. The file `current` names the generation to run. Its modification time is when the
- * sources were read; the launcher compares it with the sources. Concurrent starts create the same
- * generation, and the first one is kept. Generations of running processes are kept, because daemons
- * and keepers load files late and restart from there. Usage: `node cli/start-cache.ts ROOT CACHE`.
+ * Each version of the sources gets an immutable folder, a *generation*. It is renamed to the hash
+ * of its content when it is complete. If concurrent starts create the same one, the first wins. The
+ * file `current` names the generation to run. Its mtime is the time at which the sources were read,
+ * so the launcher can detect newer sources. Generations are kept while a process uses them, because
+ * daemons and keepers load files lazily and restart from the same folder.
+ *
+ * Usage: `node cli/start-cache.ts ROOT CACHE`.
  */
 import { createHash } from 'node:crypto'
 import {
@@ -26,13 +26,13 @@ import { dirname, join } from 'node:path'
 
 const FOLDERS = ['lib', 'proto', 'manager', 'agent', 'node', 'cli']
 /**
- * The version of the cache's format. It must be increased when the same sources produce different
- * files.
+ * The version of the cache's format. Increase it whenever unchanged sources would produce different
+ * output.
  */
 const FORMAT = 1
 /**
- * By how many milliseconds the modification time of a file that was just written can be behind the
- * system clock.
+ * How far, in milliseconds, the modification time of a newly written file can lag behind the system
+ * clock.
  */
 const CLOCK_LAG_MS = 10
 /**
@@ -110,9 +110,8 @@ export function refreshStartCache(root: string, cache: string): void {
   writeFileSync(pointer, `${name}\n`)
   utimesSync(pointer, startedAt, startedAt)
   renameSync(pointer, join(cache, 'current'))
-  // The file `current` contains the name of the folder that new processes use. The folder that it
-  // named before is kept too, because a process that is starting may already have read the old
-  // name.
+  // Old cache folders are removed, except the new one and the previous one. A process that is just
+  // starting may already have read the previous name from the file `current`.
   removeUnused(cache, [name, before], startedAt.getTime())
 }
 
@@ -126,8 +125,8 @@ function publish(scratch: string, generation: string): void {
   } catch (error) {
     rmSync(scratch, { recursive: true })
     if (!isTaken(error)) throw error
-    // The age of a folder in the cache is counted from its last use, so its modification time is
-    // set to the current time.
+    // Touches the cache folder, because the cleanup treats its modification time as the time of its
+    // last use.
     const now = new Date()
     utimesSync(generation, now, now)
   }

@@ -1,8 +1,8 @@
 /**
- * Prints the table of `service ps` and `node ps`. Tasks are sorted by name. If several tasks had
- * the same name one after another, the newest comes first, and older ones are marked with ` \_ `.
- * The names (`web.1`, or `web.<node id>` for global services) are built here, because the API does
- * not provide them.
+ * Prints the table of `service ps` and `node ps`. Tasks are sorted by name. Among successive tasks
+ * with the same name, the newest comes first, and older ones are marked with ` \_ `. The names
+ * (`web.1`, or `web.<node id>` for global services) are built here, because the API does not
+ * provide them.
  */
 
 import { at, type Json, listAt, numberAt, objectAt, textAt, timeAt } from '../lib/json.ts'
@@ -59,8 +59,8 @@ export type Names = {
   readonly services: ReadonlyMap<string, string>
   readonly nodes: ReadonlyMap<string, string>
   /**
-   * For each service that waits for others, by its ID, a string such as `waits for shop_db to be
-   * healthy`.
+   * Maps the ID of each service that waits for a dependency to a text such as `waits for shop_db to
+   * be healthy`.
    */
   readonly waits: ReadonlyMap<string, string>
 }
@@ -101,8 +101,8 @@ export function nodeName(node: Json): string {
 export function taskName(task: Json, services: ReadonlyMap<string, string>): string {
   const serviceId = textAt(task, 'ServiceID')
   const service = services.get(serviceId) ?? serviceId
-  // Whether the task has a number, its slot. Tasks of global services have none. The slot 0 is
-  // valid, because it is the first one of a job.
+  // Tasks of global services have no slot number. The test is for undefined and not for 0, because
+  // the slots of a job start at 0.
   const isNumbered = at(task, 'Slot') !== undefined
   return `${service}.${isNumbered ? numberAt(task, 'Slot') : textAt(task, 'NodeID')}`
 }

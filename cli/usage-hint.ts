@@ -40,16 +40,16 @@ async function explainCommand(message: string, path: string, name: string): Prom
   const refused = REFUSED_COMMANDS[`${path} ${name}`.replace(/^tsswarm /, '')]
   if (refused !== undefined)
     return `'${name}' is a command of Docker's that is not supported yet: ${refused}`
-  // No hint is added in two cases: the message already contains a suggestion of the library
-  // commander, or the unknown command was entered within a group such as `tsswarm service`.
+  // No hint is added if the library commander has already made a suggestion, or if the unknown
+  // command is a subcommand of a group such as `tsswarm service`.
   if (message.includes('\n') || path !== 'tsswarm') return message
   const hints = findElsewhere(await loadAll(), name)
   return hints.length === 0 ? message : `${message}\n(Did you mean ${hints.join(' or ')}?)`
 }
 
 /**
- * Searches the command groups, such as `tsswarm service`, for a command with this name. Returns the
- * full commands that were found, such as `tsswarm service ls`, in quotes.
+ * Finds the subcommands with this name in all command groups. Returns them in full and in quotes,
+ * such as `tsswarm service ls` for `ls`.
  */
 function findElsewhere(tree: readonly Loaded[], name: string): readonly string[] {
   return tree

@@ -18,8 +18,8 @@ share=/usr/local/share
 units='tsswarm-keeper.service tsswarm.service'
 start=yes
 uninstall=no
-# The maximum time in seconds that a process gets to end. The daemon needs some of it to hand over
-# its duties as a manager.
+# How many seconds a process may take to stop. A manager's daemon needs time to hand over its
+# duties.
 end_seconds=60
 
 fail() {
@@ -60,9 +60,9 @@ find_processes() {
   done
 }
 
-# Each containerd of tsswarm has a keeper, a helper process that holds a lock file while it runs.
-# This function ends every containerd whose keeper has ended. The others stay, because they can
-# belong to a quickstart cluster.
+# Stops every containerd whose keeper (the helper process that owns it) has exited, as shown by the
+# keeper's free lock file. The others keep running, because they may be part of a quickstart
+# cluster.
 end_containerd() {
   for folder in /run/tsswarm/*/; do
     [ -e "$folder/containerd.json" ] || continue
@@ -90,8 +90,8 @@ end_processes() {
   done
 }
 
-# Calls the given function for each configuration file that keeps network managers away from the
-# containers' links (docs/networking.md).
+# Calls the given function for each configuration file that tells the host's network managers to
+# ignore the containers' network interfaces (docs/networking.md).
 each_host_file() {
   "$1" tsswarm-networkd.network /etc/systemd/network/10-tsswarm.network /etc/systemd
   "$1" tsswarm-link.link /etc/systemd/network/10-tsswarm.link /etc/systemd
@@ -157,8 +157,8 @@ if [ "$uninstall" = yes ]; then
   exit 0
 fi
 
-# On a system with the C library musl, the program Node.js cannot be started, and the shell would
-# only report `not found`.
+# The bundled Node.js cannot run on a system with the C library musl. The shell would only report
+# `not found`, so this check gives a clear message.
 if ! "$here/bin/node" --version >/dev/null 2>&1 && ls /lib/ld-musl-* >/dev/null 2>&1; then
   fail 'this system has musl instead of glibc (Alpine Linux), which tsswarm does not support: use Debian, Ubuntu or Fedora'
 fi
@@ -229,8 +229,7 @@ if has_systemd && [ "$start" = yes ]; then
 elif [ -n "$running" ] && has_systemd; then
   say "The earlier version is still running. Restart it; containers continue meanwhile: systemctl restart $units"
 elif [ -n "$running" ]; then
-  # The message shows the flags of the running daemon. In its command line, they follow the name of
-  # the program.
+  # Reads the command line of the running daemon, so that the message can show the daemon's flags.
   line=$(read_command "${running%% *}")
   say "The daemon of the earlier installation is still running (process ${running% }). Restart it as root;"
   say 'containers continue meanwhile:'

@@ -1,9 +1,10 @@
 #!/bin/sh
-# Installs the Debian packages whose command is missing, and no others: `packages.sh COMMAND:PACKAGE…`.
-# It never removes a package. If apt would remove one, it stops and prints the command, so that the
-# user can decide. For example, Docker's containerd.io excludes Debian's containerd, but contains the
-# same command. On other distributions it prints the command that installs their packages.
-# Exit code: 0 if every command exists, 1 if not, 2 if not and there is no apt.
+# Usage: `packages.sh COMMAND:PACKAGE…`. Installs each Debian package whose command is missing. It
+# never removes a package: if apt would remove one, the script prints the apt command and lets the
+# user decide. For example, Docker's containerd.io conflicts with Debian's containerd. On other
+# distributions it only prints the command that installs their packages.
+#
+# The exit code is 0 if all commands exist in the end. Otherwise it is 1, or 2 if there is no apt.
 set -eu
 
 fail() {
@@ -15,8 +16,8 @@ fail() {
 
 has() {
   case $1 in
-    # The quickstart builds its image from busybox, which must contain a web server and need no
-    # libraries.
+    # The quickstart builds its image from busybox, so busybox must include httpd and be statically
+    # linked.
     busybox) [ -x /bin/busybox ] && busybox --list | grep -qx httpd ;;
     # Any small init program that can run as the first process of a container is enough, for example
     # Debian's `tini`.
@@ -34,7 +35,7 @@ has() {
   esac >/dev/null 2>&1
 }
 
-# Some commands are in folders for administrators, which are not in every user's path.
+# Some commands are in the sbin folders, which are not in every user's PATH.
 PATH=$PATH:/usr/sbin:/sbin
 
 missing=
@@ -48,8 +49,8 @@ missing=${missing# }
 # The names of the packages must be separate arguments, so the variable is not in quotes below.
 by_hand="apt-get install --no-install-recommends $missing"
 
-# Prints the missing Debian packages with the names that they have in another distribution. Each
-# argument `DEBIAN=OTHER` translates one name. Names without such an argument are the same there.
+# Prints the missing Debian packages under the names of another distribution. Each argument
+# `DEBIAN=OTHER` translates one name, and all other names stay unchanged.
 translate() {
   names=
   for name in $missing; do

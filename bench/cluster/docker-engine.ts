@@ -1,8 +1,8 @@
 /**
- * Runs a Docker Engine with a swarm of one manager, with which the HTTP API is compared. The engine
- * comes from Debian's package `docker.io`, and its data is in the benchmark's folder. It has its
- * own network and mount namespaces, so it leaves nothing on the machine and does not conflict with
- * other engines.
+ * Runs a Docker Engine with a one-manager swarm, as the baseline for benchmarks of tsswarm's HTTP
+ * API. The engine comes from Debian's package `docker.io`, and its data is in the benchmark's
+ * folder. It has its own network and mount namespaces, so it leaves nothing on the machine and does
+ * not conflict with other engines.
  */
 import { spawn } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
@@ -34,8 +34,8 @@ export async function startDockerEngine(folder: string): Promise<DockerEngine | 
   const child = spawn(
     'unshare',
     ['--net', '--mount', 'sh', '-c', 'ip link set lo up && exec dockerd "$@"', 'sh', ...flags],
-    // The engine gets its own session, like each daemon of tsswarm. The kernel divides the
-    // processors' time between sessions, so the comparison is fair.
+    // The engine runs in its own process session (setsid), like each tsswarm daemon. Linux shares
+    // CPU time between sessions, so this keeps the comparison fair.
     { detached: true, stdio: ['ignore', output, output] },
   )
   closeSync(output)

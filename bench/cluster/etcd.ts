@@ -39,8 +39,8 @@ export async function startEtcd(folder: string, members: number): Promise<Etcd |
         ...['--initial-advertise-peer-urls', `http://127.0.0.1:${peer}`],
         ...['--initial-cluster', cluster, '--initial-cluster-state', 'new'],
       ],
-      // Each member gets its own session, like each daemon of tsswarm. The kernel divides the
-      // processors' time between sessions, so the comparison is fair.
+      // Each etcd member runs in its own process session (setsid), like each tsswarm daemon. Linux
+      // shares CPU time between sessions, so this keeps the comparison fair.
       { detached: true, stdio: ['ignore', output, output] },
     )
     closeSync(output)

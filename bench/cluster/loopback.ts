@@ -49,8 +49,8 @@ export async function startLoopback(
   const hosts: Host[] = []
   for (let number = 1; number <= managers; number++)
     hosts.push(await newLoopbackHost(folder, number, flags))
-  // The type requires the field `net`, which describes the network namespaces of a cluster. The
-  // clusters of the benchmarks have none.
+  // `net` is a placeholder that only satisfies the type. It describes a cluster's network
+  // namespaces, and loopback clusters have none.
   const place = { folder, net: { prefix: 'tsb', number: 0 } }
   const state: State = { kind: 'processes', place, managers, environment, hosts }
   try {
@@ -101,7 +101,7 @@ export async function listNodes(host: Host): Promise<readonly ApiNode[]> {
 }
 
 /**
- * Returns the host whose manager is the leader, as the manager on the host `asked` sees it. Returns
+ * Asks the manager on the host `asked` for the leader, and returns the leader's host. Returns
  * undefined if there is no leader.
  */
 export async function findLeader(state: State, asked: Host): Promise<Host | undefined> {

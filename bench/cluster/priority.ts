@@ -1,14 +1,14 @@
 /**
- * Raises the priority of a benchmark on a machine with other load. Linux first divides the
- * processors' time between sessions (autogroups), and each daemon has its own session. If the
- * kernel has no autogroups, or without root rights, the priority does not change, and the results
- * vary more.
+ * Raises the CPU priority of a benchmark on a busy machine. Linux shares CPU time between process
+ * sessions (autogroups) first, and each daemon has its own session, so the nice value is set per
+ * session. This needs root and a kernel with autogroups. Without them the priority stays unchanged,
+ * and the results vary more.
  */
 import { writeFileSync } from 'node:fs'
 
 /**
- * Changes the priority of the sessions to which these processes belong. `nice` is the new nice
- * value. Prints a message if this user may not change it.
+ * Sets the nice value of the autogroup (process session) of each given process. Prints a message if
+ * the user lacks the permission.
  */
 export function raisePriority(nice: number, pids: readonly number[]): void {
   if (nice === 0) return

@@ -1,7 +1,7 @@
 /**
- * Reads from /proc how much CPU time and memory processes use. The CPU time is available for a
- * process and for its main thread. This file also reads how long main threads were busy without a
- * pause (`bench/load/slices.ts`).
+ * Reads the CPU time and memory usage of processes from /proc. CPU time is reported for the whole
+ * process and for its main thread. This file also reads the files in which `bench/load/slices.ts`
+ * records how long a main thread was blocked.
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -36,10 +36,9 @@ export function residentMb(pid: number): number {
 export type SliceSpan = { readonly fromMs: number; readonly toMs: number }
 
 /**
- * Returns the elapsed time and CPU time of each slice in a period. A slice is one piece of work of
- * the main thread. For `workMs`, the moments in which the processor itself stood still are
- * subtracted from the CPU time. This happens, for example, when the host of a virtual machine
- * pauses it.
+ * Returns the elapsed time and CPU time of each slice (an uninterrupted piece of work of the main
+ * thread) in the given period. `workMs` is the CPU time minus the time in which the processor
+ * itself was stalled, for example by a hypervisor.
  */
 export function readSlices(
   folder: string,
@@ -71,9 +70,7 @@ export function readSlices(
   }
 }
 
-/**
- * Returns the value below which this share of the samples lies. For example, 0.5 gives the median.
- */
+/** Returns a quantile of the samples. For example, a `share` of 0.5 gives the median. */
 export function quantile(samples: readonly number[], share: number): number {
   const sorted = samples.toSorted((a, b) => a - b)
   return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))] ?? Number.NaN
@@ -81,8 +78,8 @@ export function quantile(samples: readonly number[], share: number): number {
 
 function readTicks(path: string): number {
   if (!existsSync(path)) return 0
-  // In the kernel's file `stat`, the process's name is in brackets and may contain any character.
-  // Only the fields after the last bracket are therefore read.
+  // The process name in /proc/PID/stat is in parentheses and may contain any character, so only the
+  // fields after the last parenthesis are parsed.
   const fields = readFileSync(path, 'utf8').split(') ').at(-1)?.split(' ') ?? []
   return (Number(fields[11]) + Number(fields[12])) * TICK_MS
 }

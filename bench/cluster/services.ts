@@ -9,8 +9,8 @@ import { listNodes } from './loopback.ts'
 
 const CREATORS = 16
 /**
- * Connections are not reused. If the daemon closed an idle connection, the next request on it would
- * fail.
+ * Keep-alive is off, because a request would fail if it reused an idle connection that the daemon
+ * had closed.
  */
 const CONNECTIONS = new Agent({ keepAlive: false })
 

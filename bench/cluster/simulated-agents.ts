@@ -15,7 +15,7 @@ export type AgentsOptions = {
   readonly roundMs: number
   /** The time limit in which all agents must join and get a session. */
   readonly waitMs: number
-  /** The nice value for the sessions of the agents' processes (see `priority.ts`). */
+  /** The nice value for the processes that simulate agents (see `priority.ts`). */
   readonly nice: number
 }
 
@@ -86,8 +86,8 @@ function spawnAgents(order: AgentsOrder, onReport: (report: AgentsReport) => voi
   const child = spawn(
     process.execPath,
     [`--max-old-space-size=${HEAP_MIB}`, script, JSON.stringify(order)],
-    // The process gets its own session, like each daemon of tsswarm, because the kernel divides the
-    // processors' time between sessions.
+    // The process runs in its own process session (setsid), like each tsswarm daemon, because Linux
+    // shares CPU time between sessions.
     { detached: true, stdio: ['ignore', 'pipe', 'inherit'] },
   )
   if (child.stdout !== null)

@@ -1,8 +1,8 @@
 /**
- * Records for each processor when it stood still (`load/standstills.ts`). This happens, for
- * example, when the host of a virtual machine does not run it. No program causes these moments or
- * can avoid them, so the benchmarks subtract them. Without root rights they are not known, and
- * nothing is subtracted.
+ * Records the periods in which each processor was stalled, for example because the hypervisor
+ * paused this virtual machine. No program can avoid these stalls, so the benchmarks subtract them
+ * from their results. Detecting them (`load/standstills.ts`) needs root. Without root, nothing is
+ * subtracted.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
@@ -29,10 +29,7 @@ export class Standstills {
     )
   }
 
-  /**
-   * Returns, for each processor, the periods since the start of the recording in which all programs
-   * on it stood still.
-   */
+  /** Returns, for each processor, the periods in which it was stalled since the recording began. */
   readAll(): readonly (readonly Standstill[])[] {
     return this.#watchers.map((_, processor) => {
       const path = this.#pathOf(processor)

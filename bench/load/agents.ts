@@ -18,10 +18,7 @@ import { emptyNodeDescription } from '../../proto/gen/objects.ts'
 import { InstantRuntime } from './instant-runtime.ts'
 
 export type AgentsOrder = {
-  /**
-   * The beginning of the agents' names. It must differ between processes, so that all names are
-   * different.
-   */
+  /** The prefix of the agents' names. Each process needs its own, so that the names are unique. */
   readonly prefix: string
   readonly agents: number
   /** The addresses at which the managers accept agents. */
@@ -36,13 +33,13 @@ export type AgentsReport = {
   readonly ready: number
   readonly started: number
   readonly rssMb: number
-  /** The number of sessions that have ended, by the reason for their end. */
+  /** The number of ended sessions, grouped by the reason why they ended. */
   readonly losses: Readonly<Record<string, number>>
 }
 
 /**
- * The number of agents that join at the same time. A manager accepts at most four connections at a
- * time from one address if the clients have no certificate (docs/certificates.md).
+ * The maximum number of concurrent joins. A manager accepts only four concurrent connections per
+ * address from clients that have no certificate yet (docs/certificates.md).
  */
 const JOINS_MAX = 2
 /**
@@ -53,8 +50,8 @@ const TRIES_MAX = 3_000
 const RETRY_MS = 200
 const REPORT_MS = 50
 /**
- * How many characters of the reason for the end of a session are compared. Reasons with the same
- * beginning count as equal, because the rest of the text differs between nodes.
+ * Ended sessions are grouped by the first characters of their error message, because the rest
+ * differs between nodes. This is the length of that prefix.
  */
 const REASON_LENGTH = 48
 
@@ -126,8 +123,8 @@ async function addAll(): Promise<void> {
 }
 
 /**
- * Adds an agent. Managers may refuse it, because other processes join from the same address at the
- * same time. The function then tries again after a pause.
+ * Adds an agent, and retries after a pause if the managers refuse it. They do so when too many
+ * agents join from the same address at once.
  */
 async function addInTheEnd(number: number): Promise<void> {
   for (let left = TRIES_MAX; ; left--) {

@@ -1,7 +1,7 @@
 /**
- * A connection over which the load generator sends HTTP/1.1 requests, one at a time. It reads only
- * the status and the body of the answer. The generator therefore uses little CPU time compared with
- * the server, and the same amount for every server.
+ * A minimal HTTP/1.1 client connection for the load generator. It sends one request at a time and
+ * reads only the status and body of each response. The generator therefore uses little CPU time,
+ * and the same amount for every server that is compared.
  */
 import { connect, type NetConnectOpts, type Socket } from 'node:net'
 

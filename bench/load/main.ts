@@ -1,16 +1,16 @@
 /**
- * The load generator, which runs in a separate process. It simulates several clients. Each client
- * has one connection and sends its next request when the last one was answered. The requests write
- * values of 1 KB or create services until the time is up. The first argument contains the
- * instructions as JSON, and the result is printed as JSON (`order.ts`). Created objects are removed
- * afterwards, and that time does not count.
+ * The load generator, which runs in a separate process and simulates several clients. Each client
+ * has one connection and waits for each response before it sends the next request. The requests
+ * write values of 1 KB or create services until the time is up. The first argument contains the
+ * instructions as JSON, and the result is printed as JSON (`order.ts`). The created objects are
+ * removed after the measurement.
  */
 import type { NetConnectOpts } from 'node:net'
 import { HttpClient } from './http-client.ts'
 import type { LoadOrder, LoadResult } from './order.ts'
 
 const VALUE = Buffer.alloc(1024, 'tsswarm ').toString('base64')
-/** The time in which connections and caches warm up. It does not count for the result. */
+/** The warm-up period for connections and caches, which is excluded from the result. */
 const WARM_UP_MS = 500
 const REMOVERS_MAX = 64
 

@@ -16,10 +16,7 @@ export type LoadOrder = {
   readonly target: string | number
   readonly clients: number
   readonly seconds: number
-  /**
-   * The text with which the names of all created objects begin. It keeps the names of several runs
-   * apart.
-   */
+  /** The name prefix of all created objects. It prevents name conflicts between runs. */
   readonly prefix: string
 }
 

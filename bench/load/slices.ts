@@ -1,9 +1,9 @@
 /**
- * Measures how long the main thread of a daemon is busy without a pause. It is loaded before the
- * daemon's own modules (`NODE_OPTIONS=--import`) and reads the clock every millisecond. If a
- * reading comes late, one piece of work (a slice) has blocked the thread, or another process has
- * used the processor core. The CPU time of the thread shows which of the two happened. The slices
- * are written as lines of JSON to a file in the folder TSSWARM_BENCH_SLICES.
+ * Measures how long the main thread of a daemon is blocked. This module is preloaded
+ * (`NODE_OPTIONS=--import`) and sets a timer for every millisecond. If the timer fires late, either
+ * a long piece of work (a slice) has blocked the thread, or another process has used the core. The
+ * thread's CPU time tells the two cases apart. The slices are written as JSON lines to a file in
+ * the folder TSSWARM_BENCH_SLICES.
  */
 import { appendFileSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -13,16 +13,15 @@ export type SliceLine = {
   /** The wall-clock time in milliseconds at the end of the last period in `slices`. */
   readonly atMs: number
   /**
-   * The slices since the previous line was written to the file. A slice is the time between two
-   * readings of the clock, so each one begins when the previous one ends. A slice is long if the
-   * main thread was busy.
+   * The slices recorded since the previous line of the file. A slice is the interval between two
+   * ticks of a 1 ms timer, so a long slice means that the main thread was busy.
    */
   readonly slices: readonly Slice[]
 }
 
 /**
- * A slice is a piece of work that blocks the main thread. The values are its elapsed time and its
- * CPU time in milliseconds. Long slices also have the number of the processor on which they ended.
+ * A piece of work that blocked the main thread: its elapsed time and CPU time in milliseconds. Long
+ * slices also record the processor on which they ended.
  */
 export type Slice = readonly [passedMs: number, cpuMs: number, processor?: number]
 
@@ -33,8 +32,8 @@ const LONG_MS = 10
 const folder = process.env['TSSWARM_BENCH_SLICES']
 const isDaemon = /\/node\/main\.[jt]s$/.test(process.argv[1] ?? '')
 if (isMainThread && isDaemon && folder !== undefined) {
-  // The keeper must not inherit the option that loads this file. It runs without support for
-  // TypeScript, so it could not load the file.
+  // The daemon's helper process, the keeper, must not inherit the option that preloads this file,
+  // because the keeper cannot load TypeScript.
   delete process.env['NODE_OPTIONS']
   watch(join(folder, `${process.pid}.slices`))
 }
@@ -59,8 +58,8 @@ function watch(path: string): void {
 }
 
 function readProcessor(): number {
-  // In the kernel's file `stat`, the thread's name is in brackets and may contain any character.
-  // Only the fields after the last bracket are therefore read.
+  // The thread name in /proc/thread-self/stat is in parentheses and may contain any character, so
+  // only the fields after the last parenthesis are parsed.
   const fields = readFileSync('/proc/thread-self/stat', 'utf8').split(') ').at(-1)?.split(' ') ?? []
   return Number(fields[36])
 }

@@ -1,16 +1,13 @@
 /**
- * Detects when a processor of this machine stands still, for example because this is a virtual
- * machine and its host runs something else. The program runs on one processor only, has priority
- * over all others, does almost nothing, and reads the clock every millisecond. If a reading comes
- * late, all programs on that processor stood still. The kernel counts such time as CPU time of the
- * program that was running. `cluster/standstills.ts` starts this program.
+ * Detects when a processor is stalled, for example because the hypervisor pauses this virtual
+ * machine. The kernel wrongly counts such time as CPU time of the running program. This program is
+ * pinned to one processor, has the highest priority, and only reads the clock every millisecond. A
+ * late reading therefore means that the whole processor was stalled. `cluster/standstills.ts`
+ * starts this program.
  */
 import { appendFileSync } from 'node:fs'
 
-/**
- * A period in which all programs on a processor stood still. It is given as two wall-clock times in
- * milliseconds.
- */
+/** A period in which a whole processor was stalled, as wall-clock times in milliseconds. */
 export type Standstill = { readonly fromMs: number; readonly toMs: number }
 
 const EVERY_MS = 1

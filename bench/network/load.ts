@@ -1,7 +1,7 @@
 /**
- * Measures the connection between two network namespaces. The program iperf3 measures the
- * throughput of TCP, and small Python programs measure round trips and new connections. With
- * Python's blocking sockets, the delay of the program itself is shorter than with Node.js.
+ * Measures the connection between two network namespaces. iperf3 measures TCP throughput, and small
+ * Python programs measure round trips and new connections. Python is used because its blocking
+ * sockets add less latency than Node.js.
  */
 import type { ChildProcess } from 'node:child_process'
 import { firstLine, inNamespace } from '../../test/e2e/namespaces.ts'
@@ -9,10 +9,7 @@ import { firstLine, inNamespace } from '../../test/e2e/namespaces.ts'
 export const THROUGHPUT_PORT = 5_201
 export const ECHO_PORT = 5_202
 
-/**
- * A measured way through the network. Its connections start in the network namespace `from` and
- * lead to `address`.
- */
+/** A network path to measure, from the network namespace `from` to `address`. */
 export type Path = { readonly name: string; readonly from: string; readonly address: string }
 
 export type Sample = {
@@ -39,9 +36,9 @@ while True:
 `
 
 /**
- * A program that first measures round trips over one connection. Then it opens new connections and
- * measures one round trip on each. It resets these connections at their end, so that no port stays
- * in use.
+ * A Python client that first measures round trips over one connection, and then opens new
+ * connections with one round trip each. It closes these with a TCP reset, so that no ports remain
+ * in TIME_WAIT.
  */
 const ASK = `
 import socket, struct, sys, time

@@ -1,8 +1,8 @@
 /**
- * Creates four ways from one host to a server on another host: the service's virtual IP, the task's
- * own address, a plain VXLAN network link, and a published port. The plain VXLAN link has no bridge
- * and no firewall rules, and the other ways are compared with it. The published port is used by a
- * client outside the cluster, through the ingress network of the first host.
+ * Sets up four network paths from one host to a server on another host: the service's virtual IP,
+ * the task's own address, a plain VXLAN link, and a published port. The plain VXLAN link has no
+ * bridge and no firewall rules, and serves as the baseline. The published port is used by a client
+ * outside the cluster, through the ingress network of the first host.
  */
 import { execFileSync } from 'node:child_process'
 import { type Net, netnsOf } from '../../deploy/quickstart/hosts.ts'

@@ -1,7 +1,7 @@
 /**
- * Measures how fast a host with many tasks applies a change of its networks. In each change, a task
- * on another host stops accepting connections. The measurement ends when the kernel of the measured
- * host no longer routes connections of its tasks to that task.
+ * Measures how fast a host with many tasks updates its load balancing. In each change, a task on
+ * another host stops accepting connections. The measurement ends when the kernel of the measured
+ * host no longer routes connections to that task.
  */
 
 import { segmentName } from '../../agent/network/names.ts'
@@ -22,14 +22,14 @@ import {
 const NETWORKS = 10
 const TASKS = 20
 /**
- * The number of tasks on the second host in each network. They belong to one service, which the
+ * The number of backend tasks per network on the second host. They form one service, which the
  * tasks on the measured host can call.
  */
 const BACKENDS = 5
 
 /**
- * Returns the duration of each change in milliseconds. The time begins when the host gets the new
- * data, and ends when all resulting work is done.
+ * Returns how many milliseconds the host needs for each change, from receiving the new network
+ * state until it has finished applying it.
  */
 export async function timeChanges(
   [here, elsewhere]: readonly [ToldHost, ToldHost],

@@ -1,6 +1,6 @@
 /**
- * Packs the folder with the files for a build into a tar archive. Files that `.dockerignore`
- * excludes are left out, except the Dockerfile, which the daemon always needs.
+ * Packs the build context (the folder with the files for an image build) into a tar archive. Files
+ * that `.dockerignore` excludes are left out, except the Dockerfile, which the daemon always needs.
  */
 import type { Hash } from 'node:crypto'
 import { createReadStream, existsSync } from 'node:fs'
@@ -15,31 +15,34 @@ export type ExtraFile = { readonly name: string; readonly text: string }
 export type ContextFiles = {
   /** The path of the Dockerfile in the archive. */
   readonly dockerfile: string
-  /** An additional file, which the daemon can read, but does not copy into an image. */
+  /**
+   * A file that is added to the archive, such as a Dockerfile from outside the build context. The
+   * daemon can read it, but does not copy it into the image.
+   */
   readonly extra?: ExtraFile
 }
 
-/** Decides under which name a Dockerfile is sent. It is given by its path or by its text. */
+/** Chooses the Dockerfile's name in the archive. The caller passes either its path or its text. */
 export function locateDockerfile(
   folder: string,
   source: { readonly path: string } | { readonly text: string },
 ): ContextFiles {
   if ('path' in source && !relative(folder, source.path).startsWith('../'))
     return { dockerfile: relative(folder, source.path) }
-  // A Dockerfile outside of the folder is sent under a name that no other file has. The name is the
-  // same for each build, because the build cache compares it.
+  // A Dockerfile from outside the build context is added under an unused name. The name is not
+  // random, because a different name would invalidate the build cache.
   let name = '.dockerfile.outside'
   while (existsSync(join(folder, name))) name += '.1'
   const text = 'text' in source ? source.text : readText(source.path, source.path)
   return { dockerfile: name, extra: { name, text } }
 }
 
-/** Returns the archive as a stream. */
+/** Returns the build context as a tar stream. */
 export function packContext(folder: string, files: ContextFiles): AsyncGenerator<Uint8Array> {
   return writeTar((writer) => addFiles(writer, folder, files))
 }
 
-/** Adds the files of the archive to a hash, without the times of their last change. */
+/** Feeds the files of the build context into a hash, ignoring their modification times. */
 export function hashContext(hash: Hash, folder: string, files: ContextFiles): Promise<void> {
   const add: TarWriter['add'] = async ({ modifiedMs: _modifiedMs, ...entry }, data = []) => {
     hash.update(JSON.stringify(entry))
@@ -75,7 +78,7 @@ type Place = {
   readonly rules: IgnoreRules
   /** Files that are sent even if `.dockerignore` excludes them. */
   readonly needed: readonly string[]
-  /** A file that is not sent. Empty if there is none. */
+  /** The name of a file to leave out of the archive, or an empty string. */
   readonly omitted: string
 }
 
@@ -108,8 +111,7 @@ async function packFolder(writer: TarWriter, place: Place, folder: string): Prom
       await writer.add({ ...common, kind: 'link', target: await readlink(path) })
     else if (stat.isFile()) {
       const { size } = stat
-      // Only as many bytes are read as the archive's header announces, because the file may grow
-      // while it is sent.
+      // The read stops at the size in the tar header, because the file may grow while it is sent.
       const data = size === 0 ? [] : createReadStream(path, { end: size - 1 })
       await writer.add({ ...common, kind: 'file', sizeBytes: size }, data)
     }

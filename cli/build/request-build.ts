@@ -18,7 +18,7 @@ export async function* requestBuild(
   }
   const call = { method: 'POST', headers } as const
   let rest = ''
-  // A chunk can end in the middle of a character.
+  // A streaming decoder is needed, because a chunk can end in the middle of a UTF-8 character.
   const decoder = new TextDecoder()
   for await (const chunk of client.uploadForStream(`/build?${query}`, call, body)) {
     const texts = `${rest}${decoder.decode(chunk, { stream: true })}`.split('\n')
@@ -30,7 +30,10 @@ export async function* requestBuild(
   }
 }
 
-/** Returns the text for the terminal. It is empty for the byte counts of single layers. */
+/**
+ * Formats one JSON line of the build's output for the terminal. Returns an empty string for the
+ * progress updates of individual layers.
+ */
 export function formatBuildLine(line: Json): string {
   if (textAt(line, 'stream') !== '') return withoutControls(textAt(line, 'stream'))
   if (textAt(line, 'status') === '' || textAt(line, 'progressDetail', 'total') !== '') return ''
@@ -52,7 +55,7 @@ function newRegistryConfig({ env }: World): string {
 }
 
 /**
- * Removes control sequences from the build's output, because they could change the terminal.
+ * Removes escape sequences from the build's output, so that it cannot manipulate the terminal.
  * Colours are kept.
  */
 function withoutControls(text: string): string {

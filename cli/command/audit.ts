@@ -64,7 +64,10 @@ function formatEntry(entry: Json): string {
   ])
 }
 
-/** Callers choose the names in an entry, so a line break in them must not start a new row. */
+/**
+ * The cells are escaped, because a name in an audit entry is chosen by the API caller, who could
+ * forge a row with a line break.
+ */
 function formatRow(cells: readonly string[]): string {
   return cells.map((cell, at) => escapeLine(cell).padEnd(WIDTHS[at] ?? 0)).join('  ')
 }

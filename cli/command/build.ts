@@ -73,7 +73,7 @@ function openContext(
 }
 
 async function* none(): AsyncGenerator<Uint8Array> {
-  // If the files come from a URL, the daemon downloads them itself, so nothing is sent.
+  // The body is empty if the build context is a URL, because the daemon downloads the files itself.
 }
 
 function readOptions(flags: Flags, { env }: World): Readonly<Record<string, string>> {

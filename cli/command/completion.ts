@@ -1,8 +1,8 @@
 /**
  * `tsswarm completion SHELL` prints the completion script of a shell. That script calls `tsswarm
- * __complete` each time the user presses Tab. The answer must be fast, so names are omitted if the
- * daemon does not answer quickly. The names may be slightly outdated. This allows any manager to
- * provide them, even without a leader.
+ * __complete` each time the user presses Tab. Completion must be fast, so the names of objects are
+ * omitted if the daemon does not answer quickly. They are fetched with stale reads, which any
+ * manager can serve even without a leader.
  */
 
 import { type Json, listAt, parseJson, textAt, textsAt } from '../../lib/json.ts'

@@ -55,7 +55,9 @@ describe('run', () => {
     ...{ restart: 'always', pid: 'host', ipc: 'host', uts: 'host', 'storage-opt': 'size=1g' },
     ...{ ulimit: 'nofile=1', mount: 'target=/a', 'security-opt': 'no-new-privileges' },
   }
-  /** These flags are not a part of the request's body, or they need a file. */
+  /**
+   * The test skips these flags, because they do not affect the request body or they need a file.
+   */
   const OTHERS = ['name', 'pull', 'quiet', 'platform', 'env-file']
 
   test('every flag changes the settings that the daemon reads', async () => {

@@ -195,14 +195,18 @@ async function findObject(
       const id = encodeURIComponent(await findContainer(client, ref))
       return await client.get(`/containers/${id}/json`, { size })
     } catch (error) {
-      // A name can be invalid for an image, and only managers know services, tasks and nodes.
+      // Some errors only mean that `inspect` must try the next type of object: the name may be
+      // invalid for an image, and a worker refuses requests for services, tasks and nodes.
       const isOtherType = type === 'container' ? isNoSuch(error, type) : isRefusal(error)
       if (types.length === 1 || !isOtherType) throw error
     }
   throw new SwarmError('not-found', `Error: No such object: ${ref}`)
 }
 
-/** Whether the object is missing. The code `not-found` alone may also concern the node. */
+/**
+ * Whether the error says "No such <type>". The code `not-found` is not enough, because it can also
+ * mean that the target node does not exist.
+ */
 function isNoSuch(error: unknown, type: string): boolean {
   return error instanceof SwarmError && error.message.includes(`No such ${type}`)
 }

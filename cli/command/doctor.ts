@@ -13,8 +13,8 @@ import { escapeLine } from '../text/control-characters.ts'
 import { exitWith } from '../usage-error.ts'
 
 /**
- * The number of reports per node: one about the node itself, and one about its connections to the
- * other nodes.
+ * The number of reports per node: one about the node itself, and one about its connections to other
+ * nodes.
  */
 const PARTS = 2
 

@@ -1,9 +1,9 @@
 /**
  * `tsswarm events` prints events in the format of `docker events`. If the connection to a manager
- * is lost, the stream continues after the last event, at the same manager or another one. If no
- * manager has the next events any more, the command reports a gap. By default it shows events of
- * tasks instead of containers, because they also explain why a container is missing. A filter by
- * type selects other events.
+ * is lost, the stream resumes after the last event, on the same manager or another one. If no
+ * manager still has the missed events, the command reports a gap. By default it shows the events of
+ * tasks instead of containers, because task events also explain why a container is missing. A
+ * filter by type selects other events.
  */
 import { defined } from '../../lib/assert.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -19,8 +19,8 @@ import { parseMoment } from '../text/units.ts'
 const TYPES = ['config', 'node', 'secret', 'service', 'task']
 const AGAIN_MS = 1_000
 /**
- * How long the command searches for a manager after it has lost the connection. A new leader or a
- * restarted daemon is normally available earlier.
+ * How long the command tries to reconnect to a manager after it has lost the connection. An
+ * election or a restart of the daemon normally takes less time.
  */
 const UNAVAILABLE_MAX_MS = 30_000
 
@@ -50,8 +50,8 @@ async function follow({ flags, world, client }: Invocation): Promise<void> {
   let since = parseMoment(flags.text('since'), 'since', world.nowMs())
   const managers = new Managers(client)
   /**
-   * The time until which the command tries to connect again. It is 0 before the first connection,
-   * so that an unreachable daemon is reported immediately.
+   * The deadline for reconnecting. It is 0 before the first connection, so that an unreachable
+   * daemon is reported immediately.
    */
   let untilMs = 0
   try {
@@ -88,9 +88,8 @@ async function follow({ flags, world, client }: Invocation): Promise<void> {
 }
 
 /**
- * The manager that sends the events, and others that can replace it. The others are only used if
- * the user connects over TCP. The command reaches them with the port and the certificates of the
- * first manager.
+ * The manager that streams the events, and the other managers to fail over to. Failover works only
+ * over TCP, and uses the same port and certificates for all managers.
  */
 class Managers {
   #clients: readonly Client[]

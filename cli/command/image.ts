@@ -224,7 +224,7 @@ const saveCommand: CommandSpec = {
   },
 }
 
-/** Writes a file. If the data is incomplete, an existing file stays unchanged. */
+/** Writes a file atomically: if the data stream fails, an existing file stays unchanged. */
 async function writeWhole(path: string, data: AsyncIterable<Uint8Array>): Promise<void> {
   // A device or a pipe, such as /dev/stdout, must not be replaced with a file.
   if (statSync(path, { throwIfNoEntry: false })?.isFile() === false) return writeFile(path, data)
@@ -295,12 +295,12 @@ async function findHolder(client: Client, name: string, world: World): Promise<C
   if (await hasIt(client)) return client
   for (const node of await listImageNodes(client))
     if (await hasIt(node.client).catch(() => false)) return node.client
-  // If no node has the image, the connected node is chosen. Its answer is an error that names the
-  // image.
+  // No node has the image. The request goes to the connected node, which answers with an error that
+  // names the image.
   return client
 }
 
-/** Returns how a pull or a push shows its progress. */
+/** Returns the settings for a pull or a push, including how its progress is printed. */
 function newTransfer({ flags, world }: Invocation, client: Client): Transfer {
   const isJson = flags.has('json')
   const print = isJson || !flags.has('quiet') ? world.print : undefined

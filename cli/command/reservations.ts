@@ -100,8 +100,8 @@ function formatCpus(nanoCpus: number): string {
 }
 
 /**
- * Formats reserved generic resources, such as `gpu=2`. They are counted by kind, and their names
- * are not shown.
+ * Formats reserved generic resources as a count per kind, such as `gpu=2`. The names of the
+ * individual resources are not shown.
  */
 function formatGeneric(owner: Json): string {
   return listAt(owner, 'Reserved', 'GenericResources')

@@ -1,6 +1,6 @@
 /**
- * The commands `tsswarm config …` and `tsswarm secret …`. Both kinds use the same code. They differ
- * in their API paths, and the value of a secret is never shown.
+ * The commands `tsswarm config …` and `tsswarm secret …`. Configs and secrets use the same code,
+ * with different API paths. The value of a secret is never shown.
  */
 
 import { labelsAt, listAt, numberAt, objectAt, textAt, timeAt } from '../../lib/json.ts'

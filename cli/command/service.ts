@@ -247,8 +247,7 @@ function rowOf(service: Json, isFull: boolean, { columns }: World): TemplateObje
 }
 
 /**
- * Returns the colour for a number of running tasks such as `2/3`. Returns undefined for a service
- * that should have no tasks.
+ * Returns the colour for a replica count such as `2/3`, or undefined if no replicas are desired.
  */
 function colourOfReplicas(text: string): Colour | undefined {
   const [running = 0, desired = 0] = text.split(/[/ ]/, 2).map(Number)
@@ -268,7 +267,10 @@ function modeName(service: Json): string {
   )
 }
 
-/** Returns the completed and the total number of a job's runs. */
+/**
+ * Returns a job's progress, such as ` (2/5 completed)`, or an empty string if the service is no
+ * job.
+ */
 function completions(service: Json): string {
   if (at(service, 'JobStatus') === undefined) return ''
   const done = numberAt(service, 'ServiceStatus', 'CompletedTasks')
@@ -399,8 +401,8 @@ export const serviceCommands: readonly CommandSpec[] = [
 ]
 
 /**
- * Throws a usage error if other flags are combined with `--rollback`, as Docker does. Flags for
- * waiting are allowed.
+ * Throws a usage error if `--rollback` is combined with other flags, as Docker does. Flags that
+ * only control the wait, such as `--detach`, are allowed.
  */
 function refuseBesideRollback(flags: Flags): void {
   const others = UPDATE_FLAGS.filter((flag) => flag.flags !== '--rollback')
@@ -471,7 +473,10 @@ async function planService(
   printPlan({ flags, world }, plan, 'service')
 }
 
-/** Returns the changed spec of a service, and the headers for the request that saves it. */
+/**
+ * A callback that edits a service's spec. It returns the new spec and the HTTP headers for the
+ * update request.
+ */
 type Edit = (spec: Json) => Promise<{
   readonly spec: Json
   readonly headers: Readonly<Record<string, string>>

@@ -129,8 +129,8 @@ export const initCommand: CommandSpec = {
 }
 
 /**
- * Warns if the node has a route to the default subnet of the ingress network. In this case the
- * managers choose another subnet, unless the node has routes to all subnets that are possible.
+ * Warns if one of the host's routes overlaps the default subnet of the ingress network. The
+ * managers then choose another subnet, unless all possible subnets overlap too.
  */
 async function warnOfSite(client: Client, world: World, flags: Flags): Promise<void> {
   const ingress = await client.get('/networks/ingress').catch(() => undefined)
@@ -327,7 +327,7 @@ async function printUnlockHint(client: Client, world: World): Promise<void> {
   )
 }
 
-/** Reads a line from standard input. A terminal does not show the typed characters. */
+/** Reads a secret line from standard input. On a terminal, the typed characters are not echoed. */
 async function readSecret(
   { stdin, isStdinTty, terminal, write, print }: World,
   prompt: string,

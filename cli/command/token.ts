@@ -122,7 +122,10 @@ async function createToken(invocation: Invocation): Promise<void> {
   if (context !== undefined) world.warn(`Use the context with "docker --context ${context.name}".`)
 }
 
-/** Checks the flags for a Docker context first, so that a mistake leaves no token behind. */
+/**
+ * Validates the flags for creating a Docker context. This runs before the token is created, so that
+ * a mistake in the flags leaves no unused token behind.
+ */
 async function planContext({
   flags,
   world,

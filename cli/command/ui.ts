@@ -49,7 +49,10 @@ async function openDashboard(invocation: Invocation): Promise<void> {
   await run(tunnel.client, tunnel.ended).finally(tunnel.close)
 }
 
-/** Relays the dashboard until the user presses Ctrl-C, or until `ended` reports a lost tunnel. */
+/**
+ * Proxies the dashboard on a local port until the user presses Ctrl-C, or until the promise `ended`
+ * reports that the SSH tunnel is lost.
+ */
 async function serve(invocation: Invocation, port: number, ended?: Promise<never>): Promise<void> {
   const { flags, world, client } = invocation
   const relay = await startRelay(client, port, world.warn)
@@ -63,7 +66,8 @@ async function serve(invocation: Invocation, port: number, ended?: Promise<never
     if (!flags.has('no-open') && !flags.has('json')) openBrowser(link.url, world.env)
     await Promise.race([stopped.promise, ...(ended === undefined ? [] : [ended])])
     release()
-    // Another program may use this port later, and could then read the session from the browser.
+    // The login is revoked on exit, because another program could later listen on the same local
+    // port and get the session's credentials from the browser.
     await client.delete(`${LINKS}/${link.id}`).catch(() => undefined)
   } finally {
     release()
@@ -84,7 +88,7 @@ async function printLink(
 
 function explain({ env, warn }: World, port: number): void {
   warn('The link works once, within 5 minutes. Press Ctrl-C to end the session.')
-  // The value consists of the client's address and port, and the server's address and port.
+  // SSH_CONNECTION contains the client's address and port, and then the server's address and port.
   const [, , host, sshPort] = (env['SSH_CONNECTION'] ?? '').split(' ')
   if (host === undefined) return
   const user = env['SUDO_USER'] ?? env['USER']

@@ -93,8 +93,8 @@ const lsCommand: CommandSpec = {
           Mountpoint: textAt(object, 'Mountpoint'),
           Labels: [...labels].map(([key, value]) => `${key}=${value}`).join(','),
           Label: (key) => labels.get(String(key)) ?? '',
-          // Docker's list of volumes has these fields, but their values are not available here.
-          // Docker itself fills them only in `system df` or for cluster volumes.
+          // Docker's templates for volumes have these fields, so they are provided as `N/A`. Docker
+          // itself fills them only in `system df` or for cluster volumes.
           ...{ Links: 'N/A', Size: 'N/A', Group: 'N/A', Availability: 'N/A', Status: 'N/A' },
         }
       }),

@@ -138,8 +138,8 @@ async function ofCommand(
 }
 
 /**
- * Interprets the words before the word that the user is typing. If that word is the value of a
- * flag, `open` names the flag, and otherwise it is undefined.
+ * Parses the words before the one that is being completed. If the user is typing the value of a
+ * flag, `open` in the result names that flag.
  */
 function readGiven(
   spec: CommandSpec,

@@ -22,7 +22,10 @@ export function postEach(invocation: Invocation, verb: string, query: Query = {}
   return changeEach(invocation, (path) => postChange(invocation.client, `${path}/${verb}`, query))
 }
 
-/** Sends a request that changes a container. It is no error if the container is in that state. */
+/**
+ * Sends a request that changes a container's state. It succeeds if the container is already in the
+ * requested state.
+ */
 export async function postChange(client: Client, path: string, query: Query): Promise<void> {
   try {
     await client.post(path, { query })

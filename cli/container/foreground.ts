@@ -1,7 +1,7 @@
 /**
  * Starts a standalone container in the foreground, for `tsswarm run` and `tsswarm start --attach`.
- * The command attaches and waits before it starts the container, so that it misses neither the
- * output nor the exit code of a container that ends at once.
+ * The command sends the `attach` and `wait` requests before it starts the container. It therefore
+ * gets the output and the exit code even if the container exits immediately.
  */
 import { text } from 'node:stream/consumers'
 import { DetachKeys } from '../../lib/detach-keys.ts'
@@ -18,12 +18,18 @@ export type Foreground = {
   readonly path: string
   readonly hasInput: boolean
   readonly isTerminal: boolean
-  /** Whether the daemon removes the container when it ends. The command then waits for that. */
+  /**
+   * Whether the daemon removes the container when it exits. If so, the command waits for the
+   * removal.
+   */
   readonly isRemoved: boolean
   readonly forwardsSignals: boolean
 }
 
-/** Returns when the container has ended with 0 or the user has detached. Throws other exit codes. */
+/**
+ * Runs the container until it exits or the user detaches. A non-zero exit code is thrown as an
+ * error.
+ */
 export async function startInForeground(
   invocation: Invocation,
   { path, hasInput, isTerminal, isRemoved, forwardsSignals }: Foreground,
@@ -64,7 +70,10 @@ export async function startInForeground(
   }
 }
 
-/** Resolves as soon as the daemon waits for the container. `exitCode` resolves when it has ended. */
+/**
+ * Sends the `wait` request, and resolves as soon as the daemon has accepted it. The returned
+ * promise `exitCode` resolves when the container has exited.
+ */
 function beginWait(
   client: Client,
   path: string,

@@ -1,6 +1,7 @@
 /**
- * Builds the body of `POST /containers/create` from the flags of `tsswarm run` and `tsswarm create`.
- * Settings without a flag are omitted. The daemon checks the values that are passed on as text.
+ * Builds the body of `POST /containers/create` from the flags of `tsswarm run` and `tsswarm
+ * create`. A setting is omitted if its flag was not given. Text values are passed on unchecked,
+ * because the daemon validates them.
  */
 import { resolve } from 'node:path'
 import { at, compact, type Json, type JsonObject } from '../../lib/json.ts'
@@ -78,11 +79,14 @@ export type Wanted = {
   readonly args: readonly string[]
   readonly flags: Flags
   readonly environment: Environment
-  /** Whether the container runs in the background, so that no client sends its input at first. */
+  /** Whether the container starts in the background, without a client attached to its stdin. */
   readonly isDetached: boolean
 }
 
-/** Returns the request. Throws a usage error that names a flag with an invalid value. */
+/**
+ * Returns the body of the request that creates a container. Throws a usage error if a flag has an
+ * invalid value.
+ */
 export function newContainerRequest({ args, flags, environment, isDetached }: Wanted): JsonObject {
   const [image = '', ...command] = args
   const env = readEnv({ files: flags.list('env-file'), entries: flags.list('env'), environment })
@@ -94,7 +98,7 @@ export function newContainerRequest({ args, flags, environment, isDetached }: Wa
     ...readFields(CONFIG_VALUES, (field) => readValue(flags, field)),
     Tty: flags.choice('tty'),
     OpenStdin: flags.choice('interactive'),
-    // The process sees the end of its input when the first client stops sending.
+    // `StdinOnce` closes the container's stdin when the first attached client closes its input.
     StdinOnce: (flags.has('interactive') && !isDetached) || undefined,
     Labels: parseLabels(flags.list('label'), 'label'),
     ExposedPorts: Object.fromEntries(exposed.map((port) => [port, {}])),
@@ -185,7 +189,10 @@ function parseTmpfs(text: string): readonly [string, string] {
   return [target, options.join(':')]
 }
 
-/** Resolves a source such as `./data`. A source without a dot or a slash names a volume. */
+/**
+ * Makes a relative mount source such as `./data` absolute. A source without a dot or a slash is the
+ * name of a volume.
+ */
 function withAbsoluteSource(text: string): string {
   const [source = '', ...rest] = text.split(':')
   return source.startsWith('.') && rest.length > 0 ? [resolve(source), ...rest].join(':') : text

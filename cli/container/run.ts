@@ -1,7 +1,8 @@
 /**
- * `tsswarm create` creates a standalone container, and `tsswarm run` also starts it. A missing image
- * is pulled first. The exit codes of `run` are Docker's: that of the container, or 125 if the daemon
- * refuses it, 126 if its program cannot be executed, and 127 if its program does not exist.
+ * `tsswarm create` creates a standalone container, and `tsswarm run` also starts it. A missing
+ * image is pulled first. As in Docker, `run` exits with the container's exit code, with 125 if the
+ * daemon refuses the request, with 126 if the program cannot be executed, and with 127 if the
+ * program does not exist.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { type Json, textAt, textsAt } from '../../lib/json.ts'
@@ -55,7 +56,7 @@ async function create(invocation: Invocation, isDetached: boolean): Promise<Json
   ])
   const query = { name: flags.text('name'), platform: flags.text('platform') }
   const send = (): Promise<Json> => client.post('/containers/create', { query, body: request })
-  // The progress goes to stderr, because stdout belongs to the container.
+  // The progress of the pull goes to stderr, because stdout is reserved for the container's output.
   const print = flags.has('quiet') ? undefined : world.warn
   const pull = (): Promise<void> =>
     transfer({ client, env: world.env, print }, '/images/create', { query: pullQuery(name), name })

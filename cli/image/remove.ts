@@ -1,13 +1,17 @@
 /**
- * Removes an image from all nodes. Nodes that got the image for a service know only its digest and
- * not its tag. Their copies are removed by ID when the node with the tag has deleted the image.
+ * Removes an image from all nodes. A node that pulled the image for a service has it only by
+ * digest, without the tag. The image is therefore first removed by tag, and the untagged copies are
+ * then removed by ID.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { type Json, labelsAt, listAt, textAt } from '../../lib/json.ts'
 import { type Invocation, messageOf } from '../command.ts'
 import { hasTags, type ImageNode } from './swarm-images.ts'
 
-/** Throws if no node has the image, or with a line for each node that refuses the removal. */
+/**
+ * Removes the image from the given nodes. Throws if no node has the image. If nodes refuse the
+ * removal, the error has a line for each of them.
+ */
 export async function removeEverywhere(
   { flags, world }: Invocation,
   nodes: readonly ImageNode[],
@@ -31,7 +35,8 @@ export async function removeEverywhere(
   }
   const ids = new Set<string>()
   for (const node of nodes) {
-    // The image itself comes first. Further IDs are those of its build steps.
+    // The first deleted ID in the reply is the image itself. Any further IDs are intermediate
+    // images of its build.
     const id = (await remove(node, name)).map((each) => textAt(each, 'Deleted')).find(Boolean)
     if (id !== undefined) ids.add(id)
   }

@@ -10,13 +10,13 @@ import { messageOf, type World } from '../command.ts'
 export type SwarmImage = {
   readonly image: Json
   /**
-   * The names of the nodes that have the image. Empty if the connected node does not know the other
-   * nodes.
+   * The names of the nodes that have the image. Empty if the connected node is no manager and so
+   * cannot list nodes.
    */
   readonly nodes: readonly string[]
 }
 
-/** A node of the swarm, and an API client that sends its requests there. */
+/** A node of the swarm, and an API client whose requests go to that node. */
 export type ImageNode = { readonly name: string; readonly client: Client }
 
 const AT_ONCE = 16
@@ -70,8 +70,8 @@ export async function listSwarmImages(
 }
 
 /**
- * A node that got an image for a service knows only its digest. Such a copy is shown with the tag
- * that the image has on other nodes, and not in a row of its own.
+ * Merges untagged copies of an image into the row of the tagged image. A node has such a copy if it
+ * pulled the image by digest for a service.
  */
 function withCopies(images: readonly SwarmImage[]): readonly SwarmImage[] {
   return [...Map.groupBy(images, ({ image }) => textAt(image, 'Id')).values()].flatMap((same) => {

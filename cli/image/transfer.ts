@@ -18,7 +18,10 @@ export function hasTarget(name: string): boolean {
   return name.includes('@') || name.lastIndexOf(':') > name.lastIndexOf('/')
 }
 
-/** Returns the query that pulls one image. Without a tag, the daemon would pull all tags. */
+/**
+ * Returns the query parameters for pulling one image. They always include a tag or digest, because
+ * the daemon would otherwise pull all tags.
+ */
 export function pullQuery(name: string): Query {
   return { fromImage: name, tag: hasTarget(name) ? undefined : 'latest' }
 }
@@ -47,7 +50,10 @@ export async function transfer(
   }
 }
 
-/** Returns the status of a transfer. It is empty for the byte counts of single layers. */
+/**
+ * Formats one status line of a pull or push. Returns an empty string for the progress updates of
+ * individual layers.
+ */
 function formatStatus(line: Json): string {
   const [status, id] = [textAt(line, 'status'), textAt(line, 'id')]
   if (status === '' || numberAt(line, 'progressDetail', 'total') > 0) return ''

@@ -1,7 +1,7 @@
 /**
  * Formats the report of `tsswarm doctor` by node: the passed checks in one line, and each problem
- * with its remedy. Nodes that do not answer come first. Problems that they cause on other nodes are
- * listed below them.
+ * with its remedy. Unreachable nodes come first, together with the problems that they cause on
+ * other nodes.
  */
 import { type Json, objectAt, textAt } from '../../lib/json.ts'
 import type { Colour, Paint } from '../text/colour.ts'
@@ -14,10 +14,7 @@ export type ExaminedNode = {
   readonly findings: readonly Json[]
 }
 
-/**
- * A finding that is only a consequence of an unreachable node has this text instead of the name of
- * a check.
- */
+/** The check name that marks a finding as a mere side effect of an unreachable node. */
 const CONSEQUENCE = ''
 
 const NOTES: ReadonlyMap<string, string> = new Map([
@@ -49,8 +46,8 @@ export function formatExamination(examined: readonly ExaminedNode[], paint: Pain
   )
   return [
     ...swarm('quorum'),
-    // If there is no leader, only the connected node was examined. The other nodes are then left
-    // out.
+    // Without a leader, `tsswarm doctor` can examine only the connected node. The other nodes then
+    // have no findings and are left out of the report.
     ...hosts.filter(({ findings }) => nodes.length === 1 || findings.length > 0).map(format),
     ...swarm('subnets', 'services'),
     ...(note === undefined ? [] : [note]),
@@ -81,8 +78,8 @@ function groupByCause(nodes: readonly ExaminedNode[]): readonly ExaminedNode[] {
 }
 
 /**
- * Whether the node did not answer the examination. In this case, it has reported no findings
- * itself.
+ * Whether the node did not answer the request of `tsswarm doctor`, and so has reported no findings
+ * of its own.
  */
 function isSilent({ findings }: ExaminedNode): boolean {
   return findings.some((each) => checkOf(each) === 'node' && isProblem(each))

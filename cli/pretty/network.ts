@@ -25,8 +25,8 @@ export function formatNetwork(network: Json): string {
 }
 
 /**
- * Formats what each node has configured for this network, and marks differences from the managers'
- * state.
+ * Formats the network's actual state on each node, such as endpoints and virtual IPs, and marks
+ * where it differs from the managers' state.
  */
 function formatHolders(nodes: readonly Json[]): string {
   const rows = nodes.flatMap((node) => {

@@ -42,8 +42,8 @@ const NODES: readonly Json[] = [
 const CRASH = 'task: non-zero exit (1)'
 
 /**
- * Simulates the wait for a service. `scenes` contains the service's tasks in each second. Returns
- * the progress after each second, until the wait ends.
+ * Simulates the wait for a service. `scenes` has one list of tasks for each second. Returns the
+ * progress after each second, until the wait ends.
  */
 function play(wanted: Json, scenes: readonly (readonly Json[])[]): readonly Progress[] {
   const steps: Progress[] = []

@@ -1,8 +1,7 @@
 /**
- * Tracks how a service's tasks fail while the command line waits for the service. The command reads
- * the tasks from the API at regular intervals. This file computes how often each slot (the numbered
- * place of a task) has failed since the wait began, and the last error. It also decides whether to
- * stop waiting. That is the case if a slot gets no further task, if a slot keeps failing, or if no
+ * Tracks the failures of a service's tasks while the command line polls the API and waits for the
+ * service. For each slot, it counts the failures since the wait began and keeps the last error. It
+ * also decides when to give up: if a failed task is not replaced, if a slot keeps failing, or if no
  * node accepts a task. `progress.ts` adds the messages.
  */
 import { at, type Json, numberAt, textAt } from '../../lib/json.ts'
@@ -20,9 +19,8 @@ const FAILING_MS = 15_000
  */
 const OVER_MS = 1_500
 /**
- * If a task cannot start for this time, the command stops waiting for the service. The task may
- * only be waiting for the resources of tasks that are being stopped, but this normally takes less
- * time.
+ * The command gives up waiting for the service if a task cannot start for this long. The limit is
+ * generous, because a task may first have to wait until stopping tasks free their resources.
  */
 const STUCK_MS = 30_000
 
@@ -41,13 +39,13 @@ export type Attempts = {
   /** The failures in each slot, or on each node for global services. */
   readonly failures: ReadonlyMap<string, Failures>
   /**
-   * For each slot that has only ended tasks and gets no new one, the time since which this has been
-   * the case.
+   * For each slot whose tasks have all ended without a successor, the time at which this was first
+   * seen.
    */
   readonly overSinceMs: ReadonlyMap<string, number>
   /**
-   * For each task that is waiting with an error, the time at which this began. Such a task waits
-   * for a suitable node or for its image.
+   * For each task that is stuck with an error, the time at which this was first seen. Such a task
+   * is waiting for a suitable node or for its image.
    */
   readonly stuckSinceMs: ReadonlyMap<string, number>
 }
@@ -65,8 +63,8 @@ export function placeOf(task: Json): string {
 }
 
 /**
- * Updates the number of failures after the service and its tasks were read again. `isDone` returns
- * whether a task has completed successfully.
+ * Updates the failure counts after each poll of the service and its tasks. `isDone` returns whether
+ * a task has completed successfully.
  */
 export function observeAttempts(
   before: Attempts,
@@ -97,9 +95,8 @@ export function observeAttempts(
 }
 
 /**
- * Returns the reason why the service will not reach its desired state, so that it is useless to
- * wait. Returns undefined if there is no such reason. Failed tasks during an update are not a
- * reason, because the update itself reacts to them.
+ * Returns why the service will never reach its desired state, or undefined if waiting still makes
+ * sense. Task failures during an update are ignored, because the update has its own failure action.
  */
 export function findHopeless(
   { failures, overSinceMs, stuckSinceMs }: Attempts,
@@ -153,9 +150,8 @@ function since(
 }
 
 /**
- * Returns whether the restart policy replaces failed tasks without a limit. In this case, every
- * failed task gets a replacement, although it may be late, for example because a new leader is
- * being elected.
+ * Returns whether the restart policy allows unlimited restarts. If so, every failed task is
+ * eventually replaced, even if a leader election delays that.
  */
 function isEndless(service: Json): boolean {
   const restart = at(service, 'Spec', 'TaskTemplate', 'RestartPolicy')

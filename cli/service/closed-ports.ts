@@ -33,8 +33,8 @@ export function formatClosedNote(service: Json): string {
 }
 
 /**
- * Returns a warning for each published port that is not open on a node. The key of each warning
- * contains the port and the node, so that the same warning always has the same key.
+ * Returns a warning for each published port that is not open on a node. The map's keys consist of
+ * the port and the node, so that the caller can recognise repeated warnings.
  */
 export function listClosedWarnings(service: Json): ReadonlyMap<string, string> {
   return new Map(

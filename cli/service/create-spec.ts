@@ -109,8 +109,8 @@ function modeOf(flags: Flags): JsonObject {
 }
 
 /**
- * Throws a usage error if flags for updates are given for a job. An update restarts a job
- * completely, so these flags would have no effect.
+ * Throws a usage error if flags that configure rolling updates are given for a job. They would have
+ * no effect, because an update restarts the whole job.
  */
 function refuseUpdateFlags(flags: Flags): void {
   const isAnyGiven = SETTING_FLAGS.map((flag) => nameOfFlag(flag.flags))

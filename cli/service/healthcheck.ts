@@ -19,7 +19,10 @@ const SETTINGS = [
   ['health-start-interval', 'StartInterval', parseDuration],
 ] as const
 
-/** `path` is the place of the health check in `before`. The default is that in a service's spec. */
+/**
+ * Applies the health check flags to `before`. `path` is where the health check is stored in that
+ * JSON object, and defaults to its location in a service spec.
+ */
 export function applyHealthcheck(before: Json, flags: Flags, path: readonly string[] = PATH): Json {
   const given = ['health-cmd', ...SETTINGS.map(([flag]) => flag)].filter((name) =>
     flags.isGiven(name),

@@ -70,7 +70,8 @@ export function applyHostOptions(spec: Json, flags: Flags, how: 'create' | 'upda
  * and optional permissions, or a CDI name.
  */
 export function parseDevice(text: string): Json {
-  // A string that is not a path is a CDI name. It can contain colons and is therefore not split.
+  // A value that is not a path is a device name of the Container Device Interface (CDI). Such a
+  // name can contain colons, so it is not split.
   if (!text.startsWith('/')) return { PathOnHost: text }
   const [path = '', ...rest] = text.split(':')
   const permissions = /^[rwm]+$/.test(rest.at(-1) ?? '') ? rest.pop() : undefined

@@ -1,8 +1,8 @@
 /**
- * Adds the current digest of the image's tag to a service's spec. All nodes then run the same
- * image, even if the tag is moved to another one later. An update to the same tag gets the new
- * image. The daemon requests the digest from the registry. If that fails, the command prints a
- * warning and uses the tag. Images that were loaded by hand need no registry.
+ * Pins the image in a service's spec to the current digest of its tag. All nodes then run the same
+ * image, even if the tag is moved later, and an update to the same tag picks up the new image. The
+ * daemon looks up the digest in the registry. If that fails, the command prints a warning and uses
+ * the plain tag. Images that were loaded manually need no registry.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { type Json, listAt, setAt, textAt } from '../../lib/json.ts'
@@ -11,8 +11,8 @@ import type { World } from '../command.ts'
 
 const IMAGE = ['TaskTemplate', 'ContainerSpec', 'Image']
 /**
- * Error codes that cause no warning. In these cases, the image was loaded by hand, the nodes run
- * tasks without images, or the name is invalid, so that the service is refused anyway.
+ * Errors of the digest lookup that need no warning: the image was loaded manually, the nodes run
+ * tasks without images, or the image name is invalid, which the daemon reports later anyway.
  */
 const QUIET_CODES: readonly string[] = ['already-exists', 'unimplemented', 'invalid-argument']
 const PLATFORMS = ['TaskTemplate', 'Placement', 'Platforms']
@@ -25,8 +25,8 @@ export async function pinImage(
   const image = textAt(spec, ...IMAGE)
   if (image.includes('@')) return spec
   const found = await ask(client, image, headers).catch((error: unknown) => {
-    // If the daemon has not answered at all, it cannot create or update the service either. So the
-    // command ends with this error instead of printing a warning.
+    // An error without an HTTP status means that the daemon is unreachable. Creating or updating
+    // the service would fail too, so the error is thrown instead of being printed as a warning.
     if (!(error instanceof SwarmError) || error.facts['status'] === undefined) throw error
     if (!QUIET_CODES.includes(error.code))
       world.warn(
@@ -38,9 +38,9 @@ export async function pinImage(
   if (digest === '') return spec
   const platforms = listAt(found, 'Platforms')
     .map((platform) => ({
-      // ARM nodes report the architecture `armv6l` or `armv7l`, but images for these nodes have the
-      // architecture `arm`. Therefore `arm` is replaced with an empty string, which stands for any
-      // architecture.
+      // ARM nodes report the architecture `armv6l` or `armv7l`, while their images say `arm`, so
+      // the two would never match. `arm` is therefore replaced with an empty string, which matches
+      // any architecture.
       Architecture: textAt(platform, 'architecture').replace(/^arm$/, ''),
       OS: textAt(platform, 'os'),
     }))

@@ -1,7 +1,7 @@
 /**
- * Computes the progress of a job from its current state, as the API returns it: the completed runs,
- * the active tasks, and, if there are few tasks, a line for each. The command stops waiting when
- * the job is complete. Unlike Docker's command, it also stops when no further attempt will be made.
+ * Computes the progress display for a job from the API's data: the completed runs, the active
+ * tasks, and a line per task if there are only a few. The command stops waiting when the job is
+ * complete. Unlike Docker's CLI, it also stops when the job has failed and will not be retried.
  */
 import { at, type Json, numberAt, textAt } from '../../lib/json.ts'
 import type { Progress, Sight, Watch } from './progress.ts'
@@ -24,9 +24,9 @@ const STUCK_MS = 5_000
 const STATES = [...LIVE_STATES, 'complete']
 
 /**
- * Returns the progress of a job after its service, tasks and nodes were read from the API again.
- * `watch` contains what earlier calls have found out. Its field `convergedAtMs` is the time since
- * which no task of the job has been active.
+ * Returns the progress of a job after a poll of its service, tasks and nodes. `watch` carries the
+ * state from earlier polls. For jobs, `watch.convergedAtMs` is the time since which no task has
+ * been active.
  */
 export function jobProgressOf(watch: Watch, { service, tasks, nodes, nowMs }: Sight): Progress {
   const iteration = numberAt(service, 'JobStatus', 'JobIteration', 'Index')
@@ -51,9 +51,8 @@ export function jobProgressOf(watch: Watch, { service, tasks, nodes, nowMs }: Si
     lines.set('verify', 'job complete')
     return { watch, lines, end: { kind: 'converged' } }
   }
-  // `convergedAtMs` is the time since which no task of the job has been active. If the deployment
-  // did not change the job, it is 0 when the command begins to wait, and is replaced by the current
-  // time here.
+  // For jobs, `convergedAtMs` is the time since which no task has been active. It starts as 0 for a
+  // job that `stack deploy` did not change, and 0 is replaced with the current time.
   const idleSinceMs = active > 0 ? undefined : watch.convergedAtMs || nowMs
   const next = { ...watch, convergedAtMs: idleSinceMs }
   if (!isKnown || idleSinceMs === undefined || nowMs - idleSinceMs < STUCK_MS)
@@ -63,8 +62,7 @@ export function jobProgressOf(watch: Watch, { service, tasks, nodes, nowMs }: Si
 }
 
 /**
- * Whether the task of a job must still be completed. This is also true for a new attempt that has
- * not started yet.
+ * Whether a job's task has not finished yet. This includes a retry that is still waiting to start.
  */
 function isAtWork(task: Json): boolean {
   const isOver = ['complete', 'shutdown', 'failed', 'rejected', 'orphaned', 'remove'].includes(

@@ -31,9 +31,9 @@ export function editLabels(
 export type Environment = Readonly<Record<string, string | undefined>>
 
 /**
- * Returns the environment variables from `--env-file` and `--env`. If a variable is set more than
- * once, the last value counts, and `--env` comes after the files. A variable without a value gets
- * it from the environment of the command line, and is omitted if it is not set there.
+ * Returns the environment variables from `--env-file` and `--env`. If a variable is set twice, the
+ * last value wins, and `--env` overrides the files. A variable without `=` takes its value from the
+ * caller's environment, and is omitted if it is not set there.
  */
 export function readEnv(given: {
   readonly files: readonly string[]
@@ -67,7 +67,10 @@ function readEnvFile(path: string, warn?: (line: string) => void): readonly stri
     })
 }
 
-/** Names a part of the value that shells and Compose would remove, but `--env-file` keeps. */
+/**
+ * Describes, for a warning, what `--env-file` keeps in this value although a shell or Compose would
+ * strip it: quotes, a comment or surrounding spaces.
+ */
 function findSurprise(value: string): string | undefined {
   if (/^(["']).*\1$/.test(value)) return 'its quotes'
   if (/\s#/.test(value)) return 'the text from "#" on'

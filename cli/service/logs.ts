@@ -65,8 +65,8 @@ type Source = {
   readonly serviceId: string
   readonly replicas: number
   /**
-   * Whether the task has a terminal. In this case, its output arrives unchanged. Otherwise the
-   * output is divided into frames, which say whether the text comes from stdout or stderr.
+   * Whether the task has a TTY. If so, its output is a raw stream. Otherwise it is multiplexed into
+   * frames for stdout and stderr.
    */
   readonly hasTerminal: boolean
 }
@@ -134,8 +134,8 @@ function partsOf(
 }
 
 /**
- * Returns a function that adds the names of the task and the node to a log line. If the task is
- * unknown, that function fetches the names again.
+ * Returns a function that prefixes a log line with the names of its task and node. That function
+ * reloads its cache of names when it sees an unknown task.
  */
 async function newPrefixer(
   client: Client,

@@ -69,8 +69,7 @@ async function toAttachment(
 }
 
 /**
- * Returns the ID of a network. The network `host` needs no request, because its ID is its name on
- * all nodes.
+ * Returns the ID of a network. The network `host` needs no lookup, because its ID is always `host`.
  */
 async function findId(client: Client, name: string): Promise<string> {
   if (name === 'host') return name

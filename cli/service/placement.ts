@@ -1,9 +1,9 @@
 /**
  * Applies the flags for the placement of tasks: Docker's `--placement-pref` and
  * `--generic-resource`, and tsswarm's `--affinity`, `--anti-affinity`, `--placement-strategy` and
- * `--max-unavailable`. The order of preferences matters (the first one is the coarsest), so an
- * update appends new ones. Generic resources are identified by kind, and affinities by the name of
- * the service.
+ * `--max-unavailable`. Preferences are applied in order, so an update appends new ones at the end.
+ * To replace or remove an item, an update matches generic resources by kind, and affinities by
+ * service name.
  */
 
 import {
@@ -76,16 +76,16 @@ type ListFlag = {
   readonly path: readonly string[]
   readonly parse: (text: string, flag: string) => JsonObject
   /**
-   * Parses the value of the flag that removes an item from the list. Undefined if this value has
-   * the same format as the value of the flag that adds an item.
+   * Parses the value of the `-rm` flag into the key of the item to remove. Undefined if the `-rm`
+   * flag takes the same format as the `-add` flag.
    */
   readonly parseKey?: (text: string) => string
   readonly keyOf: (item: Json) => string
 }
 
 /**
- * Returns the items that the user wants to add and to remove with a flag. For example, an update
- * has `--constraint-add` and `--constraint-rm`.
+ * Returns the values that the user wants to add to a list and to remove from it. For `constraint`,
+ * an update takes them from `--constraint-add` and `--constraint-rm`.
  */
 type Given = (flag: string) => {
   readonly add: readonly string[]

@@ -1,9 +1,9 @@
 /**
- * Computes the progress of a service from samples of the API: a line for the whole service, and one
- * for each task if there are at most twenty. The wait ends when all tasks have been running on
- * available nodes for the monitor time, or when the update was completed or paused. The messages
- * are those of `docker service create`. Unlike in Docker, a task that has ended counts as done if
- * the service's restart policy permits that.
+ * Computes the progress display for a service from polls of the API: a line for the whole service,
+ * and one per task if there are at most twenty. The wait ends when all tasks have run on available
+ * nodes for the monitor period, or when the update has completed or paused. The messages are those
+ * of `docker service create`. Unlike in Docker, an exited task counts as done if the restart policy
+ * does not restart it.
  */
 import { at, type Json, numberAt, textAt } from '../../lib/json.ts'
 import { ellipsis } from '../text/table.ts'
@@ -43,7 +43,7 @@ export type Sight = {
   readonly nowMs: number
 }
 
-/** What the command remembers about the service between two readings of its state. */
+/** The state that the command keeps between two polls of the service. */
 export type Watch = {
   /**
    * The time since which all tasks have been running. Undefined if some of them are not running.
@@ -80,8 +80,8 @@ export const newWatch: Watch = {
 }
 
 /**
- * Returns the progress of a service after its state was read again from the API. `watch` contains
- * what the command remembers from earlier readings. `ref` is the service as the user named it.
+ * Returns the progress of a service after a poll of the API. `watch` carries the state from earlier
+ * polls. `ref` is the name or ID that the user typed.
  */
 export function progressOf(watch: Watch, sight: Sight, ref: string): Progress {
   const waits = describeWaits(sight.service)
@@ -100,9 +100,8 @@ export function progressOf(watch: Watch, sight: Sight, ref: string): Progress {
   const isUpdating = status === 'updating' || status === 'rollback_started'
   const monitorMs = monitorOf(sight.service)
   const convergedAtMs = count.isConverged ? (watch.convergedAtMs ?? sight.nowMs) : undefined
-  // When the user requests a rollback, an earlier update of the service may still be running. If
-  // this update fails, the service is rolled back automatically. That does not count as the
-  // rollback that the user requested.
+  // The status `updating` means that an update is running instead of the rollback that the user
+  // requested. A rollback that follows is then an automatic one, and counts as a failure.
   const wantsRollback = watch.wantsRollback && status !== 'updating'
   const next: Watch = { ...watch, attempts, convergedAtMs, wantsRollback, places: count.places }
   const lines = new Map(count.lines)
@@ -112,9 +111,9 @@ export function progressOf(watch: Watch, sight: Sight, ref: string): Progress {
     return watch.wantsRollback
       ? converged(next, lines, ref)
       : { watch: next, lines, end: { kind: 'failed', message: ROLLED_BACK } }
-  // Each new update resets the status, so `completed` refers to the current update. If tasks have
-  // failed, the status `completed` alone does not end the wait, because an update with the failure
-  // action `continue` completes even if no task runs.
+  // The status `completed` does not end the wait if tasks have failed, because an update with the
+  // failure action `continue` completes even if no task runs. The status cannot be left over from
+  // an earlier update, because each update resets it.
   const hasFailed = attempts.failures.size + attempts.overSinceMs.size > 0
   if (status === 'completed' && (count.isConverged || !hasFailed))
     return converged(next, lines, ref)
@@ -188,7 +187,7 @@ function countTasks(watch: Watch, sight: Sight): Count {
   }
 }
 
-/** Returns the task that is shown for each slot or node. */
+/** Chooses the one task to display for each slot, or for each node if the service is global. */
 function holdersOf(tasks: readonly Json[], isGlobal: boolean): ReadonlyMap<string, Json> {
   const holders = new Map<string, Json>()
   for (const task of tasks) {
@@ -201,9 +200,9 @@ function holdersOf(tasks: readonly Json[], isGlobal: boolean): ReadonlyMap<strin
 }
 
 /**
- * Only one task is shown for each slot. Returns whether `task` must be shown instead of `holder`.
- * The task whose desired state comes earlier in `STATES` is preferred. If the desired states are
- * equal, the actual states are compared in the same way.
+ * Returns whether the display must show `task` instead of `holder`, another task of the same slot.
+ * The task whose desired state is earlier in the life cycle wins. On a tie, the actual states are
+ * compared in the same way.
  */
 function isAhead(task: Json, holder: Json): boolean {
   const order = STATES.indexOf(desired(task)) - STATES.indexOf(desired(holder))

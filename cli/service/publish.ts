@@ -45,7 +45,7 @@ export function editPorts(
 function parseLong(text: string, flag: string): JsonObject {
   const values = new Map<string, string>()
   for (const [key, value] of parseFields(text, flag)) {
-    // The field `preserve-source` means true if it has no value.
+    // A bare `preserve-source` is short for `preserve-source=true`.
     const given = value ?? (key === 'preserve-source' ? 'true' : undefined)
     if (given === undefined || !FIELDS.includes(key))
       throw usageError(`invalid field "${key}" in "--${flag} ${text}": use ${FIELDS.join(', ')}`)

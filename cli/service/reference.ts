@@ -11,7 +11,10 @@ import { usageError } from '../usage-error.ts'
 import { parseFields } from './csv.ts'
 
 type Kind = 'Secret' | 'Config'
-/** A file in the container, and the name of the secret or config with its content. */
+/**
+ * A parsed `--secret` or `--config` flag: the name of the secret or config, and the file as which
+ * it appears in the container.
+ */
 export type FileFlag = { readonly source: string; readonly file: JsonObject }
 
 const MODE = 0o444
@@ -44,8 +47,8 @@ export function parseFileFlag(text: string, flag: string): FileFlag {
 function readValues(text: string, flag: string): ReadonlyMap<string, string> {
   const fields = parseFields(text, flag)
   const [first] = fields
-  // A value without `=` is the name of a secret or config. It keeps its capital letters, while
-  // names of fields are converted to lower case.
+  // A value without `=` is just the name of a secret or config. The original text is used, because
+  // the parser converts keys to lower case.
   if (fields.length === 1 && first?.[1] === undefined) return new Map([['source', text.trim()]])
   const values = new Map<string, string>()
   for (const [name, value] of fields) {

@@ -37,8 +37,8 @@ function parseOption(text: string, name: string, value: string): readonly [strin
 }
 
 /**
- * Returns a seccomp profile in base64. The profile is also parsed here, because only the command
- * line can name the file and the line in an error.
+ * Reads a seccomp profile and returns it in base64. Its JSON is validated here, because the daemon
+ * could not name the file and line in an error.
  */
 function readBase64(path: string): string {
   return Buffer.from(readJsonText(path, `seccomp profile ${path}`)).toString('base64')

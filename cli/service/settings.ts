@@ -1,8 +1,8 @@
 /**
  * Applies the settings that `service create` and `service update` share. Each setting has a flag
- * and a path in the spec. Docker's clients have their own defaults for the settings of restarts and
- * updates. If the user sets only some of these settings, the missing ones get Docker's defaults.
- * This is necessary because in the API a missing parallelism means "all at once".
+ * and a path in the spec. If the user gives only some of the restart or update settings, the others
+ * are filled in with the defaults of Docker's CLI. Leaving them out would not work, because the API
+ * reads a missing parallelism as "all at once".
  */
 
 import { at, flagAt, type Json, type JsonObject, objectAt, setAt } from '../../lib/json.ts'
@@ -120,8 +120,8 @@ const SETTINGS: readonly Setting[] = [
 ]
 
 /**
- * The flags that need no value, each with the path of the field that it sets in the service's spec.
- * If the field already has the wanted value, the spec stays exactly as it was.
+ * The boolean flags, each with the path of its field in the service's spec. A flag that does not
+ * change the field's value leaves the spec untouched.
  */
 const SWITCHES: readonly (readonly [string, readonly string[]])[] = [
   ['read-only', [...CONTAINER, 'ReadOnly']],
@@ -193,7 +193,10 @@ function parseInteger(text: string, flag: string): number {
   throw usageError(`invalid argument "${text}" for "--${flag}": must be a whole number`)
 }
 
-/** Parses a namespace setting. `private` is the default and is omitted from the spec. */
+/**
+ * Parses a namespace mode, `host` or `private`. Returns undefined for `private`, the default, so
+ * that the spec omits it.
+ */
 function parseNamespace(text: string, flag: string): Json {
   return parseChoice(text, flag, ['host', 'private']) === 'host' ? 'host' : undefined
 }

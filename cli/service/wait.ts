@@ -1,7 +1,8 @@
 /**
  * Waits until all tasks of a service run as desired, and shows the progress. On a terminal the
- * lines are redrawn. Otherwise each change is printed as a new line. Ctrl-C ends only the wait.
- * `progress.ts` computes the lines and the end of the wait from five samples per second.
+ * lines are redrawn. Otherwise each change is printed as a new line. Ctrl-C stops only the waiting,
+ * not the service. The API is polled five times per second, and `progress.ts` computes the lines
+ * and decides when the wait ends.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { type Json, listAt, textAt } from '../../lib/json.ts'
@@ -16,8 +17,8 @@ import { colourOfState } from './task-progress.ts'
 
 const LOOK_MS = 200
 /**
- * How long the command waits while there is no daemon or leader. A new leader or a restarted daemon
- * is normally available earlier.
+ * How long the command keeps retrying while the daemon is unreachable or there is no leader. An
+ * election or a restart of the daemon normally takes less time.
  */
 const UNAVAILABLE_MAX_MS = 30_000
 
@@ -53,8 +54,8 @@ export async function waitForService(world: World, client: Client, wait: Wait): 
 }
 
 /**
- * Returns the service's name when all its tasks run as desired or when the signal is aborted.
- * Throws `failed-precondition` if the service fails.
+ * Polls the service until all its tasks run as desired or the signal is aborted, and returns the
+ * service's name. Throws `failed-precondition` if the service fails.
  */
 export async function watchService(
   world: World,
@@ -66,8 +67,8 @@ export async function watchService(
     readonly show: (lines: ReadonlyMap<string, string>) => void
     readonly signal: AbortSignal
     /**
-     * If this function returns true for the service, the command stops waiting and reports success,
-     * whatever the state of the service's tasks is.
+     * An optional callback that ends the wait early. If it returns true, the command reports
+     * success regardless of the state of the tasks.
      */
     readonly isOver?: (service: Json) => boolean
     /** Returns the reason why the service can no longer reach its desired state, or undefined. */

@@ -18,7 +18,10 @@ const FILE = `services:
 let folder = ''
 let swarm: CliSwarm
 let requests: BuildRequest[] = []
-/** The byte of which the digest of the next built image consists. If it is empty, the build fails. */
+/**
+ * The hex byte that is repeated to form the digest of the next built image. An empty string makes
+ * the build fail.
+ */
 let result = ''
 
 beforeEach(async () => {

@@ -1,8 +1,8 @@
 /**
- * Builds the images of a stack on the connected node. Other nodes get an image from this node, or
- * from a registry if its name begins with one. Each service has a label with the fingerprint of the
- * files and settings from which its image was built. If the fingerprint is unchanged, the image is
- * not built again, so a new checkout or another manager restarts nothing.
+ * Builds the images of a stack on the connected node. Other nodes fetch an image from this node, or
+ * from a registry if the image's name includes one. Each service has a label with a hash of the
+ * files and settings from which its image was built. The image is rebuilt only if this hash
+ * changes, so deploying from a fresh checkout or through another manager restarts nothing.
  */
 import { createHash } from 'node:crypto'
 import { statSync } from 'node:fs'
@@ -28,7 +28,7 @@ type Given = Pick<Invocation, 'flags' | 'world' | 'client'>
 const IMAGE = ['TaskTemplate', 'ContainerSpec', 'Image']
 const PLATFORMS = ['TaskTemplate', 'Placement', 'Platforms']
 
-/** A plan builds nothing. It gives this digest to images that a deployment would build. */
+/** The placeholder digest that `stack plan` uses for images that a real deployment would build. */
 export const PLANNED_DIGEST: string = `sha256:${'0'.repeat(64)}`
 
 export type BuiltImages = {
@@ -89,7 +89,10 @@ async function listDeployed({ client }: Given, stack: string): Promise<readonly 
   }
 }
 
-/** The label also contains the image, because `service update` may have set another one since. */
+/**
+ * Reads a service's build label: the hash of the build's inputs, and the image that was built. The
+ * image is recorded too, because `service update` may have replaced it since.
+ */
 function readLabel(spec: Json): { readonly fingerprint: string; readonly image: string } {
   const [fingerprint = '', image = ''] = textAt(spec, 'Labels', BUILD_LABEL).split(' ')
   return { fingerprint, image }
@@ -104,7 +107,10 @@ function withDigest(image: string, digest: string): string {
   return `${formatFamiliar(parseReference(image))}@${digest}`
 }
 
-/** A plan assumes that the new image has the same platform as the image that it replaces. */
+/**
+ * Returns a placeholder for an image that `stack plan` does not really build. It assumes the
+ * platform of the image that is currently deployed.
+ */
 function planImage({ image }: ServiceBuild, deployed: readonly Json[]): Json {
   const former = deployed.find((spec) => readLabel(spec).image.startsWith(withDigest(image, '')))
   return newPin(withDigest(image, PLANNED_DIGEST), at(former, ...PLATFORMS))
@@ -147,7 +153,10 @@ async function push({ world, client }: Given, name: string): Promise<string> {
   return digest
 }
 
-/** Without a digest, a new image would have the same name as the old one and restart no task. */
+/**
+ * Pins a newly built image to its digest. With only the unchanged tag, the service's spec would
+ * stay the same, and no task would be restarted.
+ */
 async function pinBuilt(
   given: Given,
   { image, refuse }: ServiceBuild,

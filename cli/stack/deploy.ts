@@ -82,7 +82,10 @@ export async function deployStack(
   printPlan(given, withBuilds(await send({ plan: '1' }), built))
 }
 
-/** Adds the images that a deployment would build to a plan. Their digests are not known yet. */
+/**
+ * Adds the list of images that a deployment would build to the plan, and shows their placeholder
+ * digests as `(new build)`.
+ */
 function withBuilds(plan: Json, { changed }: BuiltImages): Json {
   const changes = listAt(plan, 'Changes').map((change) => {
     if (at(change, 'Fields') === undefined) return change

@@ -7,7 +7,7 @@ import { escapeLine } from '../text/control-characters.ts'
 
 const LINES_MAX = 10
 const LINE_LENGTH_MAX = 500
-/** The node of the task may be down, and the command must not wait long for it. */
+/** The timeout for reading the task's log. It is short, because the task's node may be down. */
 const WAIT_MS = 5_000
 
 /**

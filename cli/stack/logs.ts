@@ -119,7 +119,7 @@ async function* readService(
     readonly query: Readonly<Record<string, string | undefined>>
     readonly signal: AbortSignal
     readonly warn: (line: string) => void
-    /** Is called if the log cannot be read. */
+    /** A callback that is called if the service's log cannot be read. */
     readonly fail: () => void
   },
 ): AsyncGenerator<Line> {
@@ -146,8 +146,8 @@ async function* readService(
 }
 
 /**
- * Returns a function that names the task and node of a line, such as `shop_web.1@h2`. If the task is
- * unknown, that function fetches the names again.
+ * Returns a function that builds the prefix of a log line, such as `shop_web.1@h2`. That function
+ * reloads its cache of names when it sees an unknown task.
  */
 function newPrefixes(client: Client, stack: string): (line: Line) => Promise<string> {
   const prefixes = new Map<string, string>()
@@ -164,9 +164,8 @@ function newPrefixes(client: Client, stack: string): (line: Line) => Promise<str
         const host = names.nodes.get(nodeId) ?? nodeId
         prefixes.set(textAt(each, 'ID'), `${taskName(each, names.services)}@${host}`)
       }
-      // If the managers have already removed the task, its full name is unknown. The names of its
-      // service and its node are then stored instead. Otherwise each further line of this task
-      // would cause another request.
+      // A task that the managers have already removed cannot be looked up. A fallback prefix with
+      // its service and node is cached, so that its further lines do not each cause a request.
       if (!prefixes.has(task)) prefixes.set(task, `${service}@${names.nodes.get(node) ?? node}`)
       for (const { length } of prefixes.values()) width = Math.max(width, length)
     }

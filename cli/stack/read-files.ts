@@ -1,6 +1,6 @@
 /**
- * Reads the files of a Compose project for `lib/compose`. Each file is read only once. Reading
- * stops when a file exceeds the size limit, and the file is then refused.
+ * Reads the files of a Compose project for `lib/compose`. Each file is read only once. A file that
+ * exceeds the size limit is refused without being read to its end.
  */
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
 import { FILE_BYTES_MAX } from '../../lib/compose/budget.ts'
@@ -21,8 +21,8 @@ export function newFileReader(stdin: Uint8Array | undefined): FileReader {
 }
 
 /**
- * Returns the file's content, or slightly more than the size limit if the file is too large.
- * Returns undefined if the file does not exist.
+ * Returns the file's content, or undefined if the file does not exist. Reading stops just past the
+ * size limit, so that the caller can detect a file that is too large.
  */
 function readStart(path: string): Uint8Array | undefined {
   let file: number | undefined

@@ -95,7 +95,8 @@ async function findSettled(client: Client, changes: readonly Json[]): Promise<Re
       at(service, 'JobStatus') === undefined &&
       listAwaitedNames(service).length === 0 &&
       (state === '' || state.endsWith('completed')) &&
-      // A global service without tasks may still get some, but a service with 0 replicas will not.
+      // Zero running tasks count as converged only for a replicated service, because a global
+      // service may not have got its tasks yet.
       (running > 0 || at(service, 'Spec', 'Mode', 'Replicated') !== undefined) &&
       running === numberAt(service, 'ServiceStatus', 'DesiredTasks')
     )
@@ -104,8 +105,8 @@ async function findSettled(client: Client, changes: readonly Json[]): Promise<Re
 }
 
 /**
- * Returns the state in which the wait for a service begins. If the deployment did not change the
- * service, the wait ends as soon as all tasks of the service run.
+ * Returns the initial state for watching a service. If the deployment did not change the service,
+ * the wait ends as soon as all its tasks run.
  */
 function firstWatch(change: Json): Watch {
   if (textAt(change, 'Action') !== 'none') return newWatch

@@ -1,5 +1,5 @@
 /**
- * `task attach` connects the terminal to the first process of a task. The process continues when
+ * `task attach` connects the terminal to the main process of a task. The process keeps running when
  * the user detaches.
  */
 

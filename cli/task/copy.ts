@@ -1,8 +1,9 @@
 /**
- * `task cp` copies files between this machine and the container of a task. As in Docker, a copy is
- * placed into the target if that is an existing folder, and otherwise gets the target's name. By
- * default, copied files belong to root in the container and to the user on this machine. Archives
- * from a container are not trusted: links in them are not followed, and devices are not created.
+ * `task cp` copies files between this machine and the container of a task. As in Docker, if the
+ * target is an existing folder, the copy is placed inside it. Otherwise the copy takes the target's
+ * name. By default, copied files are owned by root in the container and by the user on this
+ * machine. Archives from a container are untrusted: their links are not followed, and devices are
+ * not created.
  */
 import { constants, existsSync } from 'node:fs'
 import {
@@ -76,7 +77,7 @@ function parseEnd(text: string): CopyEnd {
   return { task, path }
 }
 
-/** Whether the path refers only to the contents of a folder, and not to the folder itself. */
+/** Whether the path means the contents of a folder rather than the folder itself. */
 function isContents(path: string): boolean {
   return /(^|\/)\.$/.test(path)
 }
@@ -219,8 +220,8 @@ async function makeHere(
   { kind, mode, target, name }: TarEntry,
 ): Promise<FileHandle | undefined> {
   const path = join(base, ...names)
-  // A link below `base` may come from this archive and point anywhere. Paths through such links are
-  // therefore refused.
+  // Refuses paths that lead through a symbolic link below `base`, because the untrusted archive may
+  // have created the link to point anywhere.
   for (let depth = 1; depth < names.length; depth++) {
     const parent = join(base, ...names.slice(0, depth))
     if (!(await lstat(parent)).isDirectory())

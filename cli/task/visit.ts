@@ -11,8 +11,8 @@ import { readFrames, STDERR } from '../frames.ts'
 export type Visit = {
   readonly hasInput: boolean
   /**
-   * Whether the process has a terminal. If so, its output arrives as plain bytes. Otherwise, it
-   * arrives in frames that say whether the data comes from stdout or stderr.
+   * Whether the process has a TTY. If so, its output is a raw stream. Otherwise it is multiplexed
+   * into frames for stdout and stderr.
    */
   readonly isTerminal: boolean
   readonly resize: (size: { readonly width: number; readonly height: number }) => Promise<void>
@@ -45,8 +45,8 @@ export async function findContainer(client: Client, ref: string): Promise<string
     client.nameInErrors(task.id, ref)
     return task.id
   } catch (error) {
-    // This node is a worker and cannot list tasks. It finds its own containers by their full names,
-    // so the name is returned unchanged.
+    // The connected node is a worker and cannot list tasks. The name is passed on unchanged,
+    // because a worker can still find its own containers by their full names.
     if (error instanceof SwarmError && error.code === 'unavailable') return ref
     throw error
   }
@@ -72,8 +72,8 @@ export async function visit(
   }
   try {
     socket.on('error', () => undefined)
-    // The input is sent in the background, so that this command can end together with the process.
-    // Otherwise, it would first wait until the user's input ends.
+    // Sending the input is not awaited, so that the command exits with the container's process even
+    // if stdin is still open.
     if (hasInput) sendInput(world, socket, onInput).catch(() => undefined)
     if (isTerminal) for await (const data of received) await world.writeBytes('stdout', data)
     else

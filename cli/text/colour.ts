@@ -1,7 +1,7 @@
 /**
  * Colours text for the terminal. There are no colours if the output is piped, if `NO_COLOR` is set,
- * or if the terminal does not support escape sequences (`TERM=dumb`). Coloured text must be printed
- * without escaping, so the functions here first escape the control characters in the original text.
+ * or if `TERM` is `dumb`. Coloured text is printed raw, because escaping would destroy the colour
+ * codes. The functions here therefore escape the text's own control characters first.
  */
 import type { World } from '../command.ts'
 import { escapeLine } from './control-characters.ts'

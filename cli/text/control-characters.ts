@@ -1,14 +1,13 @@
 /**
- * Escapes control characters in labels, names, errors and other strings that come from other
- * people. Otherwise such a string could move the cursor, change colours or rename the window of the
- * terminal. Control characters are shown in JSON's notation, such as `\u001b`, so JSON output stays
- * valid.
+ * Escapes control characters in untrusted strings such as labels, names and errors. Otherwise such
+ * a string could move the cursor, change colours or set the terminal's title. Control characters
+ * are shown in JSON's notation, such as `\u001b`, so JSON output stays valid.
  */
 import { isObject, type Json } from '../../lib/json.ts'
 
 /**
- * Matches all control characters except newline and tab, and the characters that change the writing
- * direction.
+ * Matches all control characters except newline and tab. It also matches Unicode's bidirectional
+ * overrides, which change the direction of text.
  */
 const CONTROLS = /[^\P{Cc}\n\t]|[\u202a-\u202e\u2066-\u2069]/gu
 const LINES = /[\n\t]/g

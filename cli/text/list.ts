@@ -1,10 +1,9 @@
 /**
- * Prints the lists of all `ls` and `ps` commands. By default a list is a table with Docker's
- * columns. `--format` can be `table`, `json` (an object per line), `raw` (a field per line) or a
- * template. `--quiet` prints only IDs, and `--json` prints the API's objects as an array. Without
- * `--format`, the user's default from Docker's config.json applies. Each row contains all fields as
- * strings, and each column of the table shows some of them. On a terminal, `print-table.ts` fits
- * the default table into the width and colours states.
+ * Prints the output of all `ls` and `ps` commands, by default as a table with Docker's columns.
+ * `--format` can be `table`, `json` (an object per line), `raw` (a field per line) or a template.
+ * `--quiet` prints only IDs, and `--json` prints the API's objects as an array. Without `--format`,
+ * the user's default from Docker's config.json applies. On a terminal, `print-table.ts` fits the
+ * default table to the width and colours the states.
  */
 
 import type { Json } from '../../lib/json.ts'
@@ -21,10 +20,7 @@ export const FORMAT_FLAG: FlagSpec = {
   help: "table, 'table TEMPLATE', json, raw or a Go template",
 }
 
-/**
- * The flag `--no-trunc` for lists that shorten cells and drop columns only if the terminal is
- * narrow.
- */
+/** The flag `--no-trunc` for lists that are truncated only to fit a narrow terminal. */
 export const NO_TRUNC_FLAG: FlagSpec = {
   flags: '--no-trunc',
   help: 'Show all columns in full, also on a narrow terminal',
@@ -38,8 +34,8 @@ export type ListColumn = TableColumn & {
 export type Listing = {
   readonly rows: readonly TemplateObject[]
   /**
-   * The same rows as in `rows`, but with the full text of each cell. On a terminal, these rows are
-   * shortened to fit the terminal's width.
+   * The same rows as `rows`, but with untruncated cells. On a terminal they are used instead, and
+   * are shortened only as far as its width requires.
    */
   readonly longRows?: readonly TemplateObject[]
   /** The heading of each field that can be shown in a table. */
@@ -52,7 +48,9 @@ export type Listing = {
    * the first field is printed.
    */
   readonly raw: Readonly<Record<string, string>>
-  /** The key of the user's default format in Docker's config.json. */
+  /**
+   * The key in Docker's config.json under which the user can set a default format for this list.
+   */
   readonly configKey: string
   /** The listed objects in the API's JSON format. The flag `--json` prints them. */
   readonly objects: readonly Json[]

@@ -1,6 +1,6 @@
 /**
- * Tests all files that the command line reads, in every common text encoding. Errors must name the
- * file and the reason.
+ * Tests that the command line reads each kind of input file in all common text encodings. Errors
+ * must name the file and the reason.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

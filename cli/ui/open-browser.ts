@@ -1,8 +1,8 @@
-/** Opens an address in the user's browser, if the session has a desktop. */
+/** Opens a URL in the user's browser, if there is a graphical desktop. */
 import { spawn } from 'node:child_process'
 import type { World } from '../command.ts'
 
-/** A failure is ignored, because the caller has also printed the address. */
+/** Opens the URL in the browser. Failures are ignored, because the caller also prints the URL. */
 export function openBrowser(url: string, env: World['env']): void {
   const program = env['BROWSER'] || findOpener(env)
   if (program === undefined) return

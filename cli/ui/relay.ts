@@ -1,7 +1,8 @@
 /**
- * Relays a browser's connections from a loopback port to a manager. Each connection travels inside
- * a connection of this client, so the browser needs neither the API socket nor trust in the
- * cluster's CA. The relay adds no rights: the manager authenticates every request of the browser.
+ * Relays a browser's connections from a loopback port to a manager. Each one is tunnelled through
+ * an API connection of the CLI, so the browser needs no access to the API socket and need not trust
+ * the cluster's CA. The relay grants no rights: the manager authenticates every request of the
+ * browser.
  */
 import { once } from 'node:events'
 import { createServer, type Socket } from 'node:net'
@@ -13,7 +14,7 @@ const CONNECTIONS_MAX = 200
 
 export type Relay = { readonly port: number; readonly close: () => void }
 
-/** Opens the port. With port 0, the system chooses a free one. */
+/** Starts the relay on the given local port. With port 0, the system chooses a free one. */
 export async function startRelay(
   client: Client,
   port: number,
@@ -27,14 +28,14 @@ export async function startRelay(
     try {
       const { socket, received } = await client.takeOver('/tsswarm/v1/ui/connection', {})
       lastProblem = ''
-      // A browser may close a connection at any moment, which is no problem to report.
+      // Errors are ignored, because a browser may close its connection at any moment.
       await Promise.race([pipeline(browser, socket), pipeline(received, browser)]).catch(
         () => undefined,
       )
       socket.destroy()
     } catch (error) {
       const problem = error instanceof Error ? error.message : String(error)
-      // The page reconnects again and again, so each problem is reported only once.
+      // The dashboard keeps reconnecting, so a repeated error is printed only once.
       if (problem !== lastProblem) warn(problem)
       lastProblem = problem
     }

@@ -1,6 +1,6 @@
 /**
- * Reaches the API socket of another host through the program `ssh`, which forwards a private local
- * socket to it. The user's own SSH settings, keys and prompts apply.
+ * Opens an SSH tunnel to the API socket of another host: `ssh` forwards a private local socket to
+ * it. The user's own SSH configuration, keys and prompts apply.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -15,8 +15,8 @@ import { usageError } from '../usage-error.ts'
 
 const POLL_MS = 50
 /**
- * The tunnel must be this process, so it does not share a connection. It ends if the local socket
- * cannot be opened, or if the host is silent for 45 s.
+ * Options for `ssh`. Connection sharing is off, so that the tunnel lives and ends with this `ssh`
+ * process. `ssh` exits if it cannot open the local socket, or if the host is silent for 45 s.
  */
 const OPTIONS = ['ControlPath=none', 'ExitOnForwardFailure=yes', 'ServerAliveInterval=15']
 
@@ -27,7 +27,10 @@ export type SshTunnel = {
   readonly close: () => void
 }
 
-/** `host` is the address of the API on the other host, in the form `unix:///PATH`. */
+/**
+ * Opens the SSH tunnel. `host` is the address of the API on the remote host, in the form
+ * `unix:///PATH`.
+ */
 export async function openSshTunnel(
   destination: string,
   host: string,
@@ -40,8 +43,8 @@ export async function openSshTunnel(
   const local = join(folder, 'api.sock')
   const options = OPTIONS.flatMap((option) => ['-o', option])
   const args = [...options, '-N', '-L', `${local}:${remote}`, '--', destination]
-  // Ctrl-C goes to all processes of the terminal. The shell makes `ssh` ignore it, so that the
-  // tunnel is still open when the command ends its session.
+  // Ctrl-C sends SIGINT to `ssh` too. The shell makes `ssh` ignore it, because the command still
+  // needs the tunnel to end the dashboard session.
   const ssh = spawn('sh', ['-c', 'trap "" INT; exec ssh "$@"', 'ssh', ...args], {
     env,
     stdio: ['ignore', 'ignore', 'inherit'],

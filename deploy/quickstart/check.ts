@@ -18,8 +18,8 @@ import {
 import { isRunningTask, listAnswers, listTasks, REPLICAS } from './hello.ts'
 
 /**
- * The maximum time from the power cut of a host until its replicas run on other hosts. It covers
- * five missed heartbeats and the start of the containers.
+ * The time limit from a host's power cut until its replicas run on other hosts. It allows for five
+ * missed heartbeats and the start of the containers.
  */
 const REPLACED_MS = 20_000
 const BACK_MS = 30_000

@@ -81,8 +81,8 @@ function findPlace(folder: string | undefined): QuickstartPlace {
       net: { prefix: 'tsq', number: 77 },
     }
   const hash = hashOf(folder)
-  // The network number determines the addresses of the cluster's hosts, so each cluster needs its
-  // own number. The end-to-end tests use numbers below 256, so this cluster gets a higher one.
+  // Each cluster needs its own network number, which selects the subnet of its hosts. The
+  // end-to-end tests use the numbers below 256, so the quickstart uses a higher one.
   return {
     folder,
     net: { prefix: `tsq${hash.slice(-4)}`, number: 257 + 2 * (hashNumber(folder) % 127) },
@@ -215,15 +215,18 @@ export async function startDaemon(
 }
 
 /**
- * Returns the beginning of a command line. The command that follows runs in the host's network
- * namespace and with its host name.
+ * Returns the command prefix that runs a program in the host's network namespace and with its host
+ * name.
  */
 function entering({ name, netns }: Host): readonly string[] {
   const script = 'echo "$0" > /proc/sys/kernel/hostname && exec "$@"'
   return ['nsenter', `--net=/run/netns/${netns}`, 'unshare', '--uts', 'sh', '-c', script, name]
 }
 
-/** Kills only the host's daemon. Its keeper, its containerd and its containers continue. */
+/**
+ * Kills only the host's daemon. The keeper (the daemon's helper process), containerd and the
+ * containers keep running.
+ */
 export async function stopDaemon(state: State, host: Host): Promise<void> {
   kill(host.pid)
   while (isRunning(host)) await sleep(20)
@@ -256,9 +259,8 @@ export function removeAll(place: QuickstartPlace): void {
 }
 
 /**
- * Returns what is needed to find everything that a simulated host has created on this machine.
- * `folders` contains its folders, beginning with the state directory. `hash` is part of the names
- * of its cgroups and network links.
+ * Returns the keys for finding a simulated host's leftovers on this machine: its `folders`, with
+ * the state directory first, and the `hash` in the names of its cgroups and network links.
  */
 function traces(host: Host): { readonly hash: string; readonly folders: readonly string[] } {
   const hash = hashOf(host.stateDirectory)
@@ -317,8 +319,8 @@ export function sleep(ms: number): Promise<void> {
 }
 
 /**
- * Calls `look` repeatedly until it returns a value. If there is no value after `ms` milliseconds,
- * it throws an error. `what` describes in that error what was missing.
+ * Polls `look` until it returns a value. After `ms` milliseconds it throws a timeout error, whose
+ * message says that it waited for `what`.
  */
 export async function waitFor<T>(
   what: string,

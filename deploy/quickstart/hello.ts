@@ -24,9 +24,8 @@ export async function createHello(state: State): Promise<void> {
   if (first === undefined) return
   const create = ['service', 'create', '--name', 'hello', '--replicas', String(REPLICAS), '-q']
   if (state.kind === 'containers') {
-    // Only one replica on each host can publish port 8080. If there are fewer hosts than replicas,
-    // each replica therefore publishes any free port. Otherwise some replicas would wait for port
-    // 8080 forever.
+    // Only one replica per host can publish port 8080. With fewer hosts than replicas, some would
+    // stay pending forever, so in that case each replica publishes a free port instead.
     const published = state.hosts.length >= REPLICAS ? `,published=${PORT}` : ''
     const publish = ['--publish', `mode=host,target=80${published}`]
     await mustTsswarm(first, ...create, ...publish, '--update-monitor', '1s', IMAGE)

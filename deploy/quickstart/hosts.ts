@@ -1,17 +1,17 @@
 /**
  * Creates simulated hosts. Each host is a network namespace, and a bridge in another namespace
- * connects them. The bridge has one routed network link to the real machine, so that the real
- * machine's firewall does not affect the traffic between the hosts. Several groups of hosts can
- * exist at the same time, because each group has its own name prefix and subnet. This file creates
- * and removes only namespaces and links with the prefix of the given group.
+ * connects them. The real machine reaches the bridge through one routed link, so its firewall does
+ * not affect the traffic between the hosts. Several groups of hosts can coexist, because each group
+ * has its own name prefix and subnet. This file touches only namespaces and links with the prefix
+ * of the given group.
  */
 import { execFileSync } from 'node:child_process'
 import { existsSync, readdirSync } from 'node:fs'
 
 export type Net = {
   /**
-   * The prefix of all namespaces and network links. It has at most nine characters, because names
-   * of links are short.
+   * The name prefix of all namespaces and network links. It has at most nine characters, because
+   * Linux limits the length of interface names.
    */
   readonly prefix: string
   /**
@@ -87,8 +87,8 @@ function bridgeOf(net: Net): string {
 }
 
 /**
- * Returns the first three bytes of a subnet in the range that is reserved for network benchmarks
- * (RFC 2544). No site routes this range.
+ * Returns the first three octets of a subnet in the range that RFC 2544 reserves for benchmarks, so
+ * that it cannot conflict with a real network.
  */
 function subnetOf(number: number): string {
   return `198.${18 + Math.floor(number / 256)}.${number % 256}`

@@ -35,8 +35,8 @@ export function killAll(folders: readonly string[]): void {
   for (let round = 0; round < 50; round++) {
     const pids = findProcesses(folders)
     if (pids.length === 0) return
-    // All processes get the signal at once. The processes of a container are found through their
-    // parent process, the shim. If the shim ended before them, they could no longer be found.
+    // All processes are listed first and then killed together. A container's processes are found
+    // through their parent, the shim, so they could not be found if the shim died first.
     for (const pid of pids) kill(pid)
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50)
   }
@@ -81,8 +81,8 @@ export function removeCgroups(hash: string): void {
 }
 
 /**
- * Removes the network namespaces that belong to the tasks of one simulated host. They are
- * recognised by `hash`, the host's hash, which their names contain.
+ * Removes the network namespaces of the tasks of one simulated host. Their names contain `hash`,
+ * which identifies the host.
  */
 export function removeTaskNetns(hash: string): void {
   const names = existsSync('/run/netns') ? readdirSync('/run/netns') : []
