@@ -14,14 +14,14 @@ export type Loop = {
   readonly name: string
   readonly reconcile: Reconcile
   /**
-   * Whether the loop keeps track of its own changes, so that it need not be informed about them.
-   * This saves time for loops that make many changes.
+   * Whether the control loop tracks its own changes, so that it need not be notified of them. This
+   * saves time for loops that make many changes.
    */
   readonly knowsOwn?: boolean
   /**
-   * Whether the loop completes objects that other loops have created. For example, the scheduler
-   * assigns a node to a new task. Such a loop runs once more before the new objects are written to
-   * the log.
+   * Whether the control loop fills in objects that other loops have just created, as the scheduler
+   * does when it assigns a node to a new task. Such a loop runs an extra time before the new
+   * objects are written to the log.
    */
   readonly completes?: boolean
   /**
@@ -112,10 +112,10 @@ export class ControlLoops {
   }
 
   /**
-   * Runs the control loops that complete objects which other loops have created. For example, the
-   * scheduler assigns nodes to new tasks. Each of these loops runs once, and the caller must apply
-   * its result before the next one runs. If a loop has to check all objects, it is left out here,
-   * because this takes a long time and can be done later.
+   * Runs the control loops that fill in objects which other loops have just created, such as the
+   * scheduler, which assigns nodes to new tasks. Each loop runs once, and the caller must apply its
+   * result before the next one runs. A loop that is due for a full scan is skipped, because the
+   * scan is slow and can be done later.
    */
   *complete(options: RunOptions): Generator<LoopRun, void, undefined> {
     for (const state of this.#loops)

@@ -1,6 +1,6 @@
 /**
- * Tests when a manager's state counts as wrong. This must happen only if a majority of the whole
- * group has a different state. A majority of the received answers is not sufficient.
+ * Tests when a manager's copy of the state counts as diverged. A majority of the whole Raft group
+ * must have a different digest. A majority of the received answers is not enough.
  */
 import { expect, test } from 'vitest'
 import { type DigestVerdict, DigestVote } from './digest-vote.ts'

@@ -54,9 +54,8 @@ export class DigestWatch {
   }
 
   /**
-   * Asks all managers for their digests at the log index `index`, because this manager's digest
-   * differs from that of another manager. Does nothing if this has already been done for the same
-   * index.
+   * Asks all managers for the digests of their states at the log index `index`, after a mismatch
+   * between this manager and another one. Does nothing if they were already asked for this index.
    */
   suspect(index: number, situation: DigestSituation): readonly DigestEffect[] {
     const own = this.#findDigest(index)

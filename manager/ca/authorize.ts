@@ -55,21 +55,21 @@ export function findRole(
   const [cluster] = view.clusters.list()
   if (cluster?.revoked.has(claims.nodeId) === true) return undefined
   const node = view.nodes.get(claims.nodeId)
-  // If this manager has not received the node's data yet, only the role in the certificate counts.
-  // This is safe: removed nodes were already refused because of the list `revoked`, and each node
-  // can read only the data that its own tasks need.
+  // If this manager's copy of the state does not contain the node yet, only the role in the
+  // certificate counts. This is safe: the revocation list has already ruled out removed nodes, and
+  // each node can read only the data that its own tasks need.
   const stored =
     node === undefined ? claims.role : storedRole(node.spec?.role, node.member !== undefined)
   return claims.role === 'manager' && stored === 'manager' ? 'manager' : 'worker'
 }
 
 /**
- * Returns a wall-clock time in milliseconds. Manager certificates of this node that expire at this
- * time or earlier are refused, because the node was demoted or removed. The time is 0 if the node
- * is still a manager or is unknown.
+ * Returns the cutoff for the manager certificates of a demoted or removed node, as wall-clock time
+ * in milliseconds. Certificates that expire at or before the cutoff are refused. Returns 0 if the
+ * node is still a manager or is unknown.
  *
- * A certificate that expires later must be newer than the state in `view`, which may be outdated,
- * so it is accepted.
+ * A certificate that expires later is accepted, because it must have been issued after the state in
+ * `view`, which may be outdated.
  */
 export function barredUntilMs(view: View, nodeId: string): number {
   const [cluster] = view.clusters.list()

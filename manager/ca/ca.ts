@@ -96,8 +96,8 @@ export function newNode(
 }
 
 /**
- * Replaces the join tokens of the selected roles. The tokens are stored together with the root
- * certificate, so the result contains both.
+ * Replaces the join tokens of the selected roles. Returns the whole root CA object, because the
+ * tokens are stored in it.
  */
 export function rotateTokens(
   root: RootCa,
@@ -207,9 +207,8 @@ export const handleCertificateIssue: Handle<CertificateIssue> = (view, request, 
     ...node,
     certificateRole: role,
     certificatePem,
-    // A node can have several valid certificates, and the managers do not know which one it uses.
-    // Therefore the latest expiry is stored. If the node is removed, it is refused at least until
-    // that time.
+    // The latest expiry of all the node's certificates is stored, because the managers do not know
+    // which one the node uses. If the node is removed, it stays revoked at least until that time.
     certificateExpiresMs: Math.max(node.certificateExpiresMs, expiresMs),
   }
   return { changes: [{ kind: 'update', table: 'nodes', object: renewed }], reply: { id: nodeId } }

@@ -13,9 +13,9 @@ import type { CertificateClaims } from './signer.ts'
 
 export const NODE_CERT_EXPIRY_MS: number = 90 * DAY_MS
 /**
- * A certificate is valid from ten years before it is signed. So even a certificate from a manager
- * whose clock is ahead is valid immediately. A joining node needs this, because it has no other
- * certificate with which it could request a better one.
+ * Certificates are backdated by ten years, so that they are valid immediately even if the signing
+ * manager's clock is ahead. A joining node depends on this, because it has no other certificate
+ * with which it could request a better one.
  */
 export const BACKDATE_MS: number = 3_650 * DAY_MS
 
@@ -40,8 +40,8 @@ export function renewalMs(life: Life, fraction: number): number {
 /** Returns the time from the signing of a certificate to its expiry. */
 export function getLifetimeMs({ notBeforeMs, notAfterMs }: Life): number {
   const datedBackMs = notBeforeMs + BACKDATE_MS
-  // Normally, the validity of a certificate begins ten years before the time at which it is signed.
-  // An external CA may refuse this, and let the validity begin at the time of the signature.
+  // Certificates are normally backdated by ten years, which do not count as lifetime. An external
+  // CA may not backdate them, and the validity then begins at the time of signing.
   return notAfterMs - (datedBackMs < notAfterMs ? datedBackMs : notBeforeMs)
 }
 
@@ -79,9 +79,8 @@ export class Offers<T> {
   }
 
   /**
-   * The new certificate that expires last. Undefined if the node should keep its current
-   * certificate. This is the case if all new ones have the same role as the current one and do not
-   * expire later.
+   * The offered certificate that expires last. Undefined if the node should keep its current
+   * certificate, because no offer has a different role or a later expiry.
    */
   get best(): T | undefined {
     return this.#best?.offer

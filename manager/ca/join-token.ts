@@ -50,8 +50,8 @@ export function roleOfToken(token: string, root: RootCa): NodeRole {
 }
 
 /**
- * Compares two secret strings. The duration of the comparison does not reveal how many characters
- * are the same.
+ * Compares two secret strings in constant time, so that the timing does not reveal how many
+ * characters match.
  */
 function isSameText(a: string, b: string): boolean {
   // While a cluster is being created, its join tokens are still empty. An empty string must not

@@ -27,9 +27,9 @@ export function planRoles(view: View, members: readonly Member[]): RolePlan {
   const memberOf = new Map(members.map((member) => [member.nodeId, member]))
   for (const member of members)
     if (view.nodes.get(member.nodeId)?.spec?.role !== 'manager') leaving.push(member.raftId)
-  // Several members of the Raft group can belong to the same node, but the node's object can name
-  // only one of them. So each node is listed only once here. Otherwise, each run would first store
-  // one member in the object and then replace it with another.
+  // The map ensures that each node is processed once. A node can have several members in the Raft
+  // group, but `Node.member` can name only one. Processing the node once per member would make this
+  // field flip between them in every run.
   const nodes = new Map([...view.nodes.by('manager', 'manager')].map((node) => [node.id, node]))
   for (const { nodeId } of members) {
     const node = view.nodes.get(nodeId)

@@ -1,8 +1,8 @@
 /**
- * Completes the rotation of the root certificate, which is its replacement on all nodes. After a
- * user has requested the rotation, all new node certificates are signed with the next root
- * certificate. When every node has such a certificate, the next root certificate becomes the
- * current one. Join tokens contain the digest of the root certificate, so they are replaced too.
+ * Completes a rotation of the cluster's root certificate. After a user has requested the rotation,
+ * all new node certificates are signed with the new root. When every node has such a certificate,
+ * the new root replaces the old one. Join tokens contain the digest of the root certificate, so
+ * they are replaced too.
  */
 import type { Random } from '../../lib/random.ts'
 import { emptyRootCa, type RootCa } from '../../proto/gen/objects.ts'

@@ -51,8 +51,8 @@ export interface Signer {
    */
   readRoot(given: KeyAndCertificate, nowMs: number): Promise<KeyAndCertificate>
   /**
-   * Signs the root certificate `rootPem` with another root certificate, `by`. Nodes that trust only
-   * `by` then also trust the certificates of the other root.
+   * Cross-signs the root certificate `rootPem` with the root certificate `by`. Nodes that trust
+   * only `by` then also trust the certificates that were issued under `rootPem`.
    */
   crossSign(rootPem: string, by: KeyAndCertificate): Promise<string>
   /**

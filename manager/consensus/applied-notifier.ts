@@ -1,9 +1,9 @@
 /**
- * AppliedNotifier delays the messages by which the main thread reports how many log entries it has
- * applied. The consensus thread can then free the memory of these entries. This is not urgent, and
- * each message would wake the consensus thread. So only the newest report is kept, and it is sent
- * together with the next other message or after 40 ms. All other messages are sent in order when
- * the main thread has finished its current work.
+ * AppliedNotifier batches the main thread's reports of its applied index to the consensus thread,
+ * which uses them to free the memory of log entries. The reports are not urgent, and each one would
+ * wake the consensus thread. So only the newest is kept, and it is sent with the next message of
+ * another kind or after 40 ms. All other messages are sent in order when the main thread has
+ * finished its current work.
  */
 import type { ConsensusInput } from './consensus-interface.ts'
 

@@ -11,9 +11,9 @@
 import type { MainEvent } from './consensus-interface.ts'
 
 /**
- * On a follower, committed log entries are delivered to the main thread at most once in this time,
- * in milliseconds. Any other event is delivered immediately, together with the entries that are
- * waiting.
+ * On a follower, the minimum interval between two deliveries of committed log entries to the main
+ * thread, in milliseconds. Any other event is delivered immediately, together with the waiting
+ * entries.
  */
 const HOLD_MS = 10
 

@@ -15,8 +15,8 @@ export class Compaction {
   /** Whether the main thread has been asked for a snapshot and has not answered yet. */
   #isAsked = false
   /**
-   * A log index. If the newest snapshot was made before this index, a new one is needed
-   * immediately. 0 means that a new snapshot can wait for the usual interval.
+   * A new snapshot is needed immediately if the newest one is older than this log index. 0 means
+   * that the next snapshot can wait for the usual interval.
    */
   #neededAt = 0
   #oldSnapshots = 0
@@ -66,8 +66,8 @@ export class Compaction {
   }
 
   /**
-   * Records that there is a new snapshot at the log index `index`. This member has made it itself
-   * or received it from the leader.
+   * Records that a snapshot at the log index `index` was saved, whether this member made it or
+   * received it from the leader.
    */
   saved(index: number): void {
     this.#snapshotIndex = index

@@ -2,7 +2,7 @@
  * The inputs and outputs of the consensus state machine. Inputs come from other members, the disk
  * and the main thread. Outputs are data to write to disk, messages to send and events for the main
  * thread. `consensus.ts` turns inputs into outputs. `node/manager/consensus-thread.ts` or the
- * simulator carries out what the outputs request.
+ * simulator performs the requested I/O.
  */
 import type { Log } from '../../lib/log.ts'
 import type { Random } from '../../lib/random.ts'

@@ -26,8 +26,8 @@ type Disk = Pick<ConsensusConfig, 'hardState' | 'entries' | 'snapshot'>
 class Peer {
   readonly raftId: number
   /**
-   * The contents of the log on disk. As in the real log, a new commit index is written only
-   * together with the next entries or the next vote.
+   * This member's simulated disk. As in the real write-ahead log, a new commit index is written
+   * only together with the next entries or the next vote.
    */
   disk: Disk
   readonly consensus: Consensus
@@ -145,7 +145,7 @@ class Peer {
 
 class Group {
   readonly peers: Peer[]
-  /** Decides whether a message gets lost on its way. */
+  /** A filter with which a test simulates message loss. It returns true for messages to drop. */
   drops: (message: Message) => boolean = () => false
 
   constructor(voters: readonly number[], options: Pick<ConsensusConfig, 'messageBytesMax'> = {}) {
@@ -297,8 +297,8 @@ test('a leader that the others cannot call hands over to one that they can call'
   const soon = group.peers.filter((peer) => !peer.isCut).map(roleOf)
   group.tick(200)
 
-  // In this test, nobody can reach the control ports of the two remaining managers. One of them
-  // must become leader nevertheless, because there is no other manager.
+  // Neither of the two remaining managers can be reached on its control port, so both wait at
+  // first. One of them must still become leader in the end, because there is no better candidate.
   expect(soon).toEqual(['follower', 'follower'])
   expect([leader, next]).toContain(group.leader())
 })
@@ -398,8 +398,8 @@ test('nothing is appended behind a pending membership change, so a leaving membe
   group.step(leader, { kind: 'change-members', id: 7, change }, proposal(leader, 'later'))
   group.until(() => leader.committed().includes('later'))
 
-  // Simulates that the leader was killed early: its disk contains no entry that follows the
-  // membership change.
+  // Simulates a crash of the leader right after the membership change: the entries that follow the
+  // change are removed from its disk.
   const at = leaving.disk.entries.at(-1)?.index ?? 0
   const entries = leader.disk.entries.filter(({ index }) => index <= at)
   const hardState = { ...leader.disk.hardState, commit: at - 1 }
@@ -477,8 +477,7 @@ test('a node that is added twice at the same time ends up as one member', () => 
 })
 
 test('a learner that was replaced by another member of its node forgets its leader', () => {
-  // Regression test for an earlier bug: a learner that had been replaced never forgot its old
-  // leader, and could not rejoin the group.
+  // A learner that was replaced must forget its old leader, or it could never rejoin the group.
   const group = new Group([1, 2, 3])
   const leader = group.leader()
   const replaced = group.add(4)

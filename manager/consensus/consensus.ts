@@ -62,17 +62,17 @@ import { findPromotable, findSuccessor, type LeaderSight } from './succession.ts
  * starts an election.
  */
 const ELECTION_TICKS_AFTER_CLOSE = 3
-/** A learner forgets its leader if it receives nothing from the leader for this time. */
+/** A learner forgets its leader after this many ticks without a message from the leader. */
 const LEARNER_PATIENCE_TICKS = 5 * ELECTION_TICKS
 /**
- * A manager that the other managers cannot reach normally does not start an election. It does so
- * only if there has been no leader for this time: 5 s.
+ * A manager that the other managers cannot reach starts an election only after this many ticks
+ * without a leader (5 s).
  */
 const LEADERLESS_TICKS = 100
 /**
- * A leader may receive Raft messages although the other managers cannot reach its control port. It
- * then asks each of them once to take over the leadership. If none of them has taken over after 30
- * seconds, the leader asks all of them again.
+ * If the other managers cannot reach the leader's control port, the leader asks each of them once
+ * to take over the leadership. If none has taken over after this many ticks (30 s), it asks them
+ * again.
  */
 const UNREACHED_AGAIN_TICKS = 600
 
@@ -99,7 +99,7 @@ export class Consensus {
   #role: Role = 'follower'
   #term = 0
   #leader = 0
-  /** The last term in which this member led and committed an entry. */
+  /** The last term in which this member was the leader and committed an entry. */
   #committedTerm = 0
 
   /**
@@ -110,9 +110,9 @@ export class Consensus {
   /** Whether this leader has proposed a membership change that has not been applied yet. */
   #isChanging = false
   /**
-   * After a membership change, the leader proposes an empty entry, so that all members store that
-   * the change is committed. This field contains the index of the empty entry. It is 'due' if the
-   * entry has not been proposed yet, and 0 if no such entry is needed.
+   * The log index of the empty entry that the leader proposes after a membership change, so that
+   * all members persist that the change is committed. The value is 'due' if the entry has not been
+   * proposed yet, and 0 if none is needed.
    */
   #announcement: number | 'due' = 0
   /**
@@ -124,9 +124,8 @@ export class Consensus {
   /** Whether a quorum of the members can connect to this manager's control port. */
   #isReached = true
   /**
-   * Members that this leader has asked to take over the leadership, because the other managers
-   * cannot reach this leader. These members have not taken over, perhaps because they cannot be
-   * reached either.
+   * The members that this leader has asked in vain to take over, because its own control port is
+   * unreachable. They may be unreachable too.
    */
   #unwilling = new Set<number>()
   /** The number of ticks for which there has been no active leader. */
@@ -170,9 +169,9 @@ export class Consensus {
   }
 
   /**
-   * Whether all membership changes are complete. That is the case if this leader knows of no
-   * pending change, and a quorum of the members has stored that the last change is committed. After
-   * that, the other members can elect a leader without this one, as long as they have a quorum.
+   * Whether all membership changes are complete: this leader knows of no pending change, and a
+   * quorum has persisted that the last change is committed. From then on, a quorum of the other
+   * members can elect a new leader without this member.
    */
   get isMembershipSettled(): boolean {
     if (this.#role !== 'leader' || !this.#changes.isEmpty || this.#isNewLeader()) return false
@@ -202,10 +201,9 @@ export class Consensus {
   }
 
   /**
-   * Returns whether this manager may become leader. A manager that could not answer requests, for
-   * example because its disk is full, may not. A manager that the others cannot reach may become
-   * leader only if there has been no leader for a while, because it is then possible that no
-   * manager can be reached.
+   * Returns whether this manager may become leader. It may not if it could not answer requests, for
+   * example because its disk is full. If the others cannot reach it, it may lead only after a
+   * period without any leader, which suggests that no manager is reachable.
    */
   #isFit(): boolean {
     const isNeeded = this.#leaderlessTicks >= LEADERLESS_TICKS
@@ -279,10 +277,9 @@ export class Consensus {
   }
 
   /**
-   * Returns whether this member accepts messages from the sender with this Raft id, whose
-   * certificate has already been checked. The sender can be unknown, because this member's log may
-   * not contain the newest members yet. One of them may be the current leader. So unknown senders
-   * are accepted while this member has no leader, and ignored otherwise.
+   * Returns whether this member accepts messages from an authenticated sender with this Raft id.
+   * Unknown senders are accepted only while this member has no leader. In that case its log may
+   * lack the newest members, and one of them may be the current leader.
    */
   admits(raftId: number): boolean {
     if (this.#raft.knows(raftId)) return true
@@ -323,7 +320,7 @@ export class Consensus {
     }
   }
 
-  /** Converts everything that the Raft core requests into actions for the caller. */
+  /** Drains the pending output of the Raft core and converts it into actions for the caller. */
   #pump(): void {
     this.#proposeHeld()
     this.#announceChange()
@@ -405,9 +402,8 @@ export class Consensus {
     this.#group.install({ index: snapshot.index, confState, members })
     this.#compaction.saved(snapshot.index)
     this.#compaction.answered()
-    // The queue contains the log entries that the main thread must still report as applied. The
-    // main thread now installs this snapshot instead of applying the entries that it covers. These
-    // entries are therefore removed from the queue.
+    // The main thread installs this snapshot instead of applying the entries that it covers. So
+    // these entries are removed from the queue of entries that wait to be applied.
     this.#queue.dropApplying(snapshot.index)
     const { index, term } = snapshot
     this.#out.events.push({ kind: 'install', index, term, store })
@@ -451,8 +447,8 @@ export class Consensus {
       this.#changes.applied(request)
       this.#out.events.push({ kind: 'members-changed', id: request })
     }
-    // The members learn that a membership change is committed only from an entry that is sent after
-    // the commit. So the leader must propose another entry.
+    // Members persist that a membership change is committed only when a later entry arrives. So the
+    // leader must propose another entry.
     if (this.#role === 'leader' && confState.votersOutgoing.length === 0) this.#announcement = 'due'
     this.#publishMembers()
   }
@@ -484,9 +480,9 @@ export class Consensus {
   }
 
   /**
-   * Proposes data from the main thread. If the data belongs to an earlier term, it is dropped,
-   * because the main thread has already been informed that this term has ended. Proposals of the
-   * current term are never dropped individually, because later proposals depend on them.
+   * Proposes data from the main thread. Data for an earlier term is dropped, because the main
+   * thread has already been notified that the term has ended. A single proposal of the current term
+   * is never dropped, because later proposals depend on it.
    */
   #propose(input: { readonly term: number; readonly data: Uint8Array }): void {
     if (this.#role !== 'leader' || this.#term !== input.term) return
@@ -495,12 +491,12 @@ export class Consensus {
   }
 
   /**
-   * Proposes the waiting entries in order. They have to wait while a membership change is pending
-   * or while Raft transfers the leadership.
+   * Proposes the queued entries in order. Entries are queued while a membership change is pending
+   * or the leadership is being transferred.
    *
-   * If entries followed a pending change, a member that is being removed could have more entries on
-   * disk than the remaining members. After a crash, the remaining members might need the vote of
-   * this member. It would refuse to vote for them, because their logs are shorter.
+   * If entries could follow a pending change, a member that is being removed could end up with a
+   * longer log than the remaining members. After a crash, they might need its vote, and it would
+   * refuse because their logs are shorter.
    */
   #proposeHeld(): void {
     if (this.#isChanging || this.#group.confState.votersOutgoing.length > 0) return
@@ -641,8 +637,8 @@ export class Consensus {
 
   #compact(index: number, store: Uint8Array): void {
     this.#compaction.answered()
-    // The main thread has created a snapshot. It is not used if there is already a newer one, or if
-    // a snapshot from the leader is about to replace the whole log.
+    // A snapshot from the main thread is discarded if a newer one already exists, or if a snapshot
+    // from the leader is about to replace the whole log.
     if (index <= this.#compaction.snapshotIndex || this.#queue.isReplacing) return
     const term = this.#storage.term(index)
     assert(typeof term === 'number', 'a snapshot at an index that is not in the log', { index })

@@ -7,8 +7,8 @@
  */
 
 /**
- * If the main thread makes no progress for this time, the manager gives up the leadership and
- * refuses reads: 3 s.
+ * After this many ticks (3 s) without progress of the main thread, the manager gives up the
+ * leadership and refuses reads.
  */
 export const MAIN_STALLED_TICKS = 60
 /** If the main thread makes no progress for this number of ticks (30 s), the process ends. */

@@ -63,7 +63,8 @@ export class MemberChanges {
   }
 
   /**
-   * Proposes the change of the oldest request, or refuses it. Only the leader calls this method.
+   * Proposes the oldest queued membership change, or refuses it if it is unsafe or has timed out.
+   * Only the leader calls this method.
    */
   step(now: number, proposer: ChangeProposer): MemberRefusal | undefined {
     const first = this.#pending[0]

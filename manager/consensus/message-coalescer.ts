@@ -1,14 +1,12 @@
 /**
- * MessageCoalescer omits messages to other members that become unnecessary because of a later
- * message. After each commit, Raft sends the new commit index to every follower in an append
- * message without entries. If there are continuous writes, the next append message with entries
- * follows a moment later and contains the same commit index. So an append message without entries
- * is delayed for up to 5 ms. If another append message to the same member follows in this time,
- * only the later message is sent.
+ * MessageCoalescer drops Raft messages that a later message makes redundant. After each commit,
+ * Raft sends every follower an empty append message with the new commit index. Under continuous
+ * writes, an append message with entries and the same commit index follows a moment later. So an
+ * empty append message is delayed for up to 5 ms, and is dropped if another append message to the
+ * same member follows.
  *
- * Delaying or losing an append message without entries is safe, because it only updates the commit
- * index, which later append messages and heartbeats contain too. etcd's raft does not delay these
- * messages.
+ * This is safe, because later append messages and heartbeats contain the commit index too. etcd's
+ * raft does not delay these messages.
  */
 import type { Message } from '../raft/message.ts'
 
@@ -16,8 +14,8 @@ import type { Message } from '../raft/message.ts'
 const HOLD_MS = 5
 
 /**
- * An append message without entries that is being delayed. It informs a member about a new commit
- * index. `sinceMs` is the time since which the member has been waiting for such a message.
+ * A delayed append message without entries, which only carries a new commit index. `sinceMs` is the
+ * time at which the delay began for its receiver.
  */
 type Held = { readonly message: Message; readonly sinceMs: number }
 
@@ -66,10 +64,9 @@ function isOnlyCommit(message: Message): boolean {
 }
 
 /**
- * Returns whether the later message contains all information of the earlier one. An append message
- * can also test whether the logs of follower and leader match at some index. Such a test is never
- * lost here, because Raft sends no append message for a higher index until the follower has
- * answered.
+ * Returns whether the later message makes the earlier one redundant. An empty append message can
+ * also be a probe for the index at which the follower's log matches. A probe is never dropped,
+ * because Raft sends no append message for a higher index until the follower has answered.
  */
 function isCovered(earlier: Message, later: Message): boolean {
   return (

@@ -105,9 +105,9 @@ export function persistAll(
       }
     }
     sequence = effect.sequence
-    // A written snapshot is reported immediately, before the data of the next requests is written.
-    // If the disk is full at the next write, all requests that were not reported are repeated.
-    // Without the report, the snapshot would be written a second time.
+    // A snapshot is reported as durable immediately, before the next requests are written. If the
+    // next write finds the disk full, all unreported requests are retried, and the snapshot would
+    // be written twice.
     const isAlone = effect.snapshot !== undefined || effect.compaction !== undefined
     if (isAlone) onDurable(sequence)
   }

@@ -1,5 +1,5 @@
 /**
- * The settings of the Raft core and the initial state of a new cluster. Pre-votes, CheckQuorum and
+ * The settings of the Raft core and the initial state of a new cluster. PreVote, CheckQuorum and
  * ReadIndex are enabled. Followers do not forward proposals to the leader, because a change that
  * was computed from one leader's state must not be committed by another leader. A leader sends a
  * heartbeat every 100 ms. If a follower receives no heartbeat for 500 ms to 1 s, it starts an

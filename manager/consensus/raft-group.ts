@@ -62,10 +62,7 @@ export class RaftGroup {
     return state
   }
 
-  /**
-   * The history contains the members of the Raft group after each membership change. This method
-   * removes all items that are older than `state`.
-   */
+  /** Removes all group memberships that are older than `state` from the history. */
   forgetBefore(state: GroupState): void {
     this.#history = this.#history.filter((change) => change.index >= state.index)
   }

@@ -1,9 +1,9 @@
 /**
- * ReadRounds collects reads that must be confirmed by Raft's ReadIndex. One request to Raft, called
- * a round, covers all reads that are waiting when the round begins. Later reads wait for the next
- * round, because an index that was confirmed before a read began may be too old for this read. If a
- * round gets no answer, a new round replaces it. A read that is not confirmed in time is refused.
- * `consensus.ts` decides whether this member may send such requests at all.
+ * ReadRounds batches reads that must be confirmed by Raft's ReadIndex. One ReadIndex request,
+ * called a round, covers all reads that are waiting when it begins. Later reads wait for the next
+ * round, because an index that was confirmed before they began may be stale for them. A round that
+ * gets no answer is retried. A read that is not confirmed in time is refused. `consensus.ts`
+ * decides whether this member may send such requests at all.
  */
 import { equalBytes } from '../../lib/crypto.ts'
 
@@ -21,7 +21,10 @@ type Round = {
 
 export class ReadRounds {
   readonly #raftId: number
-  /** A random number that distinguishes this process's requests from those of earlier processes. */
+  /**
+   * A random number that distinguishes this process's ReadIndex requests from those sent before a
+   * restart.
+   */
   readonly #nonce: number
   #waiting: WaitingRead[] = []
   /**

@@ -1,11 +1,11 @@
 /**
- * Detects a member whose log directory was replaced by an older copy. Such a member has forgotten
- * votes and acknowledgements, and its disk shows no sign of this (see docs/log.md). But the commit
- * index in a leader's heartbeat is never higher than the last entry that the member has
- * acknowledged. If the member's log ends before this index, the member has lost entries, and it
- * stops before any other member relies on it. This check cannot detect every old copy, because a
- * new leader does not know what the member had acknowledged. So restoring an old copy is still not
- * safe.
+ * Detects that this member's log directory was restored from an older copy. The member has then
+ * forgotten votes and acknowledgements, but its disk looks valid (docs/log.md). The commit index in
+ * a leader's heartbeat never exceeds the last entry that the member has acknowledged. So if the
+ * member's log ends before this index, it has lost entries, and it stops before others rely on it.
+ *
+ * A new leader does not know what the member had acknowledged, so the check can miss a restored
+ * copy. Restoring one is still not safe.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Message } from '../raft/message.ts'

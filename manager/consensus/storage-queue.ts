@@ -1,9 +1,9 @@
 /**
- * StorageQueue contains the data that the Raft core has returned and that is not yet on disk, or
- * not yet applied by the main thread. Each item has responses that may be sent only when the item
- * is done, as in etcd's asynchronous storage writes. So a member acknowledges entries only when
- * they are on its disk, and the Raft core regards an entry as applied only when the main thread has
- * applied it. Both queues are processed in order, and `consensus.ts` delivers the responses.
+ * StorageQueue holds the Raft core's output while it waits to be written to disk or applied by the
+ * main thread. Each item has responses that may be sent only when the item is done, as in etcd's
+ * asynchronous storage writes. So a member acknowledges entries only when they are on its disk, and
+ * the Raft core regards an entry as applied only when the main thread has applied it. Items are
+ * processed in order, and `consensus.ts` delivers the responses.
  */
 
 import type { Message } from '../raft/message.ts'
@@ -73,9 +73,9 @@ export class StorageQueue {
   }
 
   /**
-   * If the main thread has applied all entries of the oldest group in the queue, removes this group
-   * and returns the responses that had to wait for it. Otherwise returns undefined. `index` is the
-   * last entry that the main thread has applied.
+   * Removes the oldest batch of entries from the queue if the main thread has applied all of it,
+   * and returns the responses that waited for this batch. Otherwise returns undefined. `index` is
+   * the last entry that the main thread has applied.
    */
   takeApplied(index: number): readonly Message[] | undefined {
     const first = this.#applying[0]

@@ -11,8 +11,8 @@ import type { RaftGroup } from './raft-group.ts'
 const PROMOTE_BEHIND_ENTRIES = 100
 
 /**
- * What the leader knows about the members when it decides on their roles: the status of its own
- * Raft node, the group, and which members were active recently.
+ * The information from which the leader decides on the roles of members: its own Raft status, the
+ * group, and which members were active recently.
  */
 export type LeaderSight = {
   readonly status: Status

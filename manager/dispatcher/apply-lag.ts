@@ -1,9 +1,8 @@
 /**
- * ApplyLag detects that this manager's store lags behind the leader. When the leader answers
- * heartbeats, it also reports the index of the last log entry that it has applied. The local store
- * must reach that index in time. If it does not, agents would not notice the problem, because their
- * heartbeats are answered but they receive no new tasks. So `dispatcher.ts` ends their sessions,
- * and they connect to other managers.
+ * ApplyLag detects that this manager's store lags behind the leader. The leader's answers to
+ * heartbeats contain its applied index, and the local store must reach that index in time. Agents
+ * cannot notice such a lag: their heartbeats are answered, but they receive no new tasks. So
+ * `dispatcher.ts` ends their sessions, and they connect to other managers.
  *
  * Only one index is tracked at a time. So a manager that is always slightly behind, for example
  * under load or while it installs a snapshot, still reaches each tracked index in time and keeps

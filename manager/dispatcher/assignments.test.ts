@@ -1,6 +1,6 @@
 /**
- * Tests the assignment messages of a session: the complete first message, the later differences,
- * and the marks by which agents recognise outdated messages.
+ * Tests the assignment messages of a session: the complete first message, the incremental later
+ * ones, and the epoch and log index by which agents recognise outdated messages.
  */
 import { expect, test } from 'vitest'
 import { AssertionError } from '../../lib/assert.ts'

@@ -27,7 +27,7 @@ import { SessionNetworks } from './session-networks.ts'
 
 export class AssignmentSet {
   readonly #nodeId: string
-  /** Each task as it was when it was last sent to the agent. */
+  /** The last version of each task that was sent to the agent. */
   #sent = new Map<string, Task>()
   /**
    * The mark of the last message that was sent to the agent: the epoch and the log index of the
@@ -40,8 +40,8 @@ export class AssignmentSet {
   readonly #networks: SessionNetworks
 
   /**
-   * `book` contains the network data. It must always be as new as the view that is passed to
-   * `next`.
+   * `book` is the manager's shared data about all networks. It must always be as up to date as the
+   * view that is passed to `next`.
    */
   constructor(nodeId: string, book: NetworkBook) {
     this.#nodeId = nodeId
@@ -71,8 +71,8 @@ export class AssignmentSet {
   }
 
   /**
-   * Marks all tasks and networks of the node as possibly changed, so that all of them are checked
-   * when the next message is created.
+   * Marks all tasks and networks of the node as possibly changed, so that the next message is
+   * computed from a full comparison.
    */
   touchAll(view: View): void {
     this.#networks.touchAll()

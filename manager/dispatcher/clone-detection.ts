@@ -1,22 +1,22 @@
 /**
- * Detects two hosts with the same node identity, for example after a disk was cloned. Each process
- * of an agent is called an instance and has its own id. When a node restarts, a new instance
- * appears and the old one becomes silent. If two instances send heartbeats alternately, there are
- * two hosts. The newer instance is then refused while the older one is alive.
+ * Detects two hosts with the same node identity, for example after a disk was cloned. Each agent
+ * process has its own instance id. After a restart, a new instance appears and the old one falls
+ * silent. If two instances send heartbeats alternately, there are two hosts, and the newer instance
+ * is refused while the older one is alive.
  *
- * A delayed heartbeat of a process that has ended must not count as a sign of a clone. So the newer
- * instance is refused only after two heartbeats of the older one, which must both arrive more than
- * one heartbeat period after the newer instance appeared.
+ * A delayed heartbeat of a process that has ended must not look like a clone. So the newer instance
+ * is refused only after two heartbeats of the older one, which must both arrive more than one
+ * heartbeat period after the newer instance appeared.
  */
 
 /**
- * If the older agent process of a node has sent no heartbeat for this many heartbeat periods, the
- * newer process has replaced it.
+ * If a node's older agent process has sent no heartbeat for this many heartbeat periods, the node
+ * is assumed to have restarted, and the newer process takes over.
  */
 const SETTLED_PERIODS = 10
 /**
- * How many more heartbeats of a node's older agent process must arrive before the newer process is
- * refused. They prove that both processes are running.
+ * The number of heartbeats that a node's older agent process must send after a newer process has
+ * appeared, before the newer one is refused as a clone.
  */
 const ALTERNATIONS = 2
 /**
@@ -26,8 +26,8 @@ const ALTERNATIONS = 2
  */
 const ALIVE_PERIODS = 5
 /**
- * If two agent processes use the same node identity, the newer one is refused. The refusal ends
- * when the refused process has sent no heartbeat for this time, in milliseconds.
+ * How long the refusal of a cloned agent process is remembered after its last heartbeat, in
+ * milliseconds.
  */
 const REFUSAL_MS = 60_000
 
@@ -43,7 +43,9 @@ export type CloneDetection = {
    * The id of the agent process that is accepted for this node. Empty before the first heartbeat.
    */
   instance: string
-  /** Whether the node had the state `ready` when this manager last checked if the node is alive. */
+  /**
+   * Whether the node had the state `ready` at this manager's last check of the node's heartbeats.
+   */
   wasReady: boolean
   /**
    * A newer agent process with the same node identity. It may belong to the restarted node or to a
@@ -64,8 +66,8 @@ export type Heartbeat = Speaker & {
   readonly holder: number
   /**
    * Whether the agent's session has ended since this heartbeat was sent. Such a heartbeat only
-   * proves that the node was alive. It is ignored in clone detection, and it does not show which
-   * manager has the node's session.
+   * proves that the node was alive. It is not used to detect clones or to find out which manager
+   * holds the node's session.
    */
   readonly sessionEnded: boolean
 }
@@ -140,9 +142,9 @@ function hearInUse(heard: CloneDetection, { instance, nowMs, periodMs }: Heartbe
 function hearNewer(heard: CloneDetection, { instance, nowMs, periodMs }: Heartbeat): void {
   const { rival } = heard
   if (rival === undefined || rival.instance !== instance) {
-    // If this is already the third agent process with this node identity, the node has probably
-    // restarted twice. The second process then did not belong to a clone, which is a second host
-    // with the same identity. So the second process replaces the first one as the accepted process.
+    // A third agent process with the same node identity suggests that the node has restarted twice,
+    // and that the second process was no clone. So the second process replaces the first as the
+    // accepted one.
     if (rival !== undefined) heard.instance = rival.instance
     heard.rival = { instance, sinceMs: nowMs, alternations: 0 }
   } else if (rival.alternations === 0 && nowMs - rival.sinceMs > SETTLED_PERIODS * periodMs) {

@@ -45,7 +45,7 @@ export class Dependencies {
 
   /**
    * Returns the ids of the secrets and configs that must now be sent to the node or removed from
-   * it, and records them as sent or removed.
+   * it, and records this as done.
    */
   next(view: View): { readonly added: readonly string[]; readonly removed: readonly string[] } {
     if (this.#needs.size === 0 && this.#sent.size === 0) return NOTHING

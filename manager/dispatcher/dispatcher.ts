@@ -49,14 +49,14 @@ const PHASE_TIMEOUT_MS = 10_000
  */
 const SILENT_PERIODS = 5
 /**
- * If this manager has known no leader for this time, it refuses new sessions. The time is the
- * maximum election timeout.
+ * This manager refuses new sessions after it has been without a leader for this time, which equals
+ * the maximum election timeout.
  */
 const LEADERLESS_MS = 1_000
 /**
- * If no leader has answered for this time, running sessions end, because their agents may reach the
- * leader through another manager. The time is longer than an election, because it is expensive if
- * all agents reconnect at once.
+ * If no leader has answered for this time, the manager ends its sessions, because the agents may
+ * reach the leader through another manager. The timeout is longer than an election, because a
+ * reconnect of all agents at once is expensive.
  */
 const LEADER_SILENT_MS = 4_000
 const EXPIRE_INTERVAL_MS = 1_000
@@ -169,13 +169,13 @@ export class Dispatcher {
   readonly #updates: SessionUpdates
   readonly #time: LivedTime
   /**
-   * The current time, in milliseconds. Like all times in this class, it comes from the clock
-   * LivedTime, which does not count the time in which this process was suspended.
+   * The current time, in milliseconds. All times in this class come from LivedTime, a monotonic
+   * clock that stops while this process is suspended.
    */
   #nowMs: number
 
   #sessions = new Map<number, Session>()
-  /** The sessions that have sent the message `hello`, by node. */
+  /** The sessions whose agents have sent their opening message, `hello`, indexed by node. */
   #byNode = new NodeSessions()
   #catchingUp = new Set<Session>()
 
@@ -381,9 +381,9 @@ export class Dispatcher {
   }
 
   /**
-   * Registers the node once the local store is new enough. The store must have reached two states:
-   * the newest committed state at the start of the session, and the newest state that the agent has
-   * received before. So the agent never receives an older state.
+   * Registers the node once the local store has caught up. The store must have reached both the
+   * commit index at the start of the session and the newest state that the agent has ever received.
+   * So the agent never goes back to an older state.
    */
   #catchUp(session: Session): void {
     const epoch = findEpoch(this.#updates.view)
@@ -477,9 +477,9 @@ export class Dispatcher {
 
   /**
    * Ends running sessions while this manager lags behind the leader, because their nodes would not
-   * receive new tasks. If such a node connects to this manager again, its new session waits until
-   * the store has caught up. During this time, the manager still relays the node's heartbeats. So a
-   * node is not marked as down even if all managers that it can reach lag behind.
+   * receive new tasks. If such a node reconnects to this manager, its new session waits until the
+   * store has caught up. Its heartbeats are relayed in the meantime, so a node is not marked as
+   * down even if all the managers that it can reach are lagging.
    */
   #sendElsewhere(limitMs: number): void {
     const missing = this.#lag.findMissing(limitMs, this.#nowMs)
@@ -591,9 +591,8 @@ export class Dispatcher {
   }
 
   /**
-   * Sends the waiting writes to the leader, and a request for the current log index if a session
-   * needs it. If too many earlier requests have not been answered yet, the remaining ones continue
-   * to wait.
+   * Sends the queued writes to the leader, and a ReadIndex request if a session needs one. If too
+   * many requests are in flight, the rest stay queued.
    */
   #ask(): void {
     const read = this.#reads.take(this.#nowMs)

@@ -1,10 +1,9 @@
 /**
  * Handles the writes of agents: the registration of a node, the statuses of its tasks, and the
- * announcement that the node leaves. The handlers run on the leader, and it is safe to repeat any
- * of these writes. A task's status can only advance, and only the node to which the task is
- * assigned can report it (see docs/task-model.md). A node becomes ready only when its agent
- * registers. Before these handlers run, `NodeStatus.findRefusal` refuses agents with a cloned
- * identity.
+ * announcement that the node leaves. The handlers run on the leader and are idempotent. A task's
+ * status can only advance, and only the node to which the task is assigned can report it (see
+ * docs/task-model.md). A node becomes ready only when its agent registers. Before these handlers
+ * run, `NodeStatus.findRefusal` refuses agents with a cloned identity.
  */
 
 import { findHostAddress, findSubnet } from '../../lib/cidr.ts'
@@ -46,16 +45,17 @@ const WARNINGS_MAX = 100
 const CLOSED_PORTS_MAX = 64
 const LOADED_IMAGES_MAX = 64
 /**
- * While the cluster version is lower than 3, these fields are stored with empty values, because
- * older managers do not know them.
+ * Empty values for the fields of a node's description that were added in cluster version 3. They
+ * are stored instead of the real values until the cluster has this version, because older managers
+ * do not know the fields.
  */
 const BEFORE_VERSION_3: Partial<NodeDescription> = {
   ...{ diskFull: false, routes: [], closedPorts: [], attachments: [] },
   ...{ imagePort: 0, loadedImages: [] },
 }
 /**
- * The maximum time that a leaving node can announce for its return: one hour. A longer time is
- * shortened to one hour.
+ * The longest absence that a node can announce when it disconnects: one hour. A longer absence is
+ * capped at this value.
  */
 export const RETURN_MAX_MS: number = 60 * 60_000
 
@@ -225,14 +225,15 @@ const NOT_OBSERVED: ReadonlySet<TaskState> = new Set([
 function isNews(task: Task, reported: TaskStatus): boolean {
   const state = getState(task)
   if (NOT_OBSERVED.has(reported.state) || isTerminal(state)) return false
-  // The log entry that assigned the task was lost when the cluster lost its quorum. The agent will
-  // end the task, because its next assignments do not contain the task. The scheduler may then
-  // assign the task again.
+  // A report about an unassigned task is ignored. The log entry with the assignment was lost when
+  // the cluster lost its quorum. The agent will stop the task, because its next assignments do not
+  // contain it, and the scheduler may assign the task again.
   if (compareTaskState(state, 'assigned') < 0) return false
   if (!canAdvance(task, reported.state)) return false
   if (reported.state !== state) return true
-  // Both statuses have the same state. If only one of them describes the task's container, it is
-  // the newer one and must be kept, because it contains data such as the container's ports.
+  // The stored and the reported status have the same state. If only one of them describes the
+  // task's container, that one is newer and must be kept, because it contains data such as the
+  // container's ports.
   const isOlder = task.status?.container !== undefined && reported.container === undefined
   return !isOlder && !isEqual(task.status, shorten(reported))
 }
@@ -255,10 +256,7 @@ function shorten(status: TaskStatus): TaskStatus {
   }
 }
 
-/**
- * Returns whether the text is the address of a host, followed by the prefix length of its network,
- * such as `10.0.0.5/24`.
- */
+/** Returns whether the text is a host address in CIDR notation, such as `10.0.0.5/24`. */
 function isHostAddress(text: string): boolean {
   const [address = ''] = text.split('/')
   return findSubnet(text) !== undefined && findHostAddress(address) === address

@@ -1,13 +1,12 @@
 /**
- * HeartbeatRelay sends the heartbeats of this manager's sessions to the leader and evaluates the
- * answers. It sends one batch every 250 ms, and only one batch is in flight at a time. Only the
- * newest heartbeat of each session waits, so the queue cannot become longer than the number of
- * sessions. Heartbeats that the current leader has not answered are sent again with the next batch.
+ * HeartbeatRelay forwards the heartbeats of this manager's agents to the leader and evaluates the
+ * answers. It sends a batch every 250 ms, with only one batch in flight. Only the newest heartbeat
+ * of each session is queued. Unanswered heartbeats are sent again with the next batch.
  *
- * An agent gets the answer to its heartbeat only after the leader has answered. If that takes a
- * long time, the agent is informed that this manager is still waiting for the leader. When a
- * session breaks, its last heartbeat is still sent once. Otherwise, the leader could regard an
- * agent as silent if it changes its manager several times.
+ * An agent's heartbeat is answered only after the leader has answered. If that takes long, the
+ * agent gets a notice that this manager is still waiting. The last heartbeat of a broken session is
+ * still sent once, so that an agent that switches managers several times does not look silent to
+ * the leader.
  */
 import type { RelayReply, RelayRequest } from '../../proto/gen/control.ts'
 import type { Session } from './session.ts'
@@ -17,13 +16,13 @@ const RELAY_INTERVAL_MS = 250
 /** If the leader has not answered a batch within this time, the batch is considered lost. */
 const RELAY_TIMEOUT_MS = 4_000
 /**
- * If the leader has not answered a heartbeat within this time, in milliseconds, the agent that has
- * sent it is informed that this manager is still waiting for the leader.
+ * If the leader has not answered a heartbeat within this time, in milliseconds, the agent gets a
+ * notice that this manager is still waiting for the leader.
  */
 const HELD_MS = 1_000
 /**
- * When a session has ended, its last heartbeat is still sent to the leader, unless it arrived here
- * more than this many milliseconds ago.
+ * The last heartbeat of an ended session is still sent to the leader if it is at most this old, in
+ * milliseconds.
  */
 const ENDED_MS_MAX = 1_000
 
@@ -99,8 +98,8 @@ export class HeartbeatRelay {
   }
 
   /**
-   * Drops the heartbeat of a session that has not been sent to the leader yet. This is done when
-   * the session has ended, or when its node has announced that it ends the connection.
+   * Drops a session's queued heartbeat instead of sending it to the leader. This is done when the
+   * session has ended, or when its node has announced that it disconnects.
    */
   forget(session: Session): void {
     this.#waiting.delete(session)
@@ -128,8 +127,9 @@ export class HeartbeatRelay {
 
   /**
    * Returns the next batch of heartbeats for the leader, or undefined if none is due. The batch
-   * also contains `settledIndex`, the log index up to which all nodes of this manager have applied
-   * their network changes. If `isUrgent` is true, a batch is sent even if there are no heartbeats.
+   * also contains `settledIndex`, the log index up to which all nodes connected to this manager
+   * have applied their network changes. If `isUrgent` is true, a batch is sent even if there are no
+   * heartbeats.
    */
   take(
     nowMs: number,
@@ -141,8 +141,8 @@ export class HeartbeatRelay {
     }
     if (this.#waiting.size === 0 && this.#ended.length === 0 && !isUrgent) return undefined
     if (nowMs - this.#sentMs < RELAY_INTERVAL_MS) return undefined
-    // `#silentSinceMs` is the time since which the leader has not answered. If no heartbeats are
-    // waiting for an answer, this time begins with the current request.
+    // If no earlier heartbeats are waiting for an answer, the leader's silence is measured from
+    // this request on.
     if (this.#waiting.size === 0) this.#silentSinceMs = nowMs
     const id = this.#lastId + 1
     this.#lastId = id

@@ -126,8 +126,8 @@ test('a subscription that follows the logs requests all lines of new tasks once 
   const early = take(logs)
   change(store, logs, { kind: 'update', table: 'tasks', object: at('running') })
   const later = take(logs)
-  // The node has two streams. The first one ends, and the second one still has to send the logs of
-  // its task.
+  // Two log streams are open to the node. The first one ends, while the second one still has lines
+  // of its task to send.
   logs.step({ kind: 'task-ended', ask: 's/1', taskId: 't1', error: '' })
   logs.step({ kind: 'cancel', id: 's' })
 
@@ -164,7 +164,7 @@ test('a followed task is requested again from its last line on when its node has
   nodeIs('ready')
   logs.tick(4_000)
   const back = take(logs)
-  // The agent does not receive this command, so this attempt to read the logs gets no lines.
+  // Simulates that the request for logs does not reach the agent, so this attempt returns no lines.
   logs.step({ kind: 'command-failed', ask: 's/2' })
   logs.tick(6_000)
   const again = take(logs)

@@ -51,16 +51,16 @@ export type LogsInput =
   | {
       readonly kind: 'subscribe'
       /**
-       * The id of the subscription. It is random and contains no slash, because the ids of the
-       * requests to nodes consist of this id, a slash and another id.
+       * The random id of the subscription. It contains no slash, because requests to nodes have ids
+       * of the form `<subscription id>/<request id>`.
        */
       readonly id: string
       readonly selector: LogSelector
       readonly request: LogRequest
     }
   /**
-   * The client that reads the logs has disconnected. The subscription ends without the output
-   * `end`.
+   * The client that reads the logs has disconnected. The subscription is cancelled, and no `end`
+   * output is emitted for it.
    */
   | { readonly kind: 'cancel'; readonly id: string }
   /**
@@ -80,10 +80,7 @@ export type LogsInput =
     }
   /** The stream of an agent has ended. Some lines may not have arrived. */
   | { readonly kind: 'stream-ended'; readonly ask: string }
-  /**
-   * The command could not be delivered to the node. `ask` is the id of the request that it
-   * contained.
-   */
+  /** The request for logs could not be delivered to the node. `ask` is the id of the request. */
   | { readonly kind: 'command-failed'; readonly ask: string }
   | { readonly kind: 'applied'; readonly view: View; readonly changes: readonly Change[] }
   | { readonly kind: 'reset'; readonly view: View }
@@ -122,8 +119,8 @@ export type LogsOptions = {
    */
   readonly newId: () => string
   /**
-   * Returns the time from which lines of the task may still be missing, as wall-clock time in
-   * milliseconds. After a stream has broken, lines are requested from this time on.
+   * Returns how far a task's log has been received, as wall-clock time in milliseconds. After a
+   * stream has broken, lines are requested again from this time on.
    */
   readonly findReadMs: (id: string, taskId: string, extent: LogExtent) => number
 }
@@ -412,8 +409,8 @@ export class Logs {
     for (const task of tasks) {
       const { id, nodeId } = task
       if (seen.has(id)) continue
-      // The container of this task does not exist yet. If the logs were requested now, the agent
-      // would assume that the container has ended.
+      // A task without a container is skipped for now. If its logs were requested this early, the
+      // agent would assume that the container has already ended.
       if (request.follow && !hasLog(task)) continue
       if (compareTaskState(task.status?.state ?? 'new', 'assigned') < 0 || nodeId === '') {
         reasons.add(`task ${id} has not been scheduled`)
@@ -450,8 +447,8 @@ export class Logs {
   }
 
   /**
-   * Ends the subscription if all lines have arrived. A subscription that follows the logs ends by
-   * itself only if no more lines can follow, for example because its service was removed.
+   * Ends the subscription if all lines have arrived. In follow mode, it ends only if there can be
+   * no more lines, for example because its service was removed.
    */
   #endIfComplete(subscription: Subscription): void {
     const { id, asks, lost, request, reasons } = subscription
@@ -460,7 +457,9 @@ export class Logs {
     this.#outbox.push({ kind: 'end', id, warning: [...reasons].join(', ') })
   }
 
-  /** Returns whether there may be further tasks whose logs the subscription must request later. */
+  /**
+   * Returns whether new tasks may still appear whose logs the subscription would have to request.
+   */
   #canGrow(subscription: Subscription): boolean {
     const { selector, seen } = subscription
     return (

@@ -130,8 +130,8 @@ export class NetworkBook {
 
   #note(view: View, change: Change): void {
     const id = changedId(change)
-    // The task is taken from the change and not from the store. Most changes concern tasks, and a
-    // lookup would cost more than the rest of the work.
+    // The task is read from the change itself, because most changes concern tasks, and a lookup in
+    // the store would cost more than the rest of the work.
     if (change.table === 'tasks')
       this.#noteTask(view, id, change.kind === 'remove' ? undefined : change.object)
     else if (change.table === 'services') this.#noteService(view, id)
@@ -155,8 +155,8 @@ export class NetworkBook {
       if (known !== undefined) known.network = network
       else {
         this.#pages.set(id, { network, endpoints: new Map(), services: new Map() })
-        // Services may already have been attached to the network before it was allocated, so they
-        // are added now.
+        // Services may have been attached to the network before it was allocated, so they are added
+        // to the network's data now.
         for (const service of view.services.list())
           if (listAttachments(service.spec?.task).some(({ target }) => target === id))
             this.#noteService(view, service.id)
@@ -190,8 +190,8 @@ export class NetworkBook {
     if (attached.length + before.size === 0) return
     const containerIds = new Set(attached.map(({ containerId }) => containerId))
     const networkIds = new Set(attached.flatMap(({ address }) => address?.networkId ?? []))
-    // If this node no longer lists a container, the container may have moved to another node. In
-    // this case, its endpoint in the network tables must not be removed.
+    // A container that this node no longer lists may have moved to another node. If so, its
+    // endpoint must stay in the network tables.
     const gone = [...before].filter((id) => !containerIds.has(id) && !this.#isElsewhere(id, nodeId))
     for (const id of [...gone, ...containerIds]) {
       const places = attached
@@ -301,8 +301,8 @@ function endpointOf(
     serviceId: task.serviceId,
     name: formatTaskName(task),
     serving: isMeantToRun && getState(task) === 'running',
-    // Only a task with a health check is marked as starting. Any other task is ready a moment
-    // later, so an additional message to all nodes would not be worthwhile.
+    // Only a task with a health check is marked as starting. Any other task is running a moment
+    // later, so the flag is not worth an extra message to all nodes.
     starting: isMeantToRun && getState(task) === 'starting' && isChecked(task),
     path: pathOf(node, network),
   }
@@ -336,8 +336,8 @@ function endOf(node: Node, { addresses }: NetworkAddress, network: Network): End
 }
 
 /**
- * Returns the entry of a standalone container in the network's table. Returns undefined if the
- * address at which the container's node receives packets is not known yet.
+ * Returns the endpoint of a standalone container on the network. Returns undefined if the data path
+ * address of the container's node is not known yet.
  */
 function guestOf(
   node: Node,

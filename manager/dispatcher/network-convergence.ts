@@ -1,9 +1,9 @@
 /**
  * NetworkConvergence tracks the log index up to which the nodes have applied their network changes.
- * Before a task stops, it is first removed from the network tables of all nodes. Then the task
- * waits until no node can open new connections to it (see docs/overlay.md). Each manager tracks the
- * nodes of its own sessions and reports their progress to the leader together with the heartbeats.
- * The leader determines the index that all nodes of the cluster have reached.
+ * Before a task stops, it is removed from the network tables of all nodes, and waits until no node
+ * can open new connections to it (docs/overlay.md). Each manager tracks the nodes that are
+ * connected to it, and reports their progress to the leader with the heartbeats. The leader
+ * determines the index that all nodes of the cluster have reached.
  */
 import type { Session } from './session.ts'
 
@@ -14,8 +14,8 @@ export class NetworkConvergence {
   /** The nodes that have not yet confirmed all of their network changes, by session. */
   readonly #behind: Map<Session, Behind> = new Map()
   /**
-   * The sessions of nodes on which a task waits before it stops. The value is a log index: the task
-   * may stop when all nodes of the cluster have applied the network changes up to this index.
+   * The sessions whose nodes have a task that is waiting to stop. The value is a log index: the
+   * task may stop when all nodes of the cluster have applied the network changes up to this index.
    */
   readonly #waiting: Map<Session, number> = new Map()
   /** The index of the last log entry that has changed any network. */
@@ -28,10 +28,10 @@ export class NetworkConvergence {
   #reportedIndex = 0
 
   /**
-   * Returns whether this manager must contact the leader immediately. One reason is that the nodes
-   * connected to this manager have applied network changes that were not reported to the leader
-   * yet. The other reason is that a task waits to stop until all nodes of the cluster have applied
-   * a network change. `index` is the last log index that the local store has applied.
+   * Returns whether this manager must contact the leader immediately. It must do so if its nodes
+   * have applied network changes that were not reported yet, or if a task cannot stop until the
+   * leader confirms that all nodes have applied a network change. `index` is the last log index
+   * that the local store has applied.
    */
   isUrgent(index: number): boolean {
     const news = Math.min(this.findSettled(index), this.#changedIndex)
@@ -93,10 +93,8 @@ export class NetworkConvergence {
   }
 
   /**
-   * Some tasks may be stopped only after all nodes of the cluster have applied certain network
-   * changes. This method must be called when all nodes have applied the changes up to the log index
-   * `index`. It returns the sessions of the nodes whose waiting tasks may be stopped now. Each
-   * session is returned only once.
+   * Returns the sessions whose waiting tasks may stop now, because all nodes of the cluster have
+   * applied the network changes up to the log index `index`. Each session is returned only once.
    */
   takeSettled(index: number): readonly Session[] {
     const done = [...this.#waiting]

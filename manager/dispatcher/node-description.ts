@@ -1,8 +1,8 @@
 /**
- * Validates the description that a node sends about itself. This is necessary because other nodes
- * use the node's address and keys for firewall rules and tunnels, the packet size of networks
- * depends on the description, and people and scripts read the names in it. An invalid description
- * is refused with the reason, and the stored description does not change.
+ * Validates the description that a node sends about itself. Other nodes build firewall rules and
+ * tunnels from its address and keys, the MTU of networks depends on it, and people and scripts read
+ * its names. An invalid description is refused with the reason, and the stored description does not
+ * change.
  */
 import { findAddress, findHostAddress, findSubnet, formatSubnet } from '../../lib/cidr.ts'
 import { SwarmError } from '../../lib/errors.ts'
