@@ -500,8 +500,8 @@ test('managers named by one that cannot start a session are tried too, and added
 
   host.receive({ kind: 'managers', managers: { managers: [{ nodeId: 'm2', addr: 'm2' }] } })
 
-  // A manager that refuses a session may have an outdated list of managers. The agent adds that
-  // list to its own one, and still remembers the managers that it knew before.
+  // Before the session starts, the manager sends a list of managers that may be outdated. The agent
+  // therefore merges this list into its own, instead of replacing its own.
   expect(host.log).toEqual([])
   const heard = decodeAgentState(host.persists[0]?.state ?? new Uint8Array(0))
   expect(heard.managers.map(({ addr }) => addr)).toEqual(['m2', 'm1'])

@@ -1,10 +1,9 @@
 /**
  * Agent: the part of a node that runs tasks, written as one state machine. It combines the session
  * with a manager (`session.ts`), the tasks (`worker.ts`), the statuses that are not reported yet
- * (`reporter.ts`) and the time since the last contact (`manager-contact.ts`). The agent makes no
- * calls itself. The code around it (the shell) connects to managers, sends messages, calls the
- * container runtime, stores the state on disk, and passes the results to `step()`. See
- * docs/sessions.md.
+ * (`reporter.ts`) and the time since the last contact with the managers (`manager-contact.ts`). The
+ * agent does no I/O itself. Its caller connects to managers, sends messages, calls the container
+ * runtime, stores the state on disk, and passes the results to `step()`. See docs/sessions.md.
  */
 import { assert } from '../lib/assert.ts'
 import type { SwarmError } from '../lib/errors.ts'
@@ -70,8 +69,8 @@ export type AgentInput =
    */
   | { readonly kind: 'not-persisted'; readonly error: string }
   /**
-   * The host has configured the networks that the agent requested with an output of the kind
-   * `networks`. `mark` is copied from that output and shows which request was completed.
+   * Tells the agent that the networks which it requested with a `networks` output are now
+   * configured in the kernel. `mark` is copied from that output and identifies the request.
    */
   | { readonly kind: 'networks-held'; readonly mark: AssignmentMark }
   | { readonly kind: 'operation-done'; readonly id: number; readonly result: OperationResult }
@@ -135,7 +134,10 @@ export type AgentOptions = {
   readonly instance: string
   readonly random: Random
   readonly log: Log
-  /** The agent's state from the last `persist` on this node, or undefined if there is none. */
+  /**
+   * The serialised state that the agent last saved to disk on this node, or undefined if it never
+   * saved any.
+   */
   readonly state: Uint8Array | undefined
   readonly now: AgentNow
 }
@@ -152,7 +154,7 @@ export type AgentStatus = {
   readonly session: Session['kind']
   readonly manager: ManagerAddress | undefined
   /**
-   * The mark (epoch and log index) of the newest assignments that the agent has ever accepted.
+   * The version (epoch and log index) of the newest assignments that the agent has ever accepted.
    * Assignments are the lists of tasks that the managers send to a node.
    */
   readonly mark: AssignmentMark
@@ -171,9 +173,9 @@ export type AgentStatus = {
 }
 
 /**
- * The steps by which the agent ends. In the step `stopping`, its containers keep running. When the
- * node leaves the cluster, the agent first closes its session (`leaving`) and then removes its
- * tasks (`removing`).
+ * The phases of the agent's shutdown. `stopping` means that the daemon exits but the containers
+ * keep running. When the node leaves the cluster, the agent first closes its session (`leaving`)
+ * and then removes its tasks (`removing`).
  */
 type Ending = 'none' | 'stopping' | 'leaving' | 'removing' | 'done'
 
@@ -193,8 +195,8 @@ export class Agent {
   #ending: Ending = 'none'
   #setsRefused = 0
   /**
-   * Whether the next call of `ready` must compute new outputs, because the agent got an input or a
-   * new time since the last call.
+   * A dirty flag: true if the agent got an input or a clock tick since the last call of `ready()`,
+   * so that the next call must compute new outputs.
    */
   #isDue = false
 
@@ -278,8 +280,8 @@ export class Agent {
   }
 
   /**
-   * Returns the outputs for all inputs since the last call. All changes of the saved state are
-   * combined in one write.
+   * Returns the actions that the caller must carry out for all inputs since the last call. All
+   * changes to the persistent state are batched into one disk write.
    */
   ready(): readonly AgentOutput[] | undefined {
     if (this.#isDue && this.#ending !== 'done') this.#pump()
@@ -365,7 +367,8 @@ export class Agent {
   #receive(body: SessionMessage['body']): void {
     if (body === undefined) return
     switch (body.kind) {
-      // `session.ts` has already processed these kinds of messages, so nothing is left to do here.
+      // These kinds of messages from the manager need no action here, because `session.ts` has
+      // already processed them.
       case 'start':
       case 'heartbeatHeld':
         break
@@ -399,9 +402,9 @@ export class Agent {
   }
 
   #hear({ sequence, mark, ready }: HeartbeatAck): void {
-    // `mark` identifies the last list of tasks that the manager has sent. The agent has not
-    // received this list, so a message was lost. The agent opens a new session, in which it gets
-    // the full list.
+    // The heartbeat reply contains the version (`mark`) of the last task list that the manager
+    // sent. If that version is newer than the agent's, a message was lost. The agent then opens a
+    // new session to get the full list.
     if (mark !== undefined && compareMarks(mark, this.#worker.mark) > 0)
       this.#session.reopen('assignments were lost on the way', 'good')
     else if (ready) this.#contact.answered(sequence, this.#worker.isSynced)
@@ -433,8 +436,8 @@ export class Agent {
   }
 
   /**
-   * Adds addresses at which the agent may find managers. Some may be wrong, because any node can
-   * send such a list, even if its own knowledge is outdated.
+   * Adds candidate addresses to the agent's list of managers. Some may be wrong, because the node
+   * that sent them may have outdated information.
    */
   #hearOf(managers: readonly ManagerAddress[]): void {
     if (this.#managers.add(managers)) this.#durable.touch()

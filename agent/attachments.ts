@@ -56,8 +56,9 @@ export function withAddresses(
   const ids = new Map(wanted.map((id, at) => [id, given[at]]))
   return {
     ...container,
-    // A worker node learns the id of a network only when it receives the first address on that
-    // network. Until then, the container's record may contain the network's name instead.
+    // Replace network names with ids. Until now, the container's record may have referred to a
+    // network by name, because a worker learns the id only when it receives its first address on
+    // that network.
     endpoints: endpoints.map((endpoint) => {
       return {
         ...endpoint,
@@ -78,8 +79,8 @@ export function withoutAddresses(container: StandaloneContainer): StandaloneCont
 }
 
 /**
- * Returns the task without the networks on which it has no address yet, because the container
- * runtime cannot connect its container to them.
+ * Returns a copy of the task that lists only the networks on which it already has an address. The
+ * container runtime cannot connect a container to a network without an address.
  */
 export function withJoined(task: Task): Task {
   return { ...task, networks: task.networks.filter(({ addresses }) => addresses.length > 0) }

@@ -31,13 +31,19 @@ const POOLS: readonly string[] = [
   ...Array.from({ length: 16 }, (_, at) => `192.168.${16 * at}.0/20`),
 ]
 
-/** The longest prefix of an IPv4 and of an IPv6 subnet, by the number of bits of an address. */
+/**
+ * The longest prefix length allowed for a subnet: /30 for IPv4 and /126 for IPv6. The key is the
+ * size of an address in bits.
+ */
 const PREFIX_MAX = { 32: 30, 128: 126 } as const
 
 export type SubnetChoice = {
   /** The subnets that containers on this node already use. No new subnet may overlap with them. */
   readonly taken: readonly string[]
-  /** The routes of the host. A subnet that the node chooses does not overlap with them either. */
+  /**
+   * The destinations of the host's routes. An automatically chosen subnet must not overlap with
+   * them.
+   */
   readonly routes: readonly string[]
   /** Ten random hexadecimal digits, from which an IPv6 subnet is chosen (RFC 4193). */
   readonly digits: string
@@ -103,9 +109,9 @@ function chooseSubnet(taken: readonly string[]): string {
 type WantedAddresses = Pick<StandaloneEndpoint, 'address' | 'address6'>
 
 /**
- * Returns an address from each subnet of the network for a container, with the subnet's prefix
- * length. An address that the user has not chosen is any free one. The list is empty if one of the
- * `others` has a chosen address.
+ * Allocates an address for a container in each subnet of the network, in CIDR notation. It uses the
+ * address that the user requested, or else any free one. Returns an empty list if another container
+ * already has a requested address.
  */
 export function newBridgeAddresses(
   network: Network,
@@ -125,7 +131,10 @@ export function newBridgeAddresses(
   return addresses.map(({ address, length }) => `${address}/${length}`)
 }
 
-/** Whether the container has one of the addresses that a user has chosen for another one. */
+/**
+ * Whether `container` already uses the IPv4 or IPv6 address that a user has requested for another
+ * container.
+ */
 export function holdsAddress(
   container: StandaloneContainer,
   wanted: WantedAddresses & { readonly networkId: string },
@@ -157,7 +166,8 @@ function chooseAddress(ipam: IpamConfig, used: ReadonlySet<string>): string {
   const range = getSubnet(ipam.range || ipam.subnet)
   const reserved = listReserved(ipam)
   const subnet = getSubnet(ipam.subnet)
-  // The first and the last address of a subnet are reserved, but not those of a smaller range.
+  // Never allocate the first or last address of the subnet. If addresses come from a smaller range
+  // inside the subnet, the ends of that range may be used.
   const ends = [0, sizeOf(subnet) - 1].map((at) => formatAddress(addressAt(subnet, at)))
   for (let at = 0; at < sizeOf(range); at++) {
     const address = formatAddress(addressAt(range, at))
@@ -196,8 +206,8 @@ function listAddresses(
 }
 
 /**
- * Returns a network table for each bridge network. It describes the containers on the network and
- * their names. As in Docker, only the names of running containers can be resolved.
+ * Returns a table for each bridge network that lists the containers on the network and their DNS
+ * names. As in Docker, only the names of running containers can be resolved.
  */
 export function planBridgeTables(
   networks: readonly Network[],

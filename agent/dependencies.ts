@@ -1,9 +1,9 @@
 /**
- * Dependencies: the contents of secrets and configs for tasks that have not started yet. Managers
- * send each secret or config in its own message, before the list of tasks that need it. The agent
- * removes a secret or config when the managers no longer list it and no task on this node waits for
- * it (docs/secrets.md). The contents are kept only in memory, so managers send them again after a
- * restart of the daemon.
+ * Holds the contents of the secrets and configs ("dependencies") of tasks that have not started
+ * yet. Managers send each secret or config in its own message, before the list of tasks that need
+ * it. The agent removes a secret or config when the managers no longer list it and no task on this
+ * node waits for it (docs/secrets.md). The contents are kept only in memory, so managers send them
+ * again after a restart of the daemon.
  */
 import { referencesOf } from '../proto/file-target.ts'
 import type { Assignments, Dependency } from '../proto/gen/dispatcher.ts'
@@ -18,10 +18,10 @@ export class Dependencies {
    */
   #arrived = new Map<string, Content>()
   /**
-   * Ids of secrets and configs that the managers no longer list, although a task on this node still
-   * needs them for its start. Managers stop listing them when they believe that the task has
-   * started. They can be wrong, for example if the task was started by a copied virtual machine
-   * with the same identity.
+   * Ids of secrets and configs that the managers have withdrawn, but that a task on this node still
+   * needs in order to start. Managers withdraw them once they believe that the task has started.
+   * That belief can be wrong, for example if a clone of this node's virtual machine started the
+   * task.
    */
   #unwanted: Set<string> = new Set()
 
@@ -61,8 +61,8 @@ export class Dependencies {
   }
 
   /**
-   * Removes those secrets and configs that the managers no longer list and that none of the
-   * `waiting` tasks needs.
+   * Removes the secrets and configs that the managers have withdrawn, unless a task that is waiting
+   * to start still needs them.
    */
   release(waiting: () => Iterable<Task>): void {
     if (this.#unwanted.size === 0) return

@@ -1,6 +1,6 @@
 /**
- * Scenarios of a task that must shut down although clients on its network may still connect to it.
- * The task keeps running for a short time, so that these connections succeed.
+ * Tests connection draining: a task that must shut down keeps running for a short time, because
+ * clients on its network may still open connections to it.
  */
 import { expect, test } from 'vitest'
 import { emptyNetworkChange } from '../proto/gen/dispatcher.ts'
@@ -15,8 +15,8 @@ function onNetwork(desiredState: TaskState = 'running'): Task {
 }
 
 /**
- * Returns a host whose running task was told to shut down. The manager's message with this change
- * has the log index 6.
+ * Returns a simulated host with a running task that the manager has told to shut down. The manager
+ * sent this instruction at log index 6.
  */
 function newEndingHost(): Host {
   const host = new Host()

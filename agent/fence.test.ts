@@ -57,8 +57,8 @@ test('only a limited task is stopped when the last answered heartbeat is too old
   live(host, 10_000, (each) => each.answer())
   const { nowMs } = host
 
-  // The time without contact is measured from the moment when the last answered heartbeat was sent.
-  // That moment can be up to one heartbeat period ago.
+  // The agent counts the time without manager contact from when it sent the last heartbeat that was
+  // answered. That can be up to one heartbeat period before now.
   live(host, STOP_AFTER_MS - 3_000)
   const before = host.underway()
   live(host, 3_000)

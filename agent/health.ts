@@ -27,8 +27,8 @@ const RETRIES = 3
 const START_INTERVAL_MS = 5_000
 const RESULTS_MAX = 5
 /**
- * The maximum number of characters of a check's output that are reported to the managers and
- * written to disk.
+ * The output of a health check is truncated to this many characters before it is reported to the
+ * managers or written to disk.
  */
 const TOLD_OUTPUT_LENGTH_MAX = 512
 /** Recorded instead of an exit code if the check timed out or could not be run. */
@@ -55,8 +55,8 @@ type Schedule = { readonly startedMs: number; readonly nextMs: number }
 type Underway = {
   readonly id: number
   /**
-   * When the check started, in milliseconds. The first field has the time of the monotonic clock,
-   * and the second one the wall-clock time.
+   * When the health check started, in milliseconds: `startedMs` by the monotonic clock, and
+   * `startedWallMs` by the wall clock.
    */
   readonly startedMs: number
   readonly startedWallMs: number

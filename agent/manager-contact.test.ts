@@ -1,6 +1,6 @@
 /**
- * Tests which events count as contact with the managers, and from which time on. Also tests which
- * contacts are still recorded after a restart of the agent's process.
+ * Tests which events an agent counts as contact with the managers, and which timestamp each contact
+ * gets. Also tests which contacts survive a restart of the agent's process.
  */
 import { expect, test } from 'vitest'
 import { ManagerContact } from './manager-contact.ts'

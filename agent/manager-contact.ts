@@ -1,49 +1,49 @@
 /**
- * ManagerContact: records when the managers last regarded this node as ready, by the host's clock.
- * An answer of the leader to a heartbeat counts as a contact at the time when the heartbeat was
- * sent. Answers count only after the manager has sent this node's current list of tasks, because
- * until then the node's tasks may have been replaced.
+ * ManagerContact: records when the managers last confirmed that this node is ready, by the host's
+ * clock. When the leader answers a heartbeat, the time at which the heartbeat was sent becomes the
+ * time of the last contact. Answers count only once the manager has sent this node's current task
+ * list, because until then the node cannot know whether its tasks have been replaced.
  *
- * The worker stops tasks whose spec limits the time without contact (`Disconnect.stop_after_ms`).
- * The managers wait longer than that before they start replacements (docs/disconnect.md).
+ * The agent uses this time to stop tasks whose spec limits how long they may run without contact
+ * (`Disconnect.stop_after_ms`). The managers wait longer than that before they start replacements
+ * (docs/disconnect.md).
  */
 import type { Contact as SavedContact } from '../proto/gen/agent.ts'
 
 /**
- * The maximum number of unanswered heartbeats whose send times are kept. Answers to older
- * heartbeats add no information.
+ * The agent keeps the send times of at most this many unanswered heartbeats. It ignores answers to
+ * older heartbeats.
  */
 const WAITING_MAX = 16
 /**
- * The time of the last contact is saved only now and then, so that not every contact causes a write
- * to disk. The saved time may be older than the real one by at most one sixth of the shortest
- * `stop_after_ms` of all tasks.
+ * Limits disk writes: the saved time of the last manager contact may lag behind the real time by up
+ * to one sixth of the shortest disconnect timeout (`stop_after_ms`) of the node's tasks.
  */
 const SAVED_PART = 6
 
 export class ManagerContact {
   readonly #bootId: string
   /**
-   * Time of the last contact by the host's clock, in milliseconds. Undefined if there was no
-   * contact since the host's boot.
+   * When the agent last had contact with the managers, in milliseconds since the host's boot.
+   * Undefined if there was no contact since the boot.
    */
   #lastMs: number | undefined
   /**
-   * The time of the last contact as it is saved on disk. It may be older than `#lastMs`, because
-   * not every contact is saved.
+   * The time of the last contact with the managers, as saved on disk. It may be older than
+   * `#lastMs`, because not every contact is saved.
    */
   #savedMs: number | undefined
   /** When each heartbeat of the current session was sent, by the heartbeat's sequence number. */
   #sent = new Map<number, number>()
   /**
-   * The time of the newest contact that does not count yet. It counts as soon as the manager has
-   * sent this node's current list of tasks in this session.
+   * The time of the latest contact with the managers in a session that has not delivered the node's
+   * task list yet. It becomes the official time of the last contact once the list arrives.
    */
   #pendingMs: number | undefined
 
   /**
-   * `saved` is the last contact that an earlier process recorded. It is ignored if the host was
-   * rebooted since.
+   * `saved` is the time of the last contact with the managers, as an earlier agent process saved
+   * it. It is ignored if the host has rebooted since.
    */
   constructor(bootId: string, saved: SavedContact | undefined) {
     this.#bootId = bootId
@@ -53,10 +53,10 @@ export class ManagerContact {
   }
 
   /**
-   * Records that a session with a manager starts, and forgets the heartbeats of the previous
-   * session. `bootMs` is the current time by the host's clock. It counts as the time of the last
-   * contact with the managers as soon as the manager has sent the list of tasks. The manager sends
-   * this list only after the leader has registered the node.
+   * Records the start of a session with a manager, and forgets the heartbeats of the previous
+   * session. `bootMs` is the current time since boot. It becomes the time of the last contact once
+   * the manager sends the node's task list, because this list proves that the leader has registered
+   * the node.
    */
   restart(bootMs: number): void {
     this.#sent.clear()
@@ -102,8 +102,8 @@ export class ManagerContact {
    * was none since the host's boot.
    */
   ageMs(bootMs: number): number {
-    // If the host was restored from an older snapshot, the saved time can be in the future. It then
-    // does not show when the last contact was.
+    // The saved time of the last contact can lie in the future if the host was restored from an
+    // older snapshot. Such a time is meaningless, so it counts as no contact.
     if (this.#lastMs === undefined || this.#lastMs > bootMs) return Number.POSITIVE_INFINITY
     return bootMs - this.#lastMs
   }
@@ -119,8 +119,8 @@ export class ManagerContact {
   }
 
   /**
-   * Returns the time of the last contact with the managers, which the caller then writes to disk.
-   * From now on, this contact counts as saved.
+   * Returns the time of the last contact with the managers for the caller to write to disk, and
+   * marks this time as saved.
    */
   save(): SavedContact | undefined {
     this.#savedMs = this.#lastMs

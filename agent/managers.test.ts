@@ -84,8 +84,9 @@ test('each manager is dialled once in a round', () => {
 })
 
 /**
- * Lets every connection attempt at this time fail, and returns the managers that were tried. A
- * vertical bar in the result means that all known managers had failed, so that a new round began.
+ * Simulates failed connection attempts at the time `nowMs`, and returns the managers that were
+ * tried, in order. A `|` in the result marks the end of a round, after which every known manager
+ * has failed once.
  */
 function dialInVain(managers: Managers, rounds: number, nowMs: number): readonly string[] {
   const random = newSeededRandom(3)
@@ -111,7 +112,7 @@ test('if no present manager answers for 20 s, each round ends with a former one,
   expect(managers.list().map(({ addr }) => addr)).toEqual(['e'])
   expect([...early, ...last]).toEqual(['e |', 'e |', 'e |'])
   expect(late).toEqual(['e', 'd |', 'e', 'a |', 'e', 'b |', 'e', 'c |', 'e', 'd |'])
-  // After a successful connection, the time without contact starts again at zero.
+  // A successful connection resets the failure timer, so the agent stops trying former managers.
   managers.observe('d', 'good', 40_000)
   expect(dialInVain(managers, 2, 41_000)).toEqual(['e |', 'e |'])
 })

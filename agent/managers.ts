@@ -1,20 +1,20 @@
 /**
- * Managers: the managers that an agent knows, and the choice of the one to which it connects next.
+ * Managers: keeps the list of managers that an agent knows, and chooses the one to connect to next.
  * Each manager has a weight, which is a moving average of the results of past attempts (as in
  * SwarmKit). The choice is random, but prefers high weights. This spreads the agents over the
  * managers.
  *
- * Attempts are made in rounds: no manager is tried twice before all others have failed. Thus an
- * agent finds the last living manager before its node counts as down. Some former managers are kept
- * as a last resort. If no current manager answers, each round ends with a former one. It may have
- * become a manager again, or know the current managers.
+ * Attempts are made in rounds: no manager is tried twice before all others have failed. So even if
+ * only one manager is left, the agent finds it before the node is declared down. If no current
+ * manager answers, each round ends with an attempt at a former manager, which may be a manager
+ * again or may know the current ones.
  */
 import type { Random } from '../lib/random.ts'
 import type { ManagerAddress } from '../proto/gen/dispatcher.ts'
 
 /**
- * The rating of a successful connection attempt. After each attempt, the manager's new weight is
- * the average of its old weight and the rating of this attempt.
+ * The score of a successful connection attempt. After each attempt, the manager's weight (how much
+ * the agent prefers it) becomes the average of its old weight and the attempt's score.
  */
 const GOOD_WEIGHT = 10
 const BAD_WEIGHT = -10
@@ -23,9 +23,10 @@ const MANAGERS_MAX = 64
 /** The maximum number of former managers to remember. The most recent ones are kept. */
 const FORMER_MAX = 16
 /**
- * The agent tries former managers only after all current managers have failed for this time. By
- * then, the node already counts as down, so a useless attempt does no further harm. The limit is
- * not a number of attempts, because an attempt to reach a host without power takes many seconds.
+ * The agent falls back to former managers only after all current managers have been failing for
+ * this long. By then the node is already declared down, so a wasted attempt does no harm. The limit
+ * is a time and not a number of attempts, because one attempt at a powered-off host takes many
+ * seconds.
  */
 const FORMER_AFTER_MS = 20_000
 
@@ -34,8 +35,8 @@ type Known = { readonly manager: ManagerAddress; weight: number }
 export class Managers {
   #known: readonly Known[] = []
   /**
-   * Addresses of nodes that were managers earlier and are not in the current list of managers. The
-   * agent tries them only if no current manager answers, and begins with the first one.
+   * Addresses of nodes that used to be managers. The agent tries them in this order, and only if no
+   * current manager answers.
    */
   #former: readonly ManagerAddress[] = []
   /** Addresses of the managers that have failed in the current round of attempts. */
@@ -170,8 +171,8 @@ function byAddress(managers: readonly ManagerAddress[]): readonly ManagerAddress
  * Returns undefined for an empty list.
  */
 function draw(candidates: readonly Known[], random: Random): ManagerAddress | undefined {
-  // Each manager is chosen with a probability in proportion to its chance. The lowest chance is 1,
-  // so that even a manager that has often failed is tried now and then.
+  // Weighted random choice. Every manager's weight is shifted to at least 1, so that even a manager
+  // that has often failed is tried now and then.
   const chances = candidates.map(({ weight }) => Math.round(weight) - BAD_WEIGHT + 1)
   const total = chances.reduce((sum, chance) => sum + chance, 0)
   if (total === 0) return undefined

@@ -1,8 +1,9 @@
 /**
- * Networks: the tables of all networks that this node needs. Managers send them together with the
- * list of the node's tasks (docs/overlay.md). After each change, all tables are passed on together
- * to be configured in the kernel. Until the managers have sent a complete list, there are no
- * tables, and the kernel keeps the configuration of the previous daemon.
+ * Networks: holds the table (tasks and services with their addresses) of every network that this
+ * node needs. Managers send the tables together with the node's task list (docs/overlay.md). After
+ * each change, the full set of tables is handed on to be applied to the kernel. Until the managers
+ * have sent a complete list, nothing is handed on, and the kernel keeps the configuration of the
+ * previous daemon.
  */
 import { ZERO_MARK } from '../proto/assignment-mark.ts'
 import type { AssignmentMark, Assignments } from '../proto/gen/dispatcher.ts'
@@ -13,8 +14,8 @@ import { changeTable } from './network/network-table.ts'
 import type { ToldNetworks } from './runtime/runtime.ts'
 
 /**
- * `told` contains the networks that the kernel should have. `mark` shows how new the managers'
- * message about these networks is: newer messages have higher marks.
+ * An update of the networks that the kernel should have (`told`). `mark` is the version of the
+ * managers' message from which the update comes. Newer messages have higher marks.
  */
 export type NetworkNews = { readonly told: ToldNetworks; readonly mark: AssignmentMark }
 
@@ -22,8 +23,8 @@ export class Networks {
   readonly #nodeId: string
   #tables: ReadonlyMap<string, NetworkTable> = new Map()
   /**
-   * The mark (epoch and log index) of the latest network change. Undefined if `take` has already
-   * returned all changes.
+   * The version (epoch and log index) of the latest network change that is still pending. Undefined
+   * if `take` has already returned all changes.
    */
   #news: AssignmentMark | undefined
 

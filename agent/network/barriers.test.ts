@@ -1,6 +1,6 @@
 /**
- * Tests of the search for firewall rules of other programs that drop the swarm's traffic. Only
- * rules that drop it in every case are reported.
+ * Tests the detection of other programs' firewall rules that drop the swarm's traffic. A rule is
+ * reported only if it is certain to drop the traffic.
  */
 import { expect, test } from 'vitest'
 import { type Chain, findBarriers, type Match, type Rule, type Verdict } from './barriers.ts'

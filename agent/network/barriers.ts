@@ -8,8 +8,8 @@
 import type { Barrier, Traffic } from '../../proto/gen/container-streams.ts'
 
 /**
- * The known properties of a sample packet, with the names that nftables uses. A missing property
- * can have any value.
+ * The header fields of a sample packet that is traced through the firewall rules, named as in
+ * nftables. A missing field can have any value.
  */
 export type SamplePacket = {
   readonly hook: 'input' | 'forward'
@@ -137,9 +137,8 @@ function fitsMatch(
 ): 'yes' | 'no' | 'maybe' {
   const known = findValue(key, packet)
   const isInterface = key === 'iifname' || key === 'oifname'
-  // If the sample packet names no network interface, it comes from another machine or goes to one.
-  // Rules that match only the loopback interface or the network links of tasks do not apply to such
-  // a packet.
+  // A sample packet without an interface name stands for traffic to or from another machine. So it
+  // never matches a rule that names only the loopback interface or the tasks' interfaces (`ts…`).
   const isElsewhere = isInterface && values.every((value) => /^(?:lo$|ts)/.test(value))
   if (known === undefined && !isElsewhere) return 'maybe'
   const isThere = known !== undefined && values.some((value) => includes(value, known))

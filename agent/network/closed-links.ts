@@ -1,8 +1,8 @@
 /**
- * Selects the host's network links between which packets must not be forwarded. Tasks need the
- * kernel setting `ip_forward`, which turns the host into a router for every machine that can reach
- * it. If the host was not a router before, packets between its existing links remain blocked. If
- * the host was already a router, nothing is blocked. Links that are added later, for example by
+ * Selects the host's network interfaces between which packets must not be forwarded. Tasks need the
+ * sysctl `ip_forward`, which turns the host into a router for every machine that can reach it. If
+ * forwarding was off before, tsswarm keeps it blocked between the interfaces that already existed.
+ * If forwarding was already on, nothing is blocked. Interfaces that are added later, for example by
  * Docker or a VPN, are never restricted.
  */
 import type { KernelView } from './kernel.ts'
@@ -17,9 +17,9 @@ export type ClosedLinks = {
 export const NONE_CLOSED: ClosedLinks = { links: [], bridges: [] }
 
 /**
- * Returns the network links between which the host forwards no packets. This must stay so when
- * tsswarm turns on packet forwarding for its tasks. This function must therefore be called before
- * tsswarm configures its first network.
+ * Returns the interfaces between which the host does not forward packets at present, so that they
+ * can stay isolated after tsswarm turns on `ip_forward`. Must be called before tsswarm configures
+ * its first network.
  */
 export function findClosedLinks({
   isForwarding,
@@ -27,15 +27,16 @@ export function findClosedLinks({
   bridgeNames,
 }: Pick<KernelView, 'isForwarding' | 'linkNames' | 'bridgeNames'>): ClosedLinks {
   if (isForwarding) return NONE_CLOSED
-  // The result does not contain the network links of tasks, because other rules restrict them.
+  // Leave out loopback and the tasks' interfaces (`ts…`). Other firewall rules restrict the tasks'
+  // interfaces.
   const links = linkNames.filter((name) => !/^(?:lo$|ts)/.test(name) && canBeQuoted(name)).sort()
   return { links, bridges: bridgeNames.filter((name) => links.includes(name)).sort() }
 }
 
 /**
- * Returns the rules for the chain `forward` that drop packets from one of these network links to
- * another. On some kernels, packets between two ports of the same bridge also pass this chain. The
- * rules let them through, because they are not routed.
+ * Returns the rules for the `forward` chain that drop packets routed from one of these interfaces
+ * to another. Packets between two ports of the same bridge are let through: they are not routed,
+ * but on some kernels they pass this chain too.
  */
 export function formatClosedLinks({ links, bridges }: ClosedLinks): readonly string[] {
   const all = formatNames(links)

@@ -1,7 +1,7 @@
 /**
- * Commands of the host's network tools as data. The keeper, the privileged helper process, runs
- * them to change the network. Several lines for the same tool are combined (`ip -batch`), because
- * starting a process takes longer than a single change.
+ * Describes invocations of network tools such as `ip` as plain data. The keeper, a privileged
+ * helper process, runs them. Several changes for the same tool are batched (`ip -batch`), because
+ * starting a process takes longer than making one change.
  */
 import { taskLinkName } from './names.ts'
 
@@ -10,8 +10,8 @@ const FIRST_INDEX = 100
 export type NetworkCommand =
   | RunCommand
   /**
-   * Runs the command `argv` only if the command `check` fails. The failure shows that the change
-   * has not been made yet.
+   * An idempotent command: runs `check` first, and runs `argv` only if `check` fails, which means
+   * that the change has not been made yet.
    */
   | { readonly kind: 'ensure'; readonly check: readonly string[]; readonly argv: readonly string[] }
   | { readonly kind: 'sysctl'; readonly path: string; readonly value: string }
@@ -35,7 +35,10 @@ export function tryRun(argv: readonly string[], input = ''): RunCommand {
   return { kind: 'run', argv, input, mayFail: true }
 }
 
-/** Sets kernel parameters of a namespace, given by their paths below /proc/sys/net. */
+/**
+ * Returns a command that sets sysctls in a network namespace. The sysctls are given as paths below
+ * /proc/sys/net.
+ */
 export function runSettings(
   namespace: string,
   value: string,
@@ -48,17 +51,18 @@ export function runSettings(
 }
 
 /**
- * Runs a tool that reads several lines of input. If one line fails, the tool continues with the
- * next one.
+ * Returns a command that runs a tool such as `ip` in batch mode, with one change per input line. If
+ * a line fails, the tool continues with the next one.
  */
 export function runLines(argv: readonly string[], lines: readonly string[]): RunCommand {
   return run([...argv, '-force', '-batch', '-'], joinLines(lines))
 }
 
 /**
- * Returns the arguments of `ip` that create the task's end of a network link. They also set its
- * interface index, so that programs list the links of a task in the order of `place`. The lowest
- * indexes are not used, because some kernels need them for tunnel devices in each namespace.
+ * Returns the `ip link` arguments that set the name and interface index of a link inside a task's
+ * namespace. The index follows `place`, the link's position, so that programs list the task's links
+ * in that order. The lowest indexes are skipped, because some kernels put tunnel devices there in
+ * every namespace.
  */
 export function formatTaskEnd(place: number, name: string = taskLinkName(place)): string {
   return `name ${name} index ${FIRST_INDEX + place}`

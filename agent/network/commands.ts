@@ -41,9 +41,9 @@ const CONFINED = 'confined'
  */
 const ON_BRIDGE = 'bridge'
 /**
- * The kernel's id of an additional routing table in a task's namespace. It is used if the task has
- * a default route over a network interface that is not connected to the host. Thanks to this table,
- * replies to packets from the host still return to the host.
+ * The id of a second routing table in a task's namespace. It is needed if the task's default route
+ * bypasses the host, as on a macvlan network. Through this table, replies to packets that came from
+ * the host are routed back to the host.
  */
 const ROUTES = '100'
 
@@ -83,9 +83,9 @@ export function formatChange(
     case 'flush-backends': {
       const lines = change.addresses.map((address) => `-D -p udp --reply-src ${address}`)
       const conntrack = [...inNamespace(change.namespace), 'conntrack']
-      // Versions of the program `conntrack` before 1.4.7 cannot read several commands from standard
-      // input. A single command is therefore passed as arguments, which works with every version.
-      // Rolling updates rarely need more than one command.
+      // `conntrack` before version 1.4.7 cannot read commands from standard input. So a single
+      // command is passed as arguments, which works with every version. A rolling update rarely
+      // needs more than one command.
       return lines.length === 1
         ? [tryRun([...conntrack, ...lines.join().split(' ')])]
         : [tryRun([...conntrack, '--load-file', '-'], joinLines(lines))]
@@ -143,8 +143,8 @@ export function formatTaskSide(change: LinkChange): readonly NetworkCommand[] {
     `link set ${taskLink} up`,
     `neighbour replace ${gateway} lladdr ${macsOf(address).hostMac} dev ${taskLink} nud permanent`,
     `route add ${gateway}/32 dev ${taskLink} scope link src ${address}`,
-    // Only a task on a network needs the route to the DNS resolver. A standalone container always
-    // gets the route, because it can join a network later.
+    // Add the route to the node's DNS resolver only if the task is on a network. A standalone
+    // container always gets the route, because it can join a network later.
     ...(place === 0 && !isStandaloneId(change.taskId)
       ? []
       : [`route add ${RESOLVER_ADDRESS}/32 dev ${taskLink} src ${address} table local`]),
@@ -160,16 +160,16 @@ export function formatTaskSide(change: LinkChange): readonly NetworkCommand[] {
 }
 
 /**
- * Returns the commands that create a task's default route over its network link to the host. If the
- * task is on a macvlan network of the site, its normal default route leads to that network. The
- * route over the host is then only used for replies to clients of the task's published ports.
+ * Returns the commands that create a task's default route through the host. If the task is on a
+ * macvlan network, its main default route goes there instead, and the route through the host
+ * carries only replies to clients of the task's published ports.
  */
 function formatWayOut(change: LinkChange, taskLink: string): readonly string[] {
   const { address, gateway, isConfined, lans } = change
   const route = `default via ${gateway} dev ${taskLink} src ${address}`
-  // A task that may only send DNS queries to the host gets no default route. A standalone container
-  // gets one, because it can join a network later. Until then, firewall rules on the host restrict
-  // it.
+  // A task that is only on internal networks may send nothing but DNS queries to the host, so it
+  // gets no default route. A standalone container always gets one, because it can join another
+  // network later. Until then, the host's firewall restricts it.
   if (isConfined && !isStandaloneId(change.taskId)) return []
   if (lans.length === 0) return [`route add ${route}`]
   return [`rule add from ${address} lookup ${ROUTES}`, `route add ${route} table ${ROUTES}`]
@@ -210,9 +210,9 @@ export function parseMark(alias: string): Pick<TaskLink, 'taskId' | 'isConfined'
 }
 
 /**
- * Returns the MACs for both ends of the network link to the task with this address. The first byte
- * is 02 for the task's end and 06 for the host's end. Both values mean that no manufacturer has
- * assigned the MAC. The last four bytes are the task's address.
+ * Derives the MACs for both ends of a task's link to the host from the task's IP address, which
+ * forms the last four bytes. The first byte is 02 for the task's end and 06 for the host's end.
+ * Both values mark a locally administered MAC.
  */
 function macsOf(address: string): { readonly taskMac: string; readonly hostMac: string } {
   const taskMac = bridgeMacOf(address) ?? ''

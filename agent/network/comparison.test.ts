@@ -1,6 +1,6 @@
 /**
- * Tests that differences between the managers, the agent and the kernel are found, and which of the
- * three is reported as outdated.
+ * Tests the comparison of a network's state as the managers, the agent and the kernel have it. Each
+ * difference must be found and blamed on the side that is outdated.
  */
 import { expect, test } from 'vitest'
 import { emptyEndpoint, emptyNetworkService } from '../../proto/gen/dispatcher.ts'
@@ -12,8 +12,8 @@ import type { Segment } from './segment.ts'
 import { newSegmentTable } from './segment-table.ts'
 
 /**
- * Returns the table of a network with two tasks. One task runs on this node. The other one runs on
- * another node and accepts connections.
+ * Returns the endpoint table of a network with two tasks: one on this node, and one on another node
+ * that accepts connections.
  */
 function table(lasts: readonly number[] = [2, 3]): NetworkTable {
   const endpoints = lasts.map((last) => ({

@@ -27,8 +27,8 @@ export type KernelPart = {
 export type NetworkState = {
   readonly networkId: string
   /**
-   * The network's table according to the managers. Undefined if this node does not take part in the
-   * network.
+   * The network's tasks and services according to the managers. Undefined if this node does not
+   * take part in the network.
    */
   readonly wanted: NetworkTable | undefined
   /**

@@ -1,8 +1,8 @@
 /**
- * Combines a reading of the host's network with the changes that were made at the same time. A
- * reading takes a long time on a host with many networks, and changes do not wait for it. If an
- * object was changed during the reading, its state after the change is used. For all other objects,
- * the state from the reading is used.
+ * Merges a scan of the kernel's network state with the changes that the daemon made while the scan
+ * was running. A scan is slow on a host with many networks, and changes do not wait for it. For an
+ * object that changed during the scan, the state after the change wins. For all other objects, the
+ * scan wins.
  */
 import type { KnownNetwork, NetworkChange } from './diff.ts'
 import { namespaceName, segmentName } from './names.ts'
@@ -51,9 +51,9 @@ export function joinKnown(
 }
 
 /**
- * `part` is a planned change that removes an object, because the object looked incomplete when the
- * host's network was read. Returns whether the daemon has changed this object during the reading.
- * In that case, the object may be complete now and must not be removed.
+ * Whether the daemon changed an object while the kernel's network state was being scanned. `part`
+ * is the planned removal of this object, which looked half-created in the scan. If the daemon has
+ * changed the object, it may be complete by now and must not be removed.
  */
 export function isTouched(part: NetworkChange, touched: ReadonlySet<string>): boolean {
   return [...listTouched([part])].some((name) => name !== '' && touched.has(name))

@@ -1,11 +1,11 @@
 /**
- * Computes the changes that lead from the kernel's current network state to a plan. The changes are
- * in the order in which they must be made. Consecutive changes of the same kind can be made
- * together. A plan that is already applied gives no changes.
+ * Computes the changes that bring the kernel's network state in line with a plan, in the order in
+ * which they must be made. Consecutive changes of the same kind can be batched. A plan that is
+ * already applied yields no changes.
  *
- * Firewall rules come first, so that no network link is unprotected. Then come removals, so that an
- * address can move from one task to another. Then come segments (the host's part of each network),
- * and finally the links between tasks and segments.
+ * Firewall rules come first, so that no network link is ever unprotected. Removals come next, so
+ * that an address can move from one task to another. Then come the namespaces of the networks
+ * (segments), and finally the links that connect tasks to them.
  */
 import { isStandaloneId } from '../../proto/standalone-id.ts'
 import { SANDBOX } from './ingress.ts'
@@ -51,8 +51,8 @@ export type KnownNetwork = {
    */
   readonly bareTaskIds: ReadonlySet<string>
   /**
-   * The address of the tasks' gateway, if the host's loopback interface has this address. Empty if
-   * it does not, or if the host does not forward packets.
+   * The tasks' gateway address, as found on the host's loopback interface. Empty if the address is
+   * missing there, or if IP forwarding is off.
    */
   readonly gateway: string
   /**
@@ -103,8 +103,8 @@ export type NetworkChange =
       readonly isWanted: boolean
     }
   /**
-   * Removes the entries of a published UDP port from the kernel's connection tracking (conntrack).
-   * Clients that have received no reply yet would otherwise keep sending to the old destination.
+   * Flushes the conntrack entries of a published UDP port. Without the flush, packets from clients
+   * that have received no reply yet would keep going to the old backend.
    */
   | { readonly kind: 'flush-udp'; readonly publishedPort: number }
   /**
@@ -119,8 +119,8 @@ export type NetworkChange =
   /** Creates a network namespace with a bridge for one network of the swarm. */
   | { readonly kind: 'add-segment'; readonly namespace: string }
   /**
-   * Configures the routing and the bridge's rules in a network's namespace. This also happens if
-   * another version of tsswarm has created the namespace.
+   * Configures the routing and the bridge's firewall rules in a network's namespace. An existing
+   * namespace is reconfigured if another version of tsswarm created it.
    */
   | {
       readonly kind: 'set-up-segment'
@@ -129,7 +129,10 @@ export type NetworkChange =
       readonly subnets: readonly SegmentSubnet[]
     }
   | { readonly kind: 'remove-segment'; readonly namespace: string }
-  /** Replaces the network's VXLAN tunnel with a new one, which has no destinations yet. */
+  /**
+   * Replaces the network's VXLAN device with a new one, which has no forwarding entries for other
+   * nodes yet.
+   */
   | {
       readonly kind: 'set-tunnel'
       readonly namespace: string
@@ -178,8 +181,8 @@ export type LinkChange = {
   /** Whether the task's namespace already exists, so that only the network link must be created. */
   readonly hasNamespace: boolean
   /**
-   * The position of this network link among the task's links, starting at 0. The link to the host
-   * comes after the links on networks, so its position is the number of the task's networks.
+   * The position of the task's link to the host among the task's interfaces (N in `ethN`). This
+   * link comes last, so N equals the number of the task's networks.
    */
   readonly place: number
   readonly taskId: string
@@ -189,8 +192,8 @@ export type LinkChange = {
   readonly isConfined: boolean
   readonly isOnBridge?: boolean
   /**
-   * The task's macvlan links, which connect it directly to the local network of the host. The
-   * default route uses the first one.
+   * The task's macvlan links, which connect it directly to the host's LAN. The task's default route
+   * uses the first one.
    */
   readonly lans: readonly LanLink[]
 }
@@ -205,7 +208,10 @@ export type RemovedLink = {
   readonly namespace: string
 }
 
-/** Changes the destinations of a network's VXLAN tunnel, which are the addresses of other nodes. */
+/**
+ * Updates the forwarding entries of a network's VXLAN device, which say to which node a packet is
+ * sent.
+ */
 export type EndpointsChange = {
   readonly kind: 'set-endpoints'
   readonly namespace: string
@@ -234,8 +240,8 @@ export type LanLinkChange = {
   readonly namespace: string
   readonly network: LanLink
   /**
-   * The task's link is based on a link of the host, which is called its parent. If the parent is a
-   * VLAN link that does not exist yet, the parent is created in this interface group.
+   * The interface group (`ip link … group`) for the parent of the macvlan link. It is used only if
+   * the parent is a VLAN link that must be created first.
    */
   readonly group: number
   readonly isWayOut: boolean
@@ -265,9 +271,9 @@ export function diffNetwork(known: KnownNetwork, plan: NetworkPlan): readonly Ne
 }
 
 /**
- * Returns the state that the kernel should have after the plan was applied. If a change in a
- * namespace has failed, the nftables table there may be wrong. Its version then counts as unknown,
- * so that the table is written again.
+ * Returns the expected kernel state after a plan has been applied. If a change failed in a
+ * namespace, that namespace's nftables table may be wrong. The table's version is then recorded as
+ * unknown, so that the table is rewritten.
  */
 export function knowPlan(
   plan: NetworkPlan,
@@ -344,8 +350,8 @@ function diffHost(known: KnownNetwork, plan: NetworkPlan): readonly NetworkChang
 }
 
 /**
- * Returns the changes for the namespaces of all networks. Changes of the same kind follow each
- * other, so that they can be made together.
+ * Returns the changes for the namespaces of all networks, grouped by kind so that they can be
+ * batched.
  */
 function diffSegments(before: readonly Segment[], plan: NetworkPlan): readonly NetworkChange[] {
   const known = new Map(before.map((segment) => [segment.networkId, segment]))
@@ -417,8 +423,8 @@ function addSegmentLinks(known: KnownNetwork, plan: NetworkPlan): readonly Segme
 }
 
 /**
- * Returns changes that update the descriptions (aliases) of network links. They are needed for
- * standalone containers that have joined or left a network.
+ * Returns changes that update the alias of a link to the host. The alias records which firewall
+ * rules a container needs, so it can change when a standalone container joins or leaves a network.
  */
 function setMarks(known: KnownNetwork, plan: NetworkPlan): readonly MarkChange[] {
   return plan.links
@@ -484,8 +490,8 @@ function removeVlans(known: readonly number[], plan: NetworkPlan): readonly Netw
 }
 
 /**
- * Returns the number of the interface group for each VLAN that tasks use. If another program has
- * created the VLAN's network link, the link is not in this group.
+ * Returns the interface group id (`ip link … group`) for each VLAN that tasks use. Only VLAN links
+ * that tsswarm itself created are in these groups.
  */
 function listVlanGroups({ hash, links }: NetworkPlan): readonly number[] {
   const parents = new Set(listLans(links).map(({ lan }) => lan.parent))
@@ -604,9 +610,9 @@ function setFirewallRules(
 }
 
 /**
- * Returns changes for a published UDP port that has a new destination or has lost a task. The
- * changes remove the port's entries from connection tracking. Otherwise clients would keep sending
- * to the old destination.
+ * Returns the changes that flush the conntrack entries of a published UDP port if its destination
+ * has changed or one of its tasks is gone. Without the flush, packets of existing clients would
+ * keep going to the old destination.
  */
 function flushPort(before: NetworkPlan | undefined, port: PublishedPort): readonly NetworkChange[] {
   const { protocol, publishedPort, backends, openOn } = port
@@ -628,9 +634,8 @@ function includesLink(links: readonly TaskLink[], link: TaskLink): boolean {
 }
 
 /**
- * Returns the network link in `links` that belongs to the same task and address as `link`. The
- * packet sizes (MTU) of the two may differ, because the MTU cannot be changed after a network link
- * was created.
+ * Returns the link in `links` that has the same task and address as `link`. The MTU is not
+ * compared, because an existing link keeps the MTU with which it was created.
  */
 function findLink(links: readonly TaskLink[], link: TaskLink): TaskLink | undefined {
   return links.find((each) => each.taskId === link.taskId && each.address === link.address)

@@ -1,6 +1,6 @@
 /**
- * Tests the encrypted links between two nodes while their keys are replaced. The nodes switch to
- * the new keys at different times. At any time, there must be a link whose keys both nodes know.
+ * Tests the WireGuard links between two nodes during a key rotation. The nodes switch to the new
+ * keys at different times, but there must always be a link whose keys both nodes know.
  */
 import { expect, test } from 'vitest'
 import { pathAddressOf } from '../../proto/encryption.ts'
@@ -28,8 +28,8 @@ function keyOf(generation: number): PathKey {
 }
 
 /**
- * Returns the encrypted connections that this node should have: one to another node, which has a
- * key of each of the given generations. Each change of the keys starts a new generation.
+ * Returns the desired WireGuard state of this node, with a single peer. The peer has one key for
+ * each of the given `generations`. Each key rotation starts a new generation.
  */
 function paths(generation: number, generations: readonly number[], nodeAddr = '192.0.2.2'): Paths {
   const keys = generations.map(keyOf)
@@ -40,8 +40,8 @@ function paths(generation: number, generations: readonly number[], nodeAddr = '1
 }
 
 /**
- * Returns a WireGuard link on which the key of another node is configured. `isMet` says whether
- * both nodes have exchanged packets over the link.
+ * Returns a WireGuard link with one peer. `isMet` says whether this node and the peer have
+ * exchanged packets over the link.
  */
 function link(generation: number, isMet: boolean): PathLink {
   const { publicKey, port } = keyOf(generation)

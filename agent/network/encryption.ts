@@ -1,13 +1,12 @@
 /**
- * Encrypted paths carry the packets of encrypted networks between nodes (docs/encryption.md). They
- * consist of WireGuard links in a separate namespace, which can be reached only through these
- * links. Each node has one address in this namespace, and a route to each other node through one of
- * the links.
+ * Manages the WireGuard tunnels ("paths") that carry the packets of encrypted networks between
+ * nodes (docs/encryption.md). The WireGuard links are in a separate namespace, which can be reached
+ * only through them. Each node has one address in this namespace, and a route to each other node.
  *
- * The keys belong to a link, so new keys are introduced with a second link. A route moves to the
- * new link when both nodes have exchanged packets over it. The old link is removed when no route
- * uses it any more, so no packet is lost. This file computes the changes from the kernel's state to
- * the state that the network tables require.
+ * A link has only one private key, so a key rotation creates a second link. A route moves to the
+ * new link once both nodes have exchanged packets over it. The old link is removed when no route
+ * uses it, so no packet is lost. This file computes the commands that bring the kernel to the
+ * desired state.
  */
 import { isEncrypted, pathAddressOf } from '../../proto/encryption.ts'
 import type { PathKey } from '../../proto/gen/objects.ts'
@@ -25,9 +24,9 @@ import { pathLinkName, pathsName } from './names.ts'
 
 export const PATH_PORT_FIRST = 51_820
 /**
- * The number of UDP ports that may be used, counted from the configured one. While nodes change
- * keys, two WireGuard links exist, and each needs a port. The other ports are alternatives if a
- * port is taken.
+ * The size of the UDP port range for WireGuard, which starts at the configured port. A key rotation
+ * needs two ports, because the old and the new link exist side by side. The rest are fallbacks in
+ * case a port is taken.
  */
 export const PATH_PORTS = 10
 /**
@@ -35,7 +34,7 @@ export const PATH_PORTS = 10
  * route uses it, and keep firewalls between the nodes open.
  */
 const KEEPALIVE_S = 25
-/** How many bytes a packet of a task grows when it is sent through a VXLAN tunnel over IPv6. */
+/** The overhead in bytes that VXLAN over IPv6 adds to each packet of a task. */
 const VXLAN_BYTES = 70
 
 /** The encrypted connections to other nodes that this node should have. */
@@ -64,9 +63,9 @@ export type PathLink = {
   readonly name: string
   readonly generation: number
   readonly publicKey: string
-  /** The UDP port on which this network link receives packets from other nodes. */
+  /** The UDP port on which this WireGuard link listens. */
   readonly port: number
-  /** The other nodes from which this network link accepts packets, by their public keys. */
+  /** The peers of this WireGuard link (other nodes), by public key. */
   readonly peers: ReadonlyMap<string, PathPeer>
 }
 
@@ -74,20 +73,20 @@ export type PathPeer = {
   /** The other node's address and UDP port as `ADDRESS:PORT`, the format of WireGuard's tools. */
   readonly endpoint: string
   /**
-   * The address of the other node inside the tunnels. All its packets must have this source
-   * address. Others are dropped.
+   * The peer's address inside the WireGuard tunnel. Packets from this peer with any other source
+   * address are dropped.
    */
   readonly address: string
   /**
-   * Whether this node and the other one have already exchanged packets over this network link.
-   * Routes prefer links for which this is true.
+   * Whether this node and the peer have already exchanged packets over this WireGuard link. Routes
+   * prefer links that are proven to work in this way.
    */
   readonly isMet: boolean
 }
 
 /**
- * Returns the encrypted paths to other nodes that the networks in `tables` need. Returns undefined
- * if none of these networks is encrypted.
+ * Returns the WireGuard tunnels to other nodes that the networks in `tables` need. Returns
+ * undefined if none of these networks is encrypted.
  */
 export function planPaths(tables: readonly NetworkTable[], nodeId: string): Paths | undefined {
   const encrypted = tables.filter(({ network }) => isEncrypted(network))
@@ -106,8 +105,8 @@ export function planPaths(tables: readonly NetworkTable[], nodeId: string): Path
 }
 
 /**
- * Returns the UDP port for the WireGuard link of a new generation of keys. Successive generations
- * normally use the ports `first` and `first` + 1 in turn. If a port is in use, another one is
+ * Chooses the UDP port for the new WireGuard link in a key rotation. Successive links normally
+ * alternate between the ports `first` and `first` + 1. If that port is in use, another one is
  * chosen. Returns undefined if no port is free.
  */
 export function choosePathPort(
@@ -121,8 +120,8 @@ export function choosePathPort(
 }
 
 /**
- * Returns commands that give this node its address in the namespace for encrypted paths. They
- * create the namespace if it is missing.
+ * Returns commands that create the namespace for the WireGuard links if it is missing, and give
+ * this node its address there.
  */
 export function formatPathsNamespace(hash: string, { address }: Paths): readonly NetworkCommand[] {
   const namespace = pathsName(hash)
@@ -141,9 +140,9 @@ export function formatPathsRemoval(hash: string): readonly NetworkCommand[] {
 
 /**
  * Returns commands that configure a new WireGuard link and move it to the namespace for encrypted
- * paths. The link's UDP socket stays in the host's namespace, because the link was created there.
- * The last command writes the generation of the keys to the link's alias (its description). A link
- * without an alias is therefore incomplete.
+ * traffic. The link's UDP socket stays in the host's namespace, where the link was created. The
+ * last command writes the key generation to the link's alias (`ip link … alias`), so a link without
+ * an alias is incomplete.
  */
 export function formatPathLink(
   hash: string,
@@ -153,9 +152,8 @@ export function formatPathLink(
   const namespace = pathsName(hash)
   const link = pathLinkName(hash, generation)
   return [
-    // If WireGuard runs as a program in user space, this program must find the new network link
-    // before the link is moved to another namespace. It has found the link when this command
-    // succeeds.
+    // A user-space implementation of WireGuard must find the new link before the link moves to
+    // another namespace. Once this `wg set` command succeeds, it has found the link.
     runWireGuard('', ['set', link, 'listen-port', String(port), 'private-key', STDIN], privateKey),
     run(['ip', 'link', 'set', link, 'netns', namespace]),
     run(['ip', '-n', namespace, 'link', 'set', link, 'addrgenmode', 'none']),
@@ -176,9 +174,9 @@ export function formatPathLinkRemoval(hash: string, name: string): readonly Netw
 }
 
 /**
- * Returns commands that add the other nodes to each WireGuard link. Keys are replaced from time to
- * time, and each link uses only the nodes' keys from the same replacement (generation) as its own
- * key. The commands also set one route to each node.
+ * Returns commands that update the peers of each WireGuard link and set one route to each other
+ * node. A link gets only those peer keys that come from the same key rotation (generation) as its
+ * own key.
  */
 export function formatPathChanges(
   hash: string,
@@ -208,7 +206,10 @@ export function listIdleLinks(
   return found.links.filter((link) => link.generation < generation && !used.has(link.name))
 }
 
-/** Whether the route to at least one node still uses older keys although newer ones exist. */
+/**
+ * Whether a key rotation is still in progress, because the route to at least one node uses the old
+ * WireGuard link.
+ */
 export function isMoving(found: FoundPaths, { nodes, generation }: Paths): boolean {
   const last = found.links.find((link) => link.generation === generation)
   if (last === undefined || found.links.length === 1) return false
@@ -216,9 +217,9 @@ export function isMoving(found: FoundPaths, { nodes, generation }: Paths): boole
 }
 
 /**
- * Chooses a WireGuard link for the route to each node: the newest link over which both nodes have
- * exchanged packets. If there is none, the newest link for which the other node's key is known is
- * chosen. WireGuard delays packets on such a link until the nodes have agreed on a session key.
+ * Chooses the WireGuard link for the route to each node. It prefers the newest link over which the
+ * two nodes have exchanged packets. The fallback is the newest link for which the peer's key is
+ * known. WireGuard queues packets on that link until the handshake completes.
  */
 function planRoutes(
   { links }: FoundPaths,
@@ -284,9 +285,9 @@ PersistentKeepalive = ${KEEPALIVE_S}
 const STDIN = '/dev/stdin'
 
 /**
- * Returns the command that runs the tool `wg` with this input. `wg` opens the file /dev/stdin by
- * its name. This works if the input is a pipe, as in a shell. It does not work with a socket, which
- * the keeper (a helper process) would use otherwise.
+ * Returns a command that runs `wg` with `input` piped to it. A real pipe is needed because `wg`
+ * opens /dev/stdin by path. That fails if stdin is a socket, which is what child processes get by
+ * default.
  */
 function runWireGuard(namespace: string, args: readonly string[], input: string): RunCommand {
   return run([...inNamespace(namespace), 'sh', '-c', 'cat | wg "$@"', 'wg', ...args], input)

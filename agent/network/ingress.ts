@@ -1,14 +1,13 @@
 /**
  * Ingress: forwards connections from a published port of any node to the service's tasks. The host
- * forwards them to a sandbox, a network namespace that is connected to the ingress network like a
- * task. The sandbox forwards them to a task that accepts connections. The sandbox is separate from
- * the host because the ingress network may have the same subnet as a network of the site. In the
- * host's namespace, the ingress network would then hide the site's network.
+ * forwards them to a sandbox, a network namespace that is attached to the ingress network like a
+ * task. The sandbox forwards them to a task that accepts connections. A separate namespace is
+ * needed because the ingress subnet may overlap with a LAN of the host, and would shadow that LAN
+ * in the host's own routing table.
  *
- * The sandbox replaces the client's address with its own, so that replies return through it. Packet
- * marks route replies to clients whose address is in the subnet of the ingress network. Ports for
- * which tasks must see the client's address bypass the sandbox, and the host forwards them only to
- * its own tasks.
+ * The sandbox applies source NAT, so that replies return through it. Packet marks route the replies
+ * to clients whose address lies inside the ingress subnet. If tasks must see the client's address,
+ * the port bypasses the sandbox, and the host forwards it only to local tasks.
  */
 import { findAddress, findSubnet, isInSubnet } from '../../lib/cidr.ts'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
@@ -20,7 +19,10 @@ import { NAMESPACE_TABLE } from './names.ts'
 import { formatSet, type NftTable, newNftTable } from './nft-table.ts'
 import type { PublishedPort } from './published.ts'
 
-/** Used in place of a task id for the ingress sandbox. No task has this id. */
+/**
+ * A pseudo task id for the ingress sandbox, the network namespace that forwards published ports. No
+ * real task has this id.
+ */
 export const SANDBOX = 'ingress'
 
 /**
@@ -64,10 +66,10 @@ export function planIngress(tables: readonly NetworkTable[], nodeId: string): In
 }
 
 /**
- * Returns the ports that this host must open because services publish them on every node. The keys
- * of the result are the ids under which the keeper, a helper process, reserves the ports.
- * `addresses` contains the addresses at which the host reaches its tasks and the ingress sandbox,
- * the network namespace that forwards connections to tasks on all nodes.
+ * Returns the ingress ports (ports published on every node) that this host must open. Each is keyed
+ * by the id under which the keeper, a helper process, reserves the port. `addresses` contains the
+ * addresses at which the host reaches its local tasks and its ingress sandbox, the namespace that
+ * forwards connections to tasks on all nodes.
  */
 export function planIngressPorts(
   tables: readonly NetworkTable[],
@@ -75,8 +77,8 @@ export function planIngressPorts(
 ): ReadonlyMap<string, Omit<PublishedPort, 'openOn'>> {
   const table = tables.find(({ network }) => network.spec?.ingress === true)
   const ports = table === undefined ? [] : listPorts(table)
-  // Connections to published ports are accepted in the node's ingress sandbox, a network namespace.
-  // The sandbox exists only if the node has an address on the ingress network.
+  // Skip ports that need the ingress sandbox (the namespace that forwards connections to tasks)
+  // while it does not exist. It exists only once the node has an address on the ingress network.
   const taken = ports.filter(({ config }) => config.preserveSource || addresses.has(SANDBOX))
   return new Map(
     taken.map(({ config, serving }) => {

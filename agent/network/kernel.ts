@@ -24,8 +24,8 @@ export interface Kernel {
   readTaskTables(taskIds: readonly string[]): Promise<ReadonlyMap<string, string>>
   /**
    * Reserves an address for the tasks' gateway by adding it to the loopback interface. Returns
-   * false if the address is already in use, for example because another tsswarm host on this
-   * machine has chosen it at the same moment.
+   * false if the address is already in use, for example because another tsswarm daemon on this
+   * machine has just claimed it.
    */
   claimGateway(address: string): Promise<boolean>
   /**
@@ -48,8 +48,8 @@ export type KernelView = FirewallView & {
    */
   readonly links: readonly Omit<TaskLink, 'networks'>[]
   /**
-   * The tasks' network links to networks of the swarm and of the site (macvlan), by task id. A link
-   * is left out if its configuration was interrupted.
+   * The tasks' links to overlay and macvlan networks, by task id. A link is left out if its
+   * configuration was interrupted.
    */
   readonly segmentLinks: ReadonlyMap<string, readonly SegmentLink[]>
   /**
@@ -66,8 +66,8 @@ export type KernelView = FirewallView & {
   /** The names of the host's bridges. `linkNames` contains them too. */
   readonly bridgeNames: readonly string[]
   /**
-   * Changes that remove the incomplete namespaces and network links of this host. They are
-   * incomplete because their creation was interrupted.
+   * Cleanup changes that remove half-created namespaces and network links, whose creation was
+   * interrupted.
    */
   readonly remains: readonly NetworkChange[]
   readonly segments: readonly Segment[]

@@ -1,10 +1,9 @@
 /**
- * Creates the macvlan links of tasks with the command `ip`. They connect tasks directly to the
- * local network of the host. Each macvlan link is based on a parent link in the host's namespace,
- * but is created directly in the task's namespace. The host cannot see it there. The description of
- * the macvlan link is therefore stored in the alias of another link, which connects the task to the
- * host (`commands.ts`). VLAN links for tasks are created in an interface group of their own, so
- * that they can be recognised and removed safely.
+ * Creates the `ip` commands for macvlan links, which connect tasks directly to the host's LAN. A
+ * macvlan link has a parent link on the host, but is created inside the task's namespace, where the
+ * host cannot see it. Its settings are therefore recorded in the alias of the task's link to the
+ * host (`commands.ts`). VLAN parent links that tsswarm creates are put in a dedicated interface
+ * group, so that they can be recognised and removed safely.
  */
 import { defined } from '../../lib/assert.ts'
 import { sha256 } from '../../lib/crypto.ts'
@@ -23,8 +22,8 @@ export const MARK_LENGTH_MAX = 255
  */
 export function vlanGroup(hash: string, name: string): number {
   const digest = sha256(new TextEncoder().encode(`${hash} ${name}`))
-  // The number of the interface group must not be 0, which is the kernel's default group, so 1 is
-  // added. One bit of the digest is left out, because some programs read the number as signed.
+  // Derive the interface group id from 31 bits of the digest, because some programs read the id as
+  // a signed number. Add 1, because 0 is the kernel's default group.
   return (new DataView(digest.buffer, digest.byteOffset).getUint32(0) >>> 1) + 1
 }
 
@@ -58,8 +57,8 @@ export function removeVlan(group: number): NetworkCommand {
 }
 
 /**
- * Returns a text that describes this macvlan link of a task. It is stored in the alias of another
- * network link, the task's link to the host.
+ * Serialises the settings of a task's macvlan link. The text is stored in the alias of the task's
+ * link to the host, where the daemon can read it back.
  */
 export function formatLanMark({ networkId, place, addresses, lan }: LanLink): string {
   return [networkId, place, addresses[0], lan.parent, lan.mode, lan.gateway].join(':')
@@ -78,9 +77,9 @@ export function findLanMark(text: string): LanLink | undefined {
 }
 
 /**
- * Returns commands that create the VLAN link. They may fail, because the link may already exist. If
- * the link is really missing, the next command reports an error, because it creates the task's link
- * on top of the VLAN link.
+ * Returns commands that create a VLAN link. Their failure is ignored, because the link may already
+ * exist. If it is really missing, creating the task's macvlan link on top of it fails next and
+ * reports the error.
  */
 function addVlan(parent: string, group: number): readonly NetworkCommand[] {
   const vlan = findVlan(parent)

@@ -1,6 +1,7 @@
 /**
- * Tests macvlan networks, which connect tasks directly to the physical network of the site. The
- * tests check the addresses of the tasks, and the string that describes a task's network link.
+ * Tests macvlan networks, which connect tasks directly to the host's LAN. The tests cover the
+ * allocation of addresses to tasks, and the text format in which a macvlan link's settings are
+ * stored.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'

@@ -37,7 +37,7 @@ export type NameAnswer =
    */
   | { readonly kind: 'refused' }
 
-/** The content of a NameTable, with indexes for fast queries. */
+/** The DNS names of tasks and services (a `NameTable`), indexed for fast lookups. */
 export type Names = {
   /** The tasks that can send DNS queries, by the address of their network link to the host. */
   readonly askers: ReadonlyMap<string, Asker>
@@ -49,8 +49,8 @@ type NamedNetwork = {
   readonly name: string
   readonly subnets: readonly Subnet[]
   /**
-   * The addresses for each name in lower case. A service in a stack has two entries: one for its
-   * name alone, and one for its name within the stack (see `inStack`).
+   * Maps each lower-case DNS name to its addresses. A service in a stack has two entries: one under
+   * its plain name, and one qualified by the stack (see `inStack`).
    */
   readonly addresses: ReadonlyMap<string, readonly AddressRecord[]>
   readonly services: ReadonlyMap<string, readonly ServiceNames[]>
@@ -67,8 +67,8 @@ type NamedNetwork = {
 type Found = { readonly network: NamedNetwork; readonly name: string }
 
 /**
- * The number of addresses at the beginning of a DNS answer that are put in random order. A UDP
- * reply has no space for more addresses.
+ * Only this many addresses at the start of a DNS answer are shuffled, because no more fit into a
+ * UDP reply.
  */
 const DRAWN_MAX = 80
 /**
@@ -125,10 +125,9 @@ function answerHost(
 }
 
 /**
- * Resolves `tasks.web` to the tasks of the service `web` that accept connections. The reply
- * includes all started tasks if the name is `started.web`, or if a task of `web` itself sends the
- * query. The members of a database cluster, for example, must find each other before they are
- * healthy.
+ * Resolves `tasks.web` to those tasks of the service `web` that accept connections. If the name is
+ * `started.web`, or if the query comes from a task of `web` itself, the reply includes all started
+ * tasks. This lets the members of a database cluster find each other before they are healthy.
  */
 function answerTasks(
   networks: readonly NamedNetwork[],
@@ -150,8 +149,8 @@ function answerTasks(
 }
 
 /**
- * Resolves `_http._tcp.web` to the tasks of the service `web`. The reply contains the number of the
- * port that is named "http".
+ * Answers an SRV query such as `_http._tcp.web` with the tasks of the service `web` and the number
+ * of its port named "http".
  */
 function answerService(
   networks: readonly NamedNetwork[],
@@ -215,16 +214,16 @@ function findOwnFirst(
 }
 
 /**
- * Returns the key for a service's name within a stack. The two names are separated by a line break,
- * which cannot occur in a name.
+ * Returns the lookup key for a service name that is qualified by its stack. A line break separates
+ * the stack from the name, because neither can contain one.
  */
 function inStack(stack: string, name: string): string {
   return `${stack.toLowerCase()}\n${name}`
 }
 
 /**
- * Finds the first network on which this name exists. If `web.front` exists on no network, the name
- * `web` is searched on the network "front".
+ * Finds the first network on which a DNS name exists. As a fallback, a name such as `web.front` is
+ * looked up as `web` on the network "front".
  */
 function findIn(
   networks: readonly NamedNetwork[],
@@ -313,8 +312,8 @@ function addressKey({ bits, value }: Address): string {
 }
 
 /**
- * Shuffles the first entries of a list, because many clients use only these. The order of the other
- * entries stays the same.
+ * Shuffles only the first entries of a list of DNS records, because many clients use only those.
+ * The rest keep their order.
  */
 function shuffle<T>(list: readonly T[], random: Random): readonly T[] {
   const mixed = [...list]

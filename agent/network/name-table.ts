@@ -1,8 +1,8 @@
 /**
  * NameTable: the data that the keeper, a helper process, needs to answer DNS queries of this node's
- * tasks. It contains no functions, because it is sent to the keeper and written to a file. It is
- * created from the tables of the node's networks and from its tasks. `name-answer.ts` resolves the
- * names.
+ * tasks. It is plain data, because it is sent to the keeper and written to a file. It is built from
+ * the node's tasks and from the managers' list of tasks and services on each network.
+ * `name-answer.ts` resolves the names.
  */
 import type { NetworkService } from '../../proto/gen/dispatcher.ts'
 import type { PortProtocol } from '../../proto/gen/types.ts'
@@ -101,8 +101,8 @@ export type NamedTask = Pick<Asker, 'links'> & {
 const SHORT_ID_LENGTH = 12
 
 /**
- * Returns the data for DNS queries of these tasks. `tables` contains the tables of all networks of
- * this node.
+ * Builds the table of DNS names that these tasks can resolve. `tables` lists the tasks and services
+ * on each network of this node.
  */
 export function planNames(tables: readonly NetworkTable[], tasks: readonly NamedTask[]): NameTable {
   const specs = new Map(tables.map(({ network }) => [network.id, network.spec]))
@@ -154,9 +154,9 @@ function nameNetwork(
 }
 
 /**
- * Returns the ports of each service, by service id. A service accepts connections to its published
- * ports on all of its networks, but only the table of the ingress network contains ports that are
- * published on every node. So the ports from all tables are combined.
+ * Returns the ports of each service by service id, merged from the tables of all networks. The
+ * merge is needed because ingress ports are listed only in the ingress network's table, although a
+ * service accepts connections to them on all of its networks.
  */
 function collectPorts(tables: readonly NetworkTable[]): ReadonlyMap<string, readonly NamedPort[]> {
   const found = new Map<string, readonly NamedPort[]>()

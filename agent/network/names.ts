@@ -1,8 +1,8 @@
 /**
- * Names of tsswarm's objects in the kernel, such as network links and namespaces. Each name
- * contains a hash that identifies the tsswarm host. Several tsswarm hosts on one machine may share
- * a network namespace, and they always share the directory of named namespaces. The hash also shows
- * which host created an object that was left behind.
+ * Generates the names of tsswarm's kernel objects, such as network links and namespaces. Each name
+ * contains a hash that identifies the tsswarm daemon. This avoids collisions between several
+ * daemons on one machine, which always share /run/netns and may share a network namespace. The hash
+ * also shows which daemon created a leftover object.
  */
 import { assert } from '../../lib/assert.ts'
 
@@ -28,8 +28,8 @@ export function namespaceName(hash: string, taskId: string): string {
 }
 
 /**
- * Returns the id of the task to which this namespace belongs. Returns undefined if it is not the
- * namespace of a task, or if it belongs to another tsswarm host.
+ * Extracts the task id from the name of a network namespace. Returns undefined if it is not the
+ * namespace of a task, or if another tsswarm daemon on this machine owns it.
  */
 export function findTaskOfNamespace(hash: string, name: string): string | undefined {
   return findRest(namespaceName(hash, ''), name)
@@ -44,8 +44,8 @@ export function segmentName(hash: string, networkId: string): string {
 }
 
 /**
- * Returns the id of the network to which this namespace belongs. Returns undefined if it is not the
- * namespace of a network, or if it belongs to another tsswarm host.
+ * Extracts the network id from the name of a network namespace. Returns undefined if it is not the
+ * namespace of a network, or if another tsswarm daemon on this machine owns it.
  */
 export function findNetworkOfNamespace(hash: string, name: string): string | undefined {
   return findRest(segmentName(hash, ''), name)
@@ -61,9 +61,9 @@ export function pathsName(hash: string): string {
 }
 
 /**
- * Returns the name of the WireGuard link for a generation of keys. Successive generations alternate
- * between two names. The name cannot equal that of a task's link, because those names contain a
- * hyphen.
+ * Returns the name of the WireGuard link for a key generation. Each key rotation starts a new
+ * generation, and the links alternate between two names. These names never collide with those of
+ * task links, which contain a hyphen.
  */
 export function pathLinkName(hash: string, generation: number): string {
   return `${linkPrefix(hash)}w${generation % 2}`

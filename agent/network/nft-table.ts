@@ -1,8 +1,8 @@
 /**
- * An nftables table as text for `nft -f`. A table is always replaced as a whole in one transaction.
- * Existing connections are not interrupted, because the kernel's connection tracking remembers
- * their translation. The table's comment is a digest of its content. It shows whether the rules are
- * outdated or were deleted by another program.
+ * Represents an nftables table as text for `nft -f`. A table is always replaced as a whole in one
+ * transaction. Existing connections survive this, because conntrack remembers their NAT mappings.
+ * The table's `comment` attribute holds a digest of its rules, which reveals whether the rules are
+ * outdated or another program has deleted them.
  */
 import { sha256 } from '../../lib/crypto.ts'
 

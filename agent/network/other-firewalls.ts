@@ -1,9 +1,10 @@
 /**
  * Lets packets of tasks pass the firewalls of Docker, ufw and firewalld, which drop unknown
- * forwarded packets. Rules in the swarm's own table cannot help, because a packet must pass every
- * table. So accept rules are inserted into chains of Docker and ufw, and firewalld gets the tasks'
- * links as interfaces of its zone `trusted`. A reload of Docker or ufw removes the rules, and the
- * next check of the kernel restores them. firewalld keeps the links in its configuration.
+ * forwarded packets. An accept rule in tsswarm's own nftables table is not enough, because a packet
+ * must pass every table. So accept rules are inserted into the chains of Docker and ufw, and the
+ * tasks' interfaces are added to firewalld's `trusted` zone. Reloading Docker or ufw removes these
+ * rules, but the daemon's next check of the kernel restores them. firewalld stores the change
+ * permanently.
  */
 import { type NetworkCommand, tryRun } from './command.ts'
 
@@ -74,9 +75,8 @@ export function formatFirewallRules(
 ): readonly NetworkCommand[] {
   if (firewall === 'firewalld') {
     const change = `--${isWanted ? 'add' : 'remove'}-interface=${linkPrefix}+`
-    // The first command changes the current configuration of firewalld, and the second one the
-    // saved configuration. Both commands fail if firewalld has been stopped but has left its table
-    // in the kernel.
+    // Update both the runtime and the permanent configuration of firewalld. Both commands fail if
+    // firewalld was stopped but left its nftables table in the kernel.
     return [[], ['--permanent']].map((scope) =>
       tryRun(['firewall-cmd', ...scope, '--zone=trusted', change]),
     )

@@ -1,10 +1,10 @@
 /**
- * Plans the network objects that a host's kernel should have, so that tasks reach each other and
- * the outside, and clients reach published ports. Each task has a direct, routed network link to
- * the host, without a bridge. For each of its networks, it also has a link into a namespace with a
- * bridge (the segment). nftables tables contain the rules. The same tasks, ports and network tables
- * always give the same plan. `diff.ts` computes the changes between two plans, and `commands.ts`
- * and `segment-commands.ts` convert them into commands.
+ * Computes the desired network state of a host's kernel, so that tasks reach each other and the
+ * outside, and clients reach published ports. Each task has a routed point-to-point link to the
+ * host. For each of its networks, it also has a link to a bridge in that network's own namespace (a
+ * "segment"). The plan includes the nftables tables. The same input always gives the same plan.
+ * `diff.ts` computes the changes between two plans, and `commands.ts` and `segment-commands.ts`
+ * convert them into commands.
  */
 import type { LinkOptions } from '../../proto/link-options.ts'
 import type { ClosedLinks } from './closed-links.ts'
@@ -22,8 +22,8 @@ import { newTaskTable } from './task-table.ts'
 export type NetworkPlan = {
   readonly hash: string
   /**
-   * The /20 subnet from which this host's tasks get the addresses of their network links to the
-   * host.
+   * The /20 subnet that provides the addresses for the point-to-point links between this host and
+   * its tasks.
    */
   readonly pool: string
   /** The gateway of the tasks: an address on the host's loopback interface. */
@@ -40,8 +40,8 @@ export type NetworkPlan = {
   readonly closedLinks: ClosedLinks
   readonly segments: readonly Segment[]
   /**
-   * The virtual IPs of services by network id. A network is missing here until the managers have
-   * sent its table.
+   * The virtual IPs of services, by network id. A network has no entry until the managers have sent
+   * its list of services and tasks.
    */
   readonly virtualIps: ReadonlyMap<string, readonly VirtualIp[]>
   /**
@@ -82,8 +82,8 @@ export type TaskLink = {
    */
   readonly isOnBridge?: boolean
   /**
-   * The task's network links to networks, starting with eth0. The link to the host comes after
-   * them.
+   * The task's interfaces on its networks, starting with eth0. The task's link to the host is
+   * numbered after them.
    */
   readonly networks: readonly SegmentLink[]
 }
@@ -97,7 +97,7 @@ export type SegmentLink = {
    * first.
    */
   readonly addresses: readonly string[]
-  /** The user's settings for this network link, from the service. Absent if there are none. */
+  /** The options that the service's spec sets for this network link. Absent if there are none. */
   readonly options?: LinkOptions
   /**
    * The settings of a macvlan link, which is based directly on one of the host's network links.
@@ -120,8 +120,8 @@ export type NetworkInput = Omit<
 }
 
 /**
- * Returns the plan for the host's network. All its lists are sorted, so that two plans can be
- * compared. Unchanged tables of networks are copied from the last plan.
+ * Computes the desired state of the host's network. All lists in the plan are sorted, so that two
+ * plans can be compared. The nftables tables of unchanged networks are reused from the `last` plan.
  */
 export function planNetwork(input: NetworkInput, last?: NetworkPlan): NetworkPlan {
   const { dnsPort, vxlanPort, ...rest } = input
@@ -154,8 +154,8 @@ function planTaskTables(
 }
 
 /**
- * Returns the nftables tables for the networks' namespaces. Unchanged tables are taken from the
- * last plan, because networks may have thousands of virtual IPs.
+ * Returns the nftables tables for the networks' namespaces. Unchanged tables are reused from the
+ * last plan, because rebuilding a table with thousands of virtual IPs is slow.
  */
 function planSegmentTables(
   { segments, virtualIps }: NetworkInput,

@@ -25,7 +25,7 @@ export const POOL_SIZE: number = 2 ** (32 - POOL_PREFIX_LENGTH)
 const GATEWAY_INDEX = 1
 
 /**
- * Private subnets in which a free address pool is searched, in this order. Both ends of
+ * The private ranges that are searched for a free address pool, in this order. Both ends of
  * 172.16.0.0/12 are left out: Docker uses the start for its own networks, and a cloud provider uses
  * the end.
  */
@@ -76,9 +76,9 @@ export function gatewayOf(pool: string): string {
 }
 
 /**
- * Returns the next free address after `last`, or undefined if all are in use. After the last
- * address of the pool, the search continues with the first one. The address of a removed task is
- * therefore not reused soon.
+ * Returns the next free address after `last`, wrapping around at the end of the pool, or undefined
+ * if all are in use. Allocating in rotation keeps the address of a removed task from being reused
+ * soon.
  */
 export function findFreeAddress(
   pool: string,

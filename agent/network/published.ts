@@ -1,10 +1,12 @@
 /**
- * Published ports in the host's nftables table. The host forwards the connections of each port to
- * its own tasks or to the ingress sandbox, and keeps the client's address. Ports that are open on
- * all addresses and have a single backend share one nftables map, which needs a single lookup. Each
- * other port has a rule of its own. The kernel cannot forward every connection. The keeper, a
- * helper process, forwards the others, but then tasks do not see the client's address. If a port's
- * tasks need that address, these connections are refused instead.
+ * Generates the rules for published ports in the host's nftables table. The rules forward each port
+ * by destination NAT to local tasks or to the ingress sandbox, the namespace that forwards to tasks
+ * on any node. Ports that are open on all addresses and have one backend share an nftables map, so
+ * they need a single lookup. Every other port has its own rule.
+ *
+ * The kernel cannot forward connections to loopback or IPv6 addresses. The keeper, a helper
+ * process, proxies those, which hides the client's address. If a port must preserve that address,
+ * these connections are refused instead.
  */
 import { findAddress, isSameAddress } from '../../lib/cidr.ts'
 import { formatSet } from './nft-table.ts'
@@ -39,10 +41,10 @@ export type PublishedPort = {
 }
 
 /**
- * Returns the host's addresses on which the port should be open, or undefined for all addresses.
- * For SCTP, and for ports that keep the client's address, the kernel must forward the connections.
- * Such a port is not opened on addresses for which the kernel cannot do this. `linkAddresses`
- * contains the host's addresses by the name of the network link.
+ * Returns the host addresses on which a published port should be open, or undefined for all
+ * addresses. SCTP ports and ports that preserve the client's address cannot be proxied, so they are
+ * opened only on addresses from which the kernel can forward connections. `linkAddresses` contains
+ * the host's addresses by interface name.
  */
 export function findOpenOn(
   port: Omit<PublishedPort, 'openOn'>,
@@ -97,9 +99,9 @@ export function formatLeads(ports: readonly PublishedPort[]): readonly string[] 
 }
 
 /**
- * Returns rules that refuse connections to published ports if no earlier rule has forwarded them.
- * Connections from the host itself are let through if a task accepts them, because the keeper (a
- * helper process) can still forward them.
+ * Returns rules that reject connections to published ports that no earlier rule has forwarded.
+ * Connections from the host itself are let through if the port has a backend, because the keeper (a
+ * helper process) can still proxy them.
  */
 export function formatRefusals(ports: readonly PublishedPort[]): readonly string[] {
   return ports
@@ -122,8 +124,8 @@ function matchPort({ protocol, publishedPort, openOn }: PublishedPort): readonly
 }
 
 /**
- * Whether the address is a loopback or IPv6 address. The kernel's rules cannot forward connections
- * to such an address, so the keeper (a helper process) forwards them.
+ * Whether the address is a loopback or IPv6 address. nftables cannot forward connections that
+ * arrive on such an address to tasks, so the keeper (a helper process) proxies them.
  */
 function isPassedOn(address: string): boolean {
   return address.includes(':') || address.startsWith('127.')

@@ -131,7 +131,8 @@ test('1,000 nodes that probe the same node stay within the limits of its kernel'
     counts.push(asking.length)
   }
 
-  // Linux answers 50 probes at once, and 1,000 a second.
+  // Probes must stay below the ICMP rate limits of Linux: bursts of 50 replies, and 1,000 replies
+  // per second.
   expect(Math.max(...counts)).toBeLessThan(50)
   expect(counts.reduce((sum, count) => sum + count) / 4).toBeLessThan(800)
 })

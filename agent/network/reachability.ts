@@ -1,24 +1,24 @@
 /**
- * Detects other nodes that no longer answer in the network between tasks. Managers declare a silent
- * node down only after some seconds, and until then a share of new connections would go to its
- * tasks. This node therefore sends probes to the nodes whose tasks it uses, and sends no new
- * connections to nodes that stop answering. A node that has never answered is used normally,
- * because a firewall may drop the probes. This file schedules the probes, and
- * `node/keeper/peer-probe.ts` sends them.
+ * Detects other nodes that have become unreachable on the overlay network. The managers take
+ * several seconds to declare a silent node down, and meanwhile some new connections would still go
+ * to its tasks. So this node probes the nodes whose tasks it uses, and sends no new connections to
+ * those that stop answering. A node that has never answered is assumed to be reachable, because a
+ * firewall may drop the probes. This file schedules the probes, and `node/keeper/peer-probe.ts`
+ * sends them.
  */
 import type { Random } from '../../lib/random.ts'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
 import type { NetworkTable } from '../../proto/network-table.ts'
 
 /**
- * The interval between two probes of the same node, in milliseconds. Kernels limit their answers to
- * one probe a second on average, with bursts of up to six.
+ * The interval between two probes of the same node, in milliseconds. It matches the kernel's ICMP
+ * rate limit: one reply per second on average, with bursts of up to six.
  */
 const PERIOD_MS = 1_000
 /**
- * In a large swarm, the interval between two probes of a node is this time multiplied by the number
- * of nodes. So a host sends and receives at most 770 probes a second. Linux answers at most 1,000 a
- * second (`icmp_msgs_per_sec`). With 1,000 nodes, a silent node is still noticed within 1.8 s.
+ * In a large swarm, the probe interval is this value times the number of nodes. This caps a host at
+ * 770 probes per second, below Linux's limit of 1,000 ICMP replies per second
+ * (`icmp_msgs_per_sec`). With 1,000 nodes, a silent node is still noticed within 1.8 s.
  */
 const PERIOD_PER_NODE_MS = 1.3
 /** How long to wait for an answer before a probe is repeated, in milliseconds. */
@@ -35,7 +35,7 @@ export type Peers = {
 
 type Peer = {
   hasAnswered: boolean
-  /** How many probes in a row this node has not answered. */
+  /** How many consecutive probes the peer has failed to answer. */
   misses: number
   /** When the first probe of the current series of unanswered probes was sent. */
   askedMs: number
@@ -76,8 +76,8 @@ export class Reachability {
       }
     for (const address of addresses) {
       if (this.#peers.has(address)) continue
-      // All nodes learn of a new peer at the same time, but its kernel answers only 50 probes at
-      // once. So each node starts at a random time.
+      // Delay the first probe of a new peer by a random time. All nodes learn about the peer at
+      // once, and its kernel answers a burst of at most 50 probes.
       const dueMs = nowMs + this.#random.integer(Math.floor(roundMs) + 1)
       this.#peers.set(address, {
         ...{ hasAnswered: false, misses: 0, askedMs: nowMs, roundTripMs: Infinity, dueMs },
@@ -115,8 +115,8 @@ export class Reachability {
   }
 
   /**
-   * Updates the set of unreachable nodes. It is a new object only if its content has changed, so
-   * that callers can notice a change by comparing the objects.
+   * Adds a node to the set of unreachable nodes, or removes it. The set is replaced with a new
+   * object only if its content changes, so callers can detect changes by object identity.
    */
   #mark(address: string, isUnreachable: boolean): void {
     if (this.#unreachable.has(address) === isUnreachable) return
@@ -143,9 +143,9 @@ export function listPeers(tables: readonly NetworkTable[], nodeId: string): Peer
 }
 
 /**
- * Returns the network tables with all tasks on unreachable nodes marked as not accepting
- * connections. If all tasks of a service are on such nodes, these tasks are not marked. In this
- * case, it is more likely that the probes have failed than that all these nodes are unreachable.
+ * Returns copies of the network tables in which tasks on unreachable nodes are taken out of load
+ * balancing. A service is left unchanged if this would take out all of its tasks, because failing
+ * probes are more likely than that many unreachable nodes.
  */
 export function skipUnreachable(
   tables: readonly NetworkTable[],

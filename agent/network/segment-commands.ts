@@ -1,15 +1,13 @@
 /**
- * Converts changes of segments into commands of `ip` and `bridge`. A segment is the namespace of
- * one network on this host, with a bridge `br0` and a VXLAN tunnel `vx0`. Packets to a single
- * address are taken off the bridge and routed, so that they pass the segment's nftables table in
- * both directions (`segment-table.ts`). Broadcasts and multicasts stay on the bridge and reach only
- * local tasks.
+ * Converts changes of segments into `ip` and `bridge` commands. A segment is the namespace of one
+ * network on this host, with a bridge `br0` and a VXLAN device `vx0`. Unicast packets are routed
+ * instead of bridged, so that they pass the segment's nftables table in both directions
+ * (`segment-table.ts`). Broadcasts and multicasts stay on the bridge and reach only local tasks.
  *
- * With the options `nolearning proxy`, the tunnel answers neighbour requests itself. Its packets
- * are sent from the host's own namespace. On an encrypted network, they are sent from the namespace
- * with the WireGuard links instead, so that unencrypted packets cannot enter the network. MACs and
- * addresses come from the managers and are never learned from packets, so no task can receive the
- * packets of another one.
+ * The VXLAN device answers ARP and neighbour requests itself (`nolearning proxy`). MACs and
+ * addresses come only from the managers, so no task can hijack the traffic of another. VXLAN
+ * packets leave from the host's namespace. On an encrypted network they leave from the WireGuard
+ * namespace instead, so that unencrypted packets cannot enter the network.
  */
 import { defined } from '../../lib/assert.ts'
 import { macOf } from '../../lib/mac.ts'
@@ -30,8 +28,8 @@ import type { Tunnel } from './segment.ts'
 import { BRIDGE, SEGMENT_MAC, setUpSegment, TUNNEL } from './segment-setup.ts'
 
 /**
- * A neighbour entry contains the MAC for an IP address. These two devices need such entries: the
- * tunnel answers neighbour requests with them, and the bridge uses them to send packets.
+ * The two devices that need neighbour (ARP) entries: the VXLAN device uses them to answer ARP
+ * requests, and the bridge uses them to send packets.
  */
 export const NEIGHBOUR_LINKS: readonly string[] = [TUNNEL, BRIDGE]
 
@@ -62,8 +60,8 @@ export function formatSegmentChange(change: SegmentChange): readonly NetworkComm
     case 'set-up-segment':
       return setUpSegment(namespace, change.subnets)
     case 'remove-segment':
-      // The kernel removes a namespace only some time after the command. The tunnel is deleted
-      // first, because its VXLAN id would otherwise stay in use until then.
+      // Delete the VXLAN device before its namespace. The kernel destroys namespaces
+      // asynchronously, so the VXLAN id would otherwise stay in use for a while.
       return [
         tryRun(['ip', '-n', namespace, 'link', 'delete', TUNNEL]),
         tryRun(['ip', 'netns', 'delete', namespace]),
@@ -146,7 +144,8 @@ function setEndpoints(change: EndpointsChange): readonly NetworkCommand[] {
 
 /**
  * Step 1 of connecting tasks to a network: creates the network links. Both ends of a link are
- * created directly in their namespaces. On the host, the service udev would change them.
+ * created directly in their target namespaces, because udev would modify them in the host's
+ * namespace.
  */
 export function formatSegmentLinks(changes: readonly SegmentLinkChange[]): RunCommand {
   return runLines(
@@ -170,9 +169,8 @@ export function formatSegmentTaskSide(
     const name = nameOf(network)
     return [
       `link set ${name} addrgenmode none`,
-      // Before the kernel uses a new IPv6 address, it normally checks whether another machine has
-      // the same one. `nodad` turns this check off. It is not needed, because the managers never
-      // assign an address twice.
+      // `nodad` turns off IPv6 duplicate address detection, which is not needed because the
+      // managers never assign an address twice.
       ...network.addresses.map(
         (address) => `address add ${address} dev ${name}${address.includes(':') ? ' nodad' : ''}`,
       ),
@@ -244,8 +242,8 @@ function formatTunnelMark({ vni, port, local, isEncrypted }: Tunnel): string {
 }
 
 /**
- * Parses the alias of a network's VXLAN tunnel. The alias is set when the tunnel is completely
- * configured. Returns undefined for other devices.
+ * Parses the alias (`ip link … alias`) that tsswarm sets on a VXLAN device once the device is fully
+ * configured. Returns undefined for any other text.
  */
 export function findTunnelMark(alias: string): Tunnel | undefined {
   const [vni, port, local, state] = alias.split(',')

@@ -1,17 +1,17 @@
 /**
- * Configures a segment, the namespace of one network on this host, before anything is connected to
- * it: kernel parameters, the bridge's firewall rules, its address and its routes. A digest of this
- * configuration is stored on the bridge. A different digest shows that another version of tsswarm
- * has created the segment. The daemon then configures the segment again. This does not disturb
- * connected tasks, because all commands are safe to repeat.
+ * Sets up a segment, the namespace of one network on this host, before tasks are connected to it:
+ * sysctls, the bridge's firewall rules, its address and its routes. A digest of this configuration
+ * is stored on the bridge. If the digest differs, another version of tsswarm created the segment,
+ * and the daemon sets it up again. This does not disturb connected tasks, because all commands are
+ * idempotent.
  */
 import { sha256 } from '../../lib/crypto.ts'
 import type { IpamConfig } from '../../proto/gen/specs.ts'
 import { inNamespace, type NetworkCommand, run, runLines, runSettings } from './command.ts'
 
 /**
- * A subnet of a network, and the address of the network's namespace in it. If `gateway` is empty,
- * the namespace has no address in the subnet.
+ * A subnet of a network. `gateway` is the address that the network's namespace has in this subnet,
+ * or empty if it has none.
  */
 export type SegmentSubnet = Pick<IpamConfig, 'subnet' | 'gateway'>
 
@@ -21,11 +21,15 @@ export const TUNNEL = 'vx0'
 export const SEGMENT_MAC = '02:44:00:00:00:01'
 const VERSION_LENGTH = 16
 
-/** Kernel parameters that turn on routing. Network links that are created later inherit them. */
+/**
+ * Sysctls that turn on IP forwarding in a network's namespace. Links that are created later inherit
+ * them.
+ */
 const ROUTER_ON = ['ipv4/ip_forward', 'ipv6/conf/all/forwarding', 'ipv6/conf/default/forwarding']
 /**
- * Kernel parameters that are turned off. Some of them would make the kernel apply the rules for
- * routed packets to bridged packets too, so that packets could pass these rules twice.
+ * Sysctls that are turned off in a network's namespace: ICMP redirects and `bridge-nf-call-*`. The
+ * latter would apply the firewall rules for routed packets to bridged packets too, so a packet
+ * could pass these rules twice.
  */
 const ROUTER_OFF = [
   ...['ipv4/conf/all/send_redirects', 'ipv4/conf/default/send_redirects'],
@@ -33,11 +37,11 @@ const ROUTER_OFF = [
 ]
 
 /**
- * The firewall rules of the bridge. The network's tunnel answers neighbour and router requests, so
- * such answers from tasks are dropped. Otherwise a task could pretend to be another task or a
- * router, and receive packets of others. Neighbour requests to a single address are turned into
- * broadcasts, so that the tunnel can answer them. Frames with VLAN tags are dropped, because the
- * tag would hide their content from these rules.
+ * The anti-spoofing rules of a network's bridge. Neighbour and router advertisements from tasks are
+ * dropped, so that a task cannot pose as another task or as a router. The VXLAN device answers ARP
+ * and neighbour requests instead. Unicast requests are turned into broadcasts, so that they reach
+ * that device. VLAN-tagged frames are dropped, because the tag would hide their content from these
+ * rules.
  */
 const GUARD = `table bridge tsswarm
 delete table bridge tsswarm
@@ -95,8 +99,8 @@ function formatSetup(
   subnets: readonly SegmentSubnet[],
 ): readonly NetworkCommand[] {
   return [
-    // The command may fail, because some kernels do not have all of these parameters. The existing
-    // ones are set anyway.
+    // Ignore a failure, because some kernels lack some of these sysctls. The command still sets the
+    // ones that exist.
     { ...runSettings(namespace, '1', ROUTER_ON), mayFail: true },
     { ...runSettings(namespace, '0', ROUTER_OFF), mayFail: true },
     run([...inNamespace(namespace), 'nft', '-f', '-'], GUARD),

@@ -1,9 +1,9 @@
 /**
- * The nftables table of a segment, the namespace of one network on this host. It translates each
- * virtual IP of a service to the address of one of the tasks that accept connections, and keeps the
- * client's address. All packets of local tasks on the network pass this table
- * (`segment-commands.ts`). Connections to a virtual IP for which no task accepts connections are
- * refused at once. A task that stops accepting connections keeps its existing ones.
+ * Generates the nftables table that load-balances virtual IPs in a segment, the namespace of one
+ * network on this host. The table translates a service's virtual IP to the address of a task that
+ * accepts connections, and preserves the client's address. All packets of local tasks on the
+ * network pass this table (`segment-commands.ts`). Connections to a virtual IP without backends are
+ * rejected at once. A task that is taken out of load balancing keeps its existing connections.
  */
 import { defined } from '../../lib/assert.ts'
 import { findAddress } from '../../lib/cidr.ts'

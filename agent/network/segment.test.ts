@@ -138,10 +138,12 @@ test('a node behind translation of IPv6 addresses still gets a tunnel for IPv6',
     tunnel: { local: 'fd00:1::9' },
     forwards: new Map([['02:42:0a:00:01:07', '2001:db8::2']]),
   })
-  // A temporary address that the host gets later does not interrupt the network.
+  // When the host gains a temporary IPv6 address, the tunnel keeps its source address, so traffic
+  // is not interrupted.
   const hostAddresses = [HERE, 'fd00:1::77', 'fd00:1::9']
   expect(planSegments({ ...input, known, hostAddresses })[0]).toBe(present)
-  // Without an IPv6 address, the kernel creates a tunnel for IPv4 and refuses entries for IPv6.
+  // If the host has no IPv6 address, the VXLAN tunnel uses IPv4, and the kernel refuses forwarding
+  // entries for IPv6 nodes.
   expect(planOn()).toMatchObject({
     tunnel: { local: '' },
     forwards: new Map([['02:42:0a:00:01:08', '192.0.2.2']]),

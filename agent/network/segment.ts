@@ -26,12 +26,12 @@ export type Segment = {
   readonly mtu: number
   /** The VXLAN tunnel. Undefined if it is missing or incomplete in the kernel. */
   readonly tunnel: Tunnel | undefined
-  /** Maps the MAC of each endpoint on another node to the address of that node. */
+  /** The VXLAN forwarding entries: for the MAC of each remote endpoint, the address of its node. */
   readonly forwards: ReadonlyMap<string, string>
   /**
-   * Maps every address on the network to its MAC. Local tasks are included, because the tunnel
-   * answers neighbour requests for their addresses too. Virtual IPs have the MAC of the network's
-   * bridge. If the kernel's entries for an address are incomplete, the MAC is empty.
+   * The neighbour (ARP) table: the MAC for every address on the network. It includes local tasks,
+   * because the VXLAN device answers ARP requests for them too. Virtual IPs map to the bridge's
+   * MAC. The MAC is empty if the kernel's entries for the address are incomplete.
    */
   readonly neighbours: ReadonlyMap<string, string>
   /**
@@ -40,13 +40,13 @@ export type Segment = {
    */
   readonly setup: string
   /**
-   * The network's subnets, each with the address of the network's namespace in it. Empty if the
-   * data was read from the kernel.
+   * The network's subnets, each with its gateway address. Set only in a plan, and empty in a state
+   * that was read from the kernel.
    */
   readonly subnets: readonly SegmentSubnet[]
   /**
-   * The network's data from the managers and this node's address, from which this configuration was
-   * computed. Absent if the configuration was read from the kernel.
+   * The inputs from which this plan was computed: the managers' table of the network, and this
+   * node's address. Absent in a state that was read from the kernel.
    */
   readonly source?: { readonly table: NetworkTable; readonly nodeAddr: string }
 }
@@ -56,8 +56,8 @@ export type Tunnel = {
   /** The UDP port on which all nodes receive VXLAN packets. */
   readonly port: number
   /**
-   * The source address of the tunnel's packets. It is empty if the host is behind NAT, so that it
-   * does not have the address under which other nodes know it. The kernel then chooses the address.
+   * The source address of the VXLAN packets. Empty if the host is behind NAT and so does not own
+   * its advertised address. The kernel then chooses the source address.
    */
   readonly local: string
   readonly isEncrypted: boolean
@@ -71,9 +71,8 @@ export type SegmentsInput = {
    */
   readonly links: readonly TaskLink[]
   /**
-   * The network namespaces as they were last planned. A local task may still use a network whose
-   * data the managers have already removed. The namespace of this network then stays as it was last
-   * planned.
+   * The networks' namespaces from the previous plan. If the managers have removed a network that a
+   * local task still uses, its namespace is kept as it was in that plan.
    */
   readonly known: readonly Segment[]
   readonly vxlanPort: number
@@ -147,12 +146,11 @@ export function findNodeAddr(network: Network, { nodeAddr, path }: Endpoint): st
 }
 
 /**
- * Returns the address from which the tunnel sends its packets. It is empty if the kernel shall
- * choose an IPv4 address, because the host is behind NAT and does not have the address under which
- * other nodes know it. For IPv6 an address must always be given, because the kernel otherwise
- * creates a tunnel for IPv4. Hosts often get additional IPv6 addresses, such as temporary ones. The
- * tunnel keeps its present address as long as the host has it, because a change interrupts the
- * network.
+ * Chooses the source address of the VXLAN tunnel. An empty result lets the kernel choose an IPv4
+ * address, which is needed behind NAT, where the host does not own its advertised address. An IPv6
+ * tunnel always needs an explicit address, or the kernel would create an IPv4 tunnel. The tunnel
+ * keeps its current address as long as the host has it, even if the host gains others, because a
+ * change interrupts traffic.
  */
 function findTunnelAddress(
   own: string,
@@ -168,8 +166,8 @@ function findTunnelAddress(
 }
 
 /**
- * Returns the address under which other nodes know this node. The network table contains it in the
- * entry of each task on this node, so the first entry is enough.
+ * Returns the address under which other nodes know this node. Every local endpoint in the network's
+ * table carries this address, so the first one found is used.
  */
 function findOwnAddress(
   { endpoints }: NetworkTable,

@@ -1,4 +1,7 @@
-/** Tests which of a host's routes are reported to the managers as networks of the site. */
+/**
+ * Tests which of a host's routes are reported to the managers, so that new swarm networks do not
+ * overlap with the surrounding physical networks.
+ */
 import { expect, test } from 'vitest'
 import { listSiteRoutes } from './site-routes.ts'
 

@@ -1,21 +1,22 @@
 /**
- * Selects the host's routes to networks of the site, which the node reports to the managers. The
- * managers then choose subnets for the swarm's networks that do not overlap with those of the site.
- * Otherwise tasks could not reach machines of the site that have the same addresses as tasks.
+ * Selects the host's routes to the surrounding physical networks (the "site"), which the node
+ * reports to the managers. The managers avoid these subnets when they choose subnets for swarm
+ * networks. With an overlap, tasks could not reach outside machines whose addresses fall inside a
+ * swarm network.
  */
 import { findSubnet, formatSubnet, isInSubnet, type Subnet } from '../../lib/cidr.ts'
 
 const ROUTES_MAX = 256
 /**
- * Subnets that every host has and that are not part of the site: loopback, link-local addresses and
- * multicast groups.
+ * Subnets that every host has and that are therefore not reported to the managers: loopback,
+ * link-local and multicast.
  */
 const NO_SITE = ['127.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3'].map(findSubnet)
 
 /**
- * Returns the IPv4 subnets to which these routes lead, the largest first. The default route is left
- * out. So are subnets that are part of a larger one in the result, and subnets that every host has,
- * such as loopback.
+ * Returns the destination IPv4 subnets of these routes, largest first. It leaves out the default
+ * route, subnets that lie inside another one in the result, and subnets that every host has, such
+ * as loopback.
  */
 export function listSiteRoutes(routes: readonly string[]): readonly string[] {
   const subnets = [...new Set(routes)]

@@ -1,8 +1,8 @@
 /**
- * Validates the managers' network tables before rules and commands are created from them. A single
- * empty or malformed address would make `nft` refuse the whole ruleset, and with it every new task
- * of the host. Such an entry is left out, and all others keep working. Addresses are converted to
- * the format in which the kernel prints them.
+ * Sanitises the network tables (addresses of tasks and services) from the managers before firewall
+ * rules and commands are generated from them. One empty or malformed address would make `nft`
+ * reject the whole ruleset, so that no new task could start on the host. Invalid entries are
+ * therefore dropped. Addresses are normalised to the format in which the kernel prints them.
  */
 import {
   findAddress,
@@ -22,8 +22,8 @@ import type { NetworkTable } from '../../proto/network-table.ts'
 const PORT_MAX = 65_535
 
 /**
- * The valid version of each network table that was already checked. The same table must always give
- * the same result object, because other code compares tables by object identity.
+ * A cache of sanitised network tables. The same input table must always give the same result
+ * object, because other code compares tables by object identity.
  */
 const results: WeakMap<NetworkTable, NetworkTable> = new WeakMap()
 /**

@@ -1,10 +1,9 @@
 /**
- * Creates the host's nftables table. It forwards connections that tasks start and connections to
- * published ports, and drops all other connections to tasks. Packets of tasks to the outside get
- * the host's source address. Connections to published ports keep the client's address. VXLAN
- * packets of overlay networks are accepted only from nodes on these networks, and never from a
- * task, which could forge them. The table does not change the tables of other programs, so packets
- * that those drop stay dropped.
+ * Generates the host's nftables table. It allows outgoing connections of tasks and connections to
+ * published ports, and drops all other connections to tasks. Outgoing packets are masqueraded.
+ * Connections to published ports keep the client's address. VXLAN packets of an overlay network are
+ * accepted only from nodes on that network, and never from a task, which could forge them. This
+ * table cannot override the tables of other programs: packets that they drop stay dropped.
  */
 import { formatClosedLinks } from './closed-links.ts'
 import { isOnLan } from './lan.ts'
@@ -19,14 +18,14 @@ import { formatLeads, formatPublishedMap, formatRefusals } from './published.ts'
  */
 const VNI = '@th,96,24'
 /**
- * Limits for the DNS queries of one task: the average number per second, and how many may come at
- * once. Normal programs need fewer. Further queries are dropped, so that a single task cannot fill
- * the queue of the host's resolver.
+ * The rate limit for the DNS queries of one task: the average per second and the burst size. Normal
+ * programs stay below it. Excess queries are dropped, so that one task cannot fill the queue of the
+ * host's resolver.
  */
 const [QUESTIONS_PER_SECOND, QUESTIONS_AT_ONCE] = [1_000, 100] as const
 /**
- * A pattern for the names of the tasks' network links. It matches the links of all tasks on this
- * machine, including tasks of other tsswarm hosts on it.
+ * An nftables pattern that matches the interface names of all tasks on this machine, including
+ * tasks of other tsswarm daemons.
  */
 const ANY_TASK = '"ts*"'
 const REFUSE = [
@@ -132,8 +131,8 @@ function limitAskers({ dnsPort }: HostTableInput, links: string): readonly strin
  * as Docker.
  */
 function guardTunnels({ segments, vxlanPort }: HostTableInput): readonly string[] {
-  // The rules are only needed for unencrypted networks. VXLAN packets of encrypted networks do not
-  // arrive in the host's own namespace.
+  // Only unencrypted networks need rules that filter VXLAN packets on the host. VXLAN packets of
+  // encrypted networks arrive in a separate namespace.
   const plain = segments.filter(({ tunnel }) => tunnel?.isEncrypted !== true)
   const vnis = formatSet(plain.flatMap(({ tunnel }) => tunnel?.vni ?? []).map(String))
   if (vnis === undefined) return []
@@ -175,10 +174,10 @@ function formatUntracked({ segments, vxlanPort }: HostTableInput): string {
 }
 
 /**
- * Returns rules for UDP packets from clients to tasks on a network of the site (macvlan). They
- * replace the client's address with that of the gateway, so that the task replies to the gateway.
- * Otherwise the reply could leave through the site's network, with a source address that the client
- * does not expect.
+ * Returns source NAT rules for UDP packets from clients to tasks that are also on a macvlan
+ * network. The client's address is replaced with the host's gateway address, so that the task
+ * replies through the host. Otherwise the reply could leave through the macvlan link, with a source
+ * address that the client does not expect.
  */
 function hideCallers({ links, gateway }: HostTableInput): readonly string[] {
   const addresses = formatSet(
@@ -199,8 +198,8 @@ function acceptNeighbours({ links }: HostTableInput): readonly string[] {
 }
 
 /**
- * Returns the rule for direct connections between standalone containers on the default network.
- * These connections keep their source address.
+ * Returns the rule that exempts direct connections between standalone containers on the default
+ * network from source NAT.
  */
 function keepNeighbours({ links }: HostTableInput): readonly string[] {
   const neighbours = listNeighbours(links)

@@ -43,10 +43,10 @@ const PATHS: AppArmorPaths = {
 const ABI_LINE = 'abi <abi/3.0>,\n'
 
 /**
- * The AppArmor profile of containers. It denies access to sensitive things outside of the
- * container, and allows everything else. The host's own processes and container runtimes may send
- * signals to the container. The runtimes `runc` and `crun` are named separately, because newer
- * distributions run them under profiles of their own.
+ * The AppArmor profile of containers. It denies access to sensitive resources of the host and
+ * allows everything else. Host processes and container runtimes may send signals to the container.
+ * `runc` and `crun` are listed explicitly, because newer distributions confine them with profiles
+ * of their own.
  */
 const PROFILE_TEXT = `profile ${PROFILE} flags=(attach_disconnected,mediate_deleted) {
   network,

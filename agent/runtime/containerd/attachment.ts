@@ -120,8 +120,8 @@ export class Attachment implements Session {
   async #wait(): Promise<number> {
     const { lifecycle, processes, taskId } = this.#options
     while (!this.#left.signal.aborted) {
-      // If the container had already ended when the client attached, this code does not wait for
-      // its end and only looks for the recorded exit code.
+      // If the container had already exited when the client attached, skip the wait and only look
+      // up the recorded exit code.
       const isOver = this.pid === 0 && !lifecycle.isLive(taskId)
       const exit = isOver ? undefined : await lifecycle.waitForExit(taskId, LOOK_MS)
       if (exit !== undefined) return exit.exitCode
@@ -130,8 +130,8 @@ export class Attachment implements Session {
         if (known !== undefined) return known.exitCode
         if (isOver) return NO_EXIT_CODE
       } catch (error) {
-        // If only the connection to containerd is lost, the client keeps waiting until it is back.
-        // For any other error, such as a removed container, the exit code is unknown.
+        // Keep waiting if only the connection to containerd was lost. After any other error, such
+        // as a removed container, give up and report the exit code as unknown.
         if (!isCode(error, 'unavailable')) return NO_EXIT_CODE
       }
     }

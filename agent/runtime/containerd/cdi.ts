@@ -93,7 +93,10 @@ function unknownDevice(
   )
 }
 
-/** Reads all CDI files. If a file cannot be read, only the devices in this file are missing. */
+/**
+ * Reads all CDI files. An unreadable file is skipped and reported in `faults`, so that the devices
+ * in the other files stay usable.
+ */
 async function readFiles(
   folders: readonly string[],
 ): Promise<{ readonly files: readonly CdiFile[]; readonly faults: readonly string[] }> {

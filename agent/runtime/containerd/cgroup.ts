@@ -82,8 +82,8 @@ export class Cgroups {
   }
 
   /**
-   * Returns the words in a file of the cgroup file system. Returns an empty list if the file does
-   * not exist, as in the root cgroup or before the first container.
+   * Reads a cgroup file and splits it at whitespace. Returns an empty list if the file does not
+   * exist, which happens in the root cgroup and before the first container has started.
    */
   #readWords(file: string): readonly string[] {
     try {
@@ -97,7 +97,8 @@ export class Cgroups {
   hasSwapLimit(): boolean {
     const { root } = this.#options
     if (this.version === 1) return existsSync(join(root, 'memory/memory.memsw.limit_in_bytes'))
-    // The root cgroup has no file for the swap limit, so the cgroups below it are checked.
+    // To detect support for swap limits, look for `memory.swap.max` in the child cgroups. The root
+    // cgroup never has this file.
     const names = readdirSync(root, { withFileTypes: true })
     return names.some(
       (entry) => entry.isDirectory() && existsSync(join(root, entry.name, 'memory.swap.max')),
@@ -149,8 +150,8 @@ export class Cgroups {
    */
   async killSession(taskId: string, sessionId: number, timeoutMs: number): Promise<void> {
     for (let waitedMs = 0; waitedMs <= timeoutMs; waitedMs += ROUND_MS) {
-      // With cgroup v1, the container has one folder for each kind of resource. All of them list
-      // the same processes, so the first one is enough.
+      // With cgroup v1, the container has one folder per controller. All of them list the same
+      // processes, so reading the first one is enough.
       const [folder] = this.#folders(taskId)
       const pids = folder === undefined ? [] : listPids(folder)
       const members = pids.filter((pid) => sessionOf(pid) === sessionId)
@@ -171,8 +172,8 @@ export class Cgroups {
   }
 
   /**
-   * Returns the contents of a file in the container's cgroup, or an empty string if there is none.
-   * `hierarchy` is the kind of resource, such as `memory`. It is only used with cgroup v1.
+   * Returns the contents of a file in the container's cgroup, or an empty string if the file is
+   * missing. `hierarchy` names the controller, such as `memory`, and matters only with cgroup v1.
    */
   readText(taskId: string, hierarchy: string, file: string): string {
     const [folder] = this.#folders(taskId, hierarchy)
@@ -184,8 +185,8 @@ export class Cgroups {
   }
 
   /**
-   * Returns the existing folders of the container's cgroup. With cgroup v1, there is one for each
-   * kind of resource.
+   * Returns the existing folders of the container's cgroup. With cgroup v1, there is one per
+   * controller.
    */
   #folders(taskId: string, hierarchy?: string): readonly string[] {
     const { root } = this.#options
@@ -223,8 +224,8 @@ function listPids(folder: string): readonly number[] {
 function sessionOf(pid: number): number | undefined {
   try {
     const text = readFileSync(`/proc/${pid}/stat`, 'utf8')
-    // In `/proc/PID/stat`, the process name is in brackets and can itself contain brackets. The
-    // other fields start after the last bracket.
+    // In `/proc/PID/stat`, the process name is in parentheses and can itself contain parentheses.
+    // So the other fields start after the last `)`.
     const [state, , , session] = text.slice(text.lastIndexOf(')') + 2).split(' ')
     return state === 'Z' ? undefined : Number(session)
   } catch {

@@ -75,9 +75,8 @@ export class ContainerdInspection implements ContainerInspection {
         `container ${taskId} takes no input: create its service with --interactive (ContainerSpec.OpenStdin)`,
       )
     const logFolder = join(host.facts.logDirectory, taskId)
-    // Unless the client requests earlier output, it gets the output from now on. The current time
-    // is determined before the client can send any input, so that the output contains the answer to
-    // the first input.
+    // By default, an attached client gets only new output. The timestamp is taken before the client
+    // can send any input, so that the response to its first input is not missed.
     const sinceMs = attach.sinceMs ?? (attach.isFromStart ? 0 : Date.now())
     return new Attachment({
       ...{ client, processes, lifecycle, taskId, pid: pid ?? 0, logFolder, input },
@@ -91,8 +90,8 @@ export class ContainerdInspection implements ContainerInspection {
     try {
       await this.#options.client.tasks.kill(request, inNamespace())
     } catch (error) {
-      // If the container ends between the check and the signal, the caller gets the same error as
-      // for a container that does not run.
+      // The container may exit just before the signal is sent. Report this race with the usual
+      // error for a container that is not running.
       ignoreNotFound(error)
       throw notRunning(taskId)
     }
@@ -199,8 +198,8 @@ export class ContainerdInspection implements ContainerInspection {
   async listProcesses(taskId: string, psArgs: string): Promise<ProcessTable> {
     if ((await this.#findPid(taskId)) === undefined) throw notRunning(taskId)
     const args = (psArgs.trim() || PS_ARGS_DEFAULT).split(/\s+/)
-    // Users may not rename the columns of `ps`. Otherwise another column could be called PID, and
-    // its values would be taken for process IDs.
+    // Refuse `ps` arguments that rename columns. A user could otherwise name another column PID,
+    // and its values would be mistaken for process IDs.
     const renamed = args.find((arg) => arg.includes('='))
     if (renamed !== undefined)
       throw new SwarmError('invalid-argument', `ps_args: columns cannot be renamed: "${renamed}"`)
@@ -231,8 +230,8 @@ export class ContainerdInspection implements ContainerInspection {
     await lifecycle.settle(taskId)
     const record = await processes.getRecord(taskId).catch(ignoreNotFound)
     if (record === undefined) throw new SwarmError('not-found', `No such container: ${taskId}`)
-    // The files of a service's container are complete only after the container has run. Requests to
-    // access the files are refused before that.
+    // Refuse access to the files of a service's container that has never run, because its file
+    // system is not complete yet.
     if (!record.labels.has(EXIT_LABEL) && !isStandaloneId(taskId)) throw notRunning(taskId)
     const mounts = new EndedMounts({ store, taskDirectory })
     const { find: findMounted } = mounts
@@ -259,9 +258,9 @@ export class ContainerdInspection implements ContainerInspection {
     if (pid === undefined) return undefined
     const flags = O_PATH | constants.O_DIRECTORY
     const root = await open(`/proc/${pid}/root`, flags).catch(() => undefined)
-    // The container's process may have ended before `/proc/PID/root` was opened, and another
-    // process may have got its ID. If the container still has the same process ID now, the opened
-    // directory belongs to the container.
+    // Guard against PID reuse: the container's process may have exited before `/proc/PID/root` was
+    // opened. If the container still has the same PID now, the opened directory is really the
+    // container's.
     if (root !== undefined && (await this.#findPid(taskId)) === pid) return root
     await root?.close()
     return undefined

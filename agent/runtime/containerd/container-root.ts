@@ -49,9 +49,9 @@ export class ContainerRoot {
     const request = { snapshotter: host.facts.snapshotter, key }
     const { info } = await client.snapshots.stat(request, inNamespace())
     const { mounts } = await client.snapshots.mounts(request, inNamespace())
-    // If the size of a container's files is limited, they are on a file system of their own. It is
-    // not always mounted, so it cannot be searched for the changed files. Instead, all files are
-    // compared with those of the image.
+    // A container with a disk quota keeps its files on a separate file system, which is not always
+    // mounted. Its writable layer therefore cannot be scanned for changes, so all of its files are
+    // compared with the image instead.
     const written = (await roots.has(taskId)) ? undefined : findWritten(mounts)
     return this.#look(taskId, key, (whole) =>
       rootfs.look(info?.parent ?? '', (image) => listChanges({ whole, image, written })),

@@ -1,7 +1,7 @@
 /**
- * The container runtime `containerd`: it runs tasks as containers with the program containerd,
- * which the keeper supervises. This file connects the parts of the runtime and turns file system
- * errors into SwarmErrors. docs/containers.md describes the runtime.
+ * The container runtime that runs tasks with containerd. The keeper, a helper process, supervises
+ * containerd itself. This file wires the parts of the runtime together and converts file system
+ * errors into SwarmErrors. See docs/containers.md.
  */
 
 import { mkdir, rm } from 'node:fs/promises'
@@ -92,8 +92,8 @@ export type ContainerdOptions = {
    */
   readonly registryFolders?: readonly string[]
   /**
-   * The airgap folder, for hosts that use no registry. Image archives in this folder, in OCI's or
-   * Docker's format, are imported automatically.
+   * The airgap folder, for hosts without access to a registry. Image archives in this folder, in
+   * OCI or Docker format, are imported automatically.
    */
   readonly imagesDirectory?: string
   /**
@@ -314,8 +314,8 @@ export class ContainerdRuntime implements Runtime {
   ): Promise<void> {
     return refusing(`prepare task ${task.id}`, async () => {
       requireTaskId(task.id)
-      // The airgap folder contains images for nodes without a registry. These images are imported
-      // before the task is prepared, so that the task can use them.
+      // Wait until the image archives in the airgap folder (for nodes without a registry) are
+      // imported, because the task may need one of these images.
       await this.#airgap?.imported(signal)
       await this.#preparation.prepare(task, signal, { onPull })
     })
@@ -341,13 +341,13 @@ export class ContainerdRuntime implements Runtime {
     })
   }
 
-  /** Ends the commands of `docker exec` that an earlier daemon left behind. */
+  /** Kills `docker exec` processes that a previous run of the daemon left behind. */
   async endLeftovers(): Promise<void> {
     try {
       await this.#execs.endLeftovers()
     } catch (error) {
-      // Commands that an earlier daemon started for `docker exec` may still be running. If they
-      // cannot be ended now, this is only logged, because they end together with their containers.
+      // If the `docker exec` processes left by a previous daemon cannot be killed, a warning is
+      // enough, because they end with their containers anyway.
       this.#options.log.warn({ error }, 'commands of an earlier daemon not ended')
     }
   }
@@ -406,8 +406,8 @@ export async function openContainerd(options: ContainerdOptions): Promise<Contai
   await rm(join(stateDirectory, 'loading'), { recursive: true, force: true })
   await mkdir(join(stateDirectory, 'loading'), { recursive: true, mode: 0o700 })
   for (const name of ['tasks', 'views', 'volumes']) {
-    // Processes of containers must be able to open their files in the folders for tasks and
-    // volumes, whatever user they run as. They must not be able to list these folders.
+    // Mode 0711: container processes, whatever their user, must be able to reach their own files
+    // below the task and volume folders, but must not list these folders.
     await mkdir(join(stateDirectory, name), { recursive: true, mode: 0o711 })
   }
   const client = newContainerdClient(options.host.facts.containerdAddress)
@@ -429,8 +429,8 @@ export async function openContainerd(options: ContainerdOptions): Promise<Contai
 }
 
 /**
- * The task ID becomes part of file paths. With an invalid ID, this code could use files that belong
- * to something else.
+ * Validates a task ID. The ID becomes part of file paths, so an invalid one could point to
+ * unrelated files.
  */
 function requireTaskId(taskId: string): void {
   if (TASK_ID.test(taskId)) return

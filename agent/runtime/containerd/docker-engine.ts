@@ -49,8 +49,8 @@ export class DockerEngine {
         `volume ${name} of the Docker Engine has the driver "${driver}", and only "local" can be mounted: use another name`,
       )
     const own = labelsAt(volume, 'Options')
-    // The folder of a volume on a device or a server is empty unless a container of Docker uses it.
-    // So the device itself is mounted.
+    // Docker mounts a volume that is backed by a device or a server only while one of its own
+    // containers uses it. The volume's folder is otherwise empty, so mount the device directly.
     const options = own.has('device')
       ? own
       : new Map(Object.entries({ type: 'none', o: 'bind', device: textAt(volume, 'Mountpoint') }))

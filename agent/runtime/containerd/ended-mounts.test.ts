@@ -84,8 +84,8 @@ test.each([
   ['/data/deep', { 'it/row': 'in a volume' }],
   ['/srv/page', { it: 'of the node' }],
   ['/etc/hosts', { it: 'names' }],
-  // These paths contain symbolic links that the container has created. The first link leads to a
-  // mount point, and the second one leads out of a mount.
+  // These paths go through symbolic links that the container created. The first link points to a
+  // mount point, and the second one points out of a mount.
   ['/run/app', { 'it/pid': '7' }],
   ['/data/out', { it: 'of the node' }],
   ['/data/../data/../../data/deep/row', { it: 'in a volume' }],

@@ -72,9 +72,9 @@ export class EndedMounts {
   }
 
   async #open({ type, source, options }: OciMount): Promise<FileHandle | undefined> {
-    // With the option `bind` instead of `rbind`, the container did not see other mounts inside of
-    // the mounted folder. Opening the folder on the node would show them, so such a mount cannot be
-    // read.
+    // A non-recursive bind mount (`bind` instead of `rbind`) hid the submounts of its source from
+    // the container. Opening the source on the node would expose them, so such a mount is treated
+    // as unreadable.
     if (type !== 'bind' || !options.includes('rbind')) return undefined
     const { store, taskDirectory } = this.#options
     const isOwn = isWithin(source, taskDirectory)

@@ -63,8 +63,8 @@ export class ExecProcesses {
   }
 
   /**
-   * Kills the process and all other processes of its session. Then waits until their output was
-   * copied, and removes containerd's record of the process.
+   * Kills an exec process and all other processes in its session. Then waits until their output has
+   * been copied, and deletes containerd's record of the process.
    */
   async end(names: ExecNames, pid: number): Promise<void> {
     await this.kill(names, pid)
@@ -85,7 +85,8 @@ export class ExecProcesses {
         await this.#client.tasks.deleteProcess(names, inNamespace())
         return
       } catch (error) {
-        // containerd has no record of this process any more if the process's container was removed.
+        // Ignore `not-found`: containerd has already dropped its record of the exec process if the
+        // container was removed.
         if (isCode(error, 'not-found')) return
         if (attempt === GONE_ATTEMPTS) throw error
       }

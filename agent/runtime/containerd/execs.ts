@@ -1,8 +1,8 @@
 /**
- * Runs commands in containers (`docker exec`). Each command is an additional process with the user,
- * environment and confinement of the container's first process, unless the request sets others. The
- * client sends the command's input, reads its output, and ends the session. If an earlier daemon
- * left commands behind, they are ended when the daemon starts.
+ * Runs commands in containers (`docker exec`). By default, a command inherits the user, environment
+ * and security settings of the container's main process. The client sends the command's input,
+ * reads its output, and ends the session. At startup, the daemon kills commands that a previous
+ * daemon left behind.
  */
 import { randomUUID } from 'node:crypto'
 import { readdir, rm } from 'node:fs/promises'
@@ -168,8 +168,8 @@ class ExecSession implements Session {
 
   async close(): Promise<void> {
     this.#closed.abort()
-    // The container is supervised by containerd's shim. After a command has ended, the shim waits
-    // until all output of the command was read. Closing the pipes ends this wait.
+    // Close the pipes to unblock containerd's shim (the process that supervises the container).
+    // After a command has exited, the shim waits until all of its output has been read.
     await this.#options.pipes.close()
     await this.#options.processes.forget(this.#options.names)
   }

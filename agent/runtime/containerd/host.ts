@@ -1,9 +1,10 @@
 /**
- * The interface `Host`: work on the host that the container runtime leaves to the keeper, a
- * separate process. The daemon itself starts no processes, and the pipes for a container's output
- * must outlive the daemon (docs/containers.md). The keeper's client in `node/keeper/` implements
- * this interface. Most calls concern one task. They are safe to repeat, also after a restart of the
- * daemon or the keeper, because the task's ID shows which work is already done.
+ * The interface `Host`: operations that the container runtime delegates to the keeper, a separate
+ * process. The keeper is needed because the daemon starts no processes itself, and because the
+ * pipes for a container's output must outlive the daemon (docs/containers.md). The keeper's client
+ * in `node/keeper/` implements this interface. Most calls concern one task. They are idempotent,
+ * even across a restart of the daemon or the keeper, because the task ID identifies work that is
+ * already done.
  */
 import type { ClosedPort, NetworkAddress, PathKey } from '../../../proto/gen/objects.ts'
 import type { PortConfig } from '../../../proto/gen/types.ts'
@@ -53,8 +54,8 @@ export interface Host {
    */
   changeNetwork(taskId: string, options: NetworkOptions): Promise<NetworkAttachment | undefined>
   /**
-   * Registers a function that is called when the result of `describePaths`, `listClosedPorts` or
-   * `readSiteRoutes` changes.
+   * Registers a callback for changes to the node's WireGuard keys (`describePaths`), its published
+   * ports that failed to open (`listClosedPorts`) or its routes (`readSiteRoutes`).
    */
   watchNetworks(onChange: () => void): void
   /** Returns the keys that other nodes need to reach this one on encrypted networks. */
@@ -62,16 +63,16 @@ export interface Host {
   /** Returns the swarm's published ports that could not be opened here, each with the reason. */
   listClosedPorts(): readonly ClosedPort[]
   /**
-   * Returns the IPv4 subnets that the host reaches without its default route. The current routes
-   * are read from the kernel.
+   * Reads the routing table from the kernel, and returns the IPv4 subnets to which the host has a
+   * route other than the default route.
    */
   readSiteRoutes(): Promise<readonly string[]>
   /** Removes the network namespace that `attachNetwork` created. It is safe to call it again. */
   detachNetwork(taskId: string): Promise<void>
   /**
    * Reserves the published ports on the host and forwards their connections to the task. Returns
-   * the list of ports, in which each port has its `publishedPort`. If a port is in use, no port is
-   * opened, and a SwarmError `already-exists` that names the port is thrown.
+   * the ports with `publishedPort` filled in. If one port is in use, none is opened, and a
+   * SwarmError `already-exists` names that port.
    */
   openPorts(taskId: string, options: PortOptions): Promise<readonly PortConfig[]>
   /** Closes the ports that `openPorts` opened. It is safe to call it again. */
@@ -93,9 +94,9 @@ export type HostFacts = {
    */
   readonly runtimeRoot: string
   /**
-   * A program that containerd's shim (the process that supervises a container) runs instead of
-   * runc. It lets containers write directly into their named pipes. If it is undefined, the shim
-   * runs runc.
+   * A program that containerd's shim (the process that supervises a container) runs in place of
+   * runc, so that containers write their output directly into their log FIFOs. If undefined, the
+   * shim runs runc.
    */
   readonly runtimeProgram: string | undefined
   /**
@@ -110,8 +111,7 @@ export type HostFacts = {
    */
   readonly snapshotter: 'overlayfs' | 'native'
   /**
-   * The way in which cgroups are created. It is `systemd` only if systemd is the first process of
-   * the host and the host has only cgroup v2.
+   * The cgroup driver. It is `systemd` only if systemd is PID 1 and the host uses only cgroup v2.
    */
   readonly cgroupDriver: 'cgroupfs' | 'systemd'
   /**
@@ -165,9 +165,9 @@ export type NetworkOptions = {
   readonly isOnBridge?: boolean
   readonly hostname: string
   /**
-   * The task's addresses on networks of the swarm, which `setNetworks` has configured before. They
-   * are only used if the container has its own network links (mode `link`). If the managers have
-   * assigned no address on a network, the node chooses one.
+   * The task's addresses on swarm networks. `setNetworks` must already have configured these
+   * networks. If the managers assigned no address on a network, the node chooses one. Used only if
+   * the container has its own network links (mode `link`).
    */
   readonly networks: readonly NetworkAddress[]
 }

@@ -27,8 +27,8 @@ export function formatImageCheck({ shell, healthcheck }: ImageConfig): Any {
 }
 
 /**
- * Reads the image's health check and shell from the container's record. Records of older versions
- * do not contain them. The health check is then empty.
+ * Reads the image's health check and shell from the container's record in containerd. If an older
+ * tsswarm version wrote the record, they are missing and the health check is empty.
  */
 export function parseImageCheck(record: ContainerRecord): {
   readonly shell: readonly string[]

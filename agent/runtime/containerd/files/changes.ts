@@ -1,7 +1,8 @@
 /**
- * Finds out which files of its image a container has added, changed or removed (`docker diff`). It
- * reads only folders in which the container has written. Folders are opened one below the other, so
- * a running container cannot lead the search out of its files with a link.
+ * Finds the files that a container has added, changed or removed compared with its image (`docker
+ * diff`). It reads only folders in which the container has written. Each folder is opened relative
+ * to its parent's handle, so a running container cannot use a symbolic link to make the scan escape
+ * its root.
  */
 import { constants, type Stats } from 'node:fs'
 import { type FileHandle, lstat, open, readdir } from 'node:fs/promises'
@@ -9,13 +10,13 @@ import type { FileChange } from '../../../../proto/gen/container-streams.ts'
 import { entryOf, itself, O_PATH } from './open-in-root.ts'
 
 export type ComparedFolders = {
-  /** The folder with all files of the container. */
+  /** The container's root file system: the files of its image merged with its own changes. */
   readonly whole: string
   /** The folder with the files of the container's image. */
   readonly image: string
   /**
-   * The folder that contains only the files that the container has written. If it is undefined, all
-   * files are compared with the image.
+   * The container's writable layer, which holds only the files that it has written. If undefined,
+   * all files are compared with the image.
    */
   readonly written: string | undefined
 }
@@ -29,7 +30,10 @@ const COPY_MS = 1
 type Folders = {
   readonly whole: FileHandle
   readonly written: FileHandle
-  /** The same folder in the image. Undefined if the image does not have this folder. */
+  /**
+   * A handle of the image's counterpart of the container folder that is being compared. Undefined
+   * if the image has no such folder.
+   */
   readonly image: FileHandle | undefined
 }
 
@@ -63,7 +67,7 @@ async function compare(folders: Folders, search: Search): Promise<void> {
   const { whole, written, image } = folders
   for (const name of await readdir(itself(written))) {
     const stat = await find(written, name)
-    // An overlay file system marks a removed file with a character device whose number is 0.
+    // overlayfs marks a deleted file with a whiteout: a character device with device number 0.
     if (stat === undefined || (stat.isCharacterDevice() && stat.rdev === 0)) continue
     await compareEntry(folders, name, { ...search, stat })
   }

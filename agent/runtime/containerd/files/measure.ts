@@ -1,7 +1,7 @@
 /**
- * Measures files as Docker does: the sum of the sizes of all files, without folders. A file with
- * several names counts once. A separate process reads the folders, because this can take a long
- * time.
+ * Measures the size of a folder as Docker does: the sum of the sizes of all files, not counting the
+ * folders themselves. Hard links count once. A separate process walks the tree, because this can
+ * take a long time.
  */
 import type { Host } from '../host.ts'
 

@@ -1,8 +1,8 @@
 /**
- * Opens a path in a container whose processes may change the path at the same time. Each folder in
- * the path is opened relative to the previous one, so no folder can be replaced with a symbolic
- * link in the meantime. Links are resolved as the container sees them, and `..` never leads above
- * the container's root.
+ * Opens a path in a container safely, even while the container's processes change that path. Each
+ * folder is opened relative to the handle of the previous one, so swapping a folder for a symbolic
+ * link cannot redirect the lookup. Links are resolved as the container sees them, and `..` never
+ * leads above the container's root.
  */
 import { constants } from 'node:fs'
 import { type FileHandle, open, readlink } from 'node:fs/promises'
@@ -17,8 +17,8 @@ const LINKS_MAX = 40
 
 export type Found = {
   /**
-   * A handle of the file or folder that was found. If the search has ended at a symbolic link, it
-   * is a handle of the link itself. The handle cannot be used to read or write (`O_PATH`).
+   * An `O_PATH` handle of the file or folder that was found, which cannot be used to read or write.
+   * If the lookup ended at a symbolic link, the handle refers to the link itself.
    */
   readonly handle: FileHandle
   /** The path of the file in the container, without symbolic links. */
@@ -36,9 +36,8 @@ export type FindMounted = (place: string) => Promise<FileHandle | undefined>
 export type Rules = {
   readonly isLastFollowed: boolean
   /**
-   * Creates the error for a path that leads out of the container's root. If this function is
-   * undefined, such a path causes no error but ends at the root, as it does for the container's
-   * processes.
+   * Creates the error to throw if a path tries to escape the container's root. If this is
+   * undefined, the path is clamped to the root instead, as it is for the container's own processes.
    */
   readonly leadsOut?: () => SwarmError
   /**
@@ -84,9 +83,8 @@ export async function followPath(
       const entry = entryOf(way.at(-1)?.handle, name)
       const handle = await open(entry, O_PATH | constants.O_NOFOLLOW).catch(
         async (error: unknown) => {
-          // The folder on which a volume is mounted may be missing in the container's own files
-          // until the container is started for the first time. The path can still lead to the
-          // mounted volume.
+          // A missing folder may still be the mount point of a volume, because mount points may not
+          // exist until the container first starts. So check the container's mounts before failing.
           const place = [...way.map((step) => step.name), name].join('/')
           const mounted = await findMounted?.(place)
           if (mounted === undefined) throw error
@@ -126,16 +124,16 @@ export async function followPath(
 }
 
 /**
- * Returns a path to the entry `name` in the open folder. The path leads through the folder's handle
- * in /proc, so it stays valid if the folder is moved.
+ * Returns a path to the entry `name` in an open folder. The path goes through the folder's file
+ * descriptor in /proc, so it stays valid if the folder is moved.
  */
 export function entryOf(folder: FileHandle | undefined, name: string): string {
   return `/proc/self/fd/${folder?.fd}/${name}`
 }
 
 /**
- * Returns a path with which a file can be opened for reading or writing. `handle` only identifies
- * the file (`O_PATH`) and cannot be read or written itself.
+ * Returns a path through which the file behind an `O_PATH` handle can be reopened for reading or
+ * writing, which the handle itself does not allow.
  */
 export function itself(handle: FileHandle): string {
   return `/proc/self/fd/${handle.fd}`

@@ -18,8 +18,8 @@ const KERNEL_TYPES: ReadonlySet<number> = new Set([0x9fa0, 0x62656572, 0x27e0eb,
 
 const CHUNK_BYTES = 65_536
 /**
- * The maximum depth of folders in an archive. It is limited because a file stays open for each
- * level.
+ * The maximum folder depth in an archive. It is limited because each level keeps a file descriptor
+ * open.
  */
 const DEPTH_MAX = 200
 

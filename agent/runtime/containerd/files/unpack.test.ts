@@ -64,8 +64,8 @@ async function read(path: string, isLastFollowed = false): Promise<string> {
 }
 
 /**
- * Moves a file or folder. If an unpacked file appears at the target at the same moment, the move is
- * repeated.
+ * Moves a file or folder. The move is retried if the concurrent unpacking creates a file at the
+ * destination at the same moment.
  */
 function move(from: string, to: string): void {
   for (;;) {

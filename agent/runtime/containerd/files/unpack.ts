@@ -59,7 +59,7 @@ async function make(
 ): Promise<FileHandle | undefined> {
   const names = namesOf(entry.name)
   const name = names.at(-1)
-  // This archive entry stands for the target folder itself, which stays unchanged.
+  // Skip an archive entry for the destination folder itself, which must stay unchanged.
   if (name === undefined) return undefined
   if (names.includes('..'))
     throw new SwarmError('invalid-argument', `the archive has a path that leads out: ${entry.name}`)

@@ -40,8 +40,9 @@ export class AirgapFolder {
    */
   #known = new Map<string, Known>()
   /**
-   * The size and modification time of each file at the previous check. A file is imported when they
-   * are the same in two successive checks, because then it is complete.
+   * The size and modification time of each archive at the previous scan of the folder. An archive
+   * is imported only once these are the same in two successive scans, which indicates that it is
+   * completely written.
    */
   #seen = new Map<string, string>()
 
@@ -82,8 +83,8 @@ export class AirgapFolder {
   }
 
   /**
-   * Checks the folder for new archives. At the start, all files are imported at once. Later, files
-   * that may still grow are left for the next check.
+   * Scans the folder for new archives. The first scan imports all files at once. Later scans
+   * postpone files that may still be being written.
    */
   async #look(isFirst: boolean): Promise<void> {
     const stamps = await this.#listStamps()
@@ -139,8 +140,7 @@ export class AirgapFolder {
       log.info({ archive: name, images }, 'images imported')
     } catch (error) {
       if (signal.aborted) return
-      // An archive that could not be imported is recorded too. The import is then not tried again
-      // until the archive changes.
+      // Record a failed import too, so that it is not retried until the archive changes.
       this.#known.set(name, { stamp, images: [] })
       log.error({ archive: name, error }, 'archive could not be imported')
       return

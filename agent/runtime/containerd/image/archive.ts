@@ -35,7 +35,7 @@ export type ImportOptions = Unpacking & {
   readonly labels: ReadonlyMap<string, string>
   /** The folder in which compressed archives are unpacked. */
   readonly directory: string
-  /** The full name for the archive's image. It replaces the names in the archive. */
+  /** If set, the image is imported under this full name instead of the names in the archive. */
   readonly name?: string | undefined
 }
 
@@ -43,7 +43,7 @@ type Archive = {
   readonly images: Images
   readonly file: FileHandle
   readonly entries: TarIndex
-  /** The archive's file name, which error messages contain. */
+  /** The archive's file name, for use in error messages. */
   readonly what: string
   readonly options: ImportOptions
 }
@@ -208,8 +208,8 @@ function hasName(entry: IndexEntry): boolean {
 }
 
 /**
- * Returns the name of an image in the archive. If the archive contains only a tag such as `1.0`,
- * the archive's file name becomes the first part of the name.
+ * Returns the name for an image in the archive. If the archive gives only a tag such as `1.0`, the
+ * archive's file name is used as the repository name.
  */
 function nameOf(entry: IndexEntry, baseName: string): string {
   const full = entry.annotations.get(CONTAINERD_NAME)

@@ -1,4 +1,7 @@
-/** Tests when the writable folder of an overlay file system can become a layer. */
+/**
+ * Tests under which kernel settings the upper directory of an overlayfs mount can be used directly
+ * as an image layer.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

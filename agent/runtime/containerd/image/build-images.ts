@@ -1,7 +1,7 @@
 /**
- * Stores the results of the steps of a `docker build`. Each result is an image without a name, with
- * labels that contain its key in the build cache and its parent. The files that a step has written
- * are already in a snapshot of containerd, so the snapshot itself becomes the unpacked layer.
+ * Stores the result of each `docker build` step as an unnamed image, whose labels contain its build
+ * cache key and its parent. The files that a step has written are already in a containerd snapshot,
+ * so this snapshot is reused as the unpacked layer.
  */
 import { randomUUID } from 'node:crypto'
 import { createReadStream } from 'node:fs'
@@ -43,11 +43,11 @@ export type BuildImagesOptions = {
 }
 
 /**
- * The key of a step in the build cache, the ID of the image that the step created, and the time at
- * which this happened, in ms.
+ * The image label for the build cache. Its value has three parts: the cache key of the build step,
+ * the ID of the resulting image, and the creation time in milliseconds.
  */
 export const STEP_LABEL = 'io.tsswarm.build.key'
-/** The ID of the image on which the step is based. */
+/** The image label that holds the ID of the image on which a build step is based. */
 export const PARENT_LABEL = 'io.tsswarm.build.parent'
 /**
  * The time limit for packing a layer, in milliseconds. It is long, because the disk may be slow.
@@ -55,7 +55,7 @@ export const PARENT_LABEL = 'io.tsswarm.build.parent'
 const PACK_MS = 6 * 3_600_000
 /** The exit code of `tar` if a file was changed while it was read. */
 const CHANGED = 1
-/** The settings of the kernel's overlay file systems. */
+/** The sysfs folder with the parameters of the overlayfs kernel module. */
 const KERNEL_SETTINGS = '/sys/module/overlay/parameters'
 
 type Contents = { readonly document: JsonObject; readonly layers: readonly Descriptor[] }
@@ -91,8 +91,8 @@ class Build implements ImageBuild {
   readonly #options: BuildImagesOptions
   readonly #signal: AbortSignal
   /**
-   * The containerd lease that protects new images. It is opened together with the first new image.
-   * A build that finds everything in the cache needs no lease.
+   * The containerd lease that protects the build's new images from garbage collection. It is
+   * created with the first new image, so a fully cached build needs none.
    */
   #lease: Promise<string> | undefined
   /** The contents of the images that the build uses, by ID. */
@@ -179,7 +179,8 @@ class Build implements ImageBuild {
     const document = {
       ...{ architecture, os, ...(variant === '' ? {} : { variant }) },
       ...parent?.document,
-      // These members describe only the parent, if it was created from a container.
+      // Do not inherit these fields from the parent's image config. They describe only how the
+      // parent itself was created.
       ...{ container: undefined, container_config: undefined, parent: undefined },
       ...{ created, config },
       ...(author === '' ? {} : { author }),
@@ -219,8 +220,9 @@ class Build implements ImageBuild {
       [STEP_LABEL, `${key} ${descriptor.digest} ${Date.parse(created)}`],
       ...(step.parent === undefined ? [] : [[PARENT_LABEL, step.parent.id] as const]),
     ])
-    // Normally, the files of the step's container become the unpacked layer of the new image. If
-    // the container is kept, it still needs its files, so the layer is unpacked again.
+    // Normally the snapshot of the build step's container is reused as the new image's unpacked
+    // layer. A container that is kept still needs its snapshot, so the layer is unpacked
+    // separately.
     if (step.files.kind === 'container' && step.files.isKept)
       await images.adopt(name, target, { ...work, labels })
     else await images.addRecord(name, target, labels)
@@ -256,8 +258,8 @@ class Build implements ImageBuild {
           await rootfs.write(mounts, files.change)
           return await this.#pack({ key, parent: below, mounts }, parent, work)
         } finally {
-          // If the snapshot was stored as a layer, containerd has given it another key. There is
-          // then nothing to remove under the old key, and the error is ignored.
+          // Ignore `not-found`: if the snapshot was committed as a layer, containerd has renamed
+          // it, and nothing is left under the old key.
           await client.snapshots.remove({ snapshotter, key }, inNamespace()).catch(ignoreNotFound)
         }
       }
@@ -338,9 +340,9 @@ class Build implements ImageBuild {
 }
 
 /**
- * Whether the writable folder of an overlay file system contains complete files. With some settings
- * of the kernel, a renamed folder or a file with a new owner only refers to the layers below it. Such
- * a folder cannot become a layer.
+ * Whether the upper directory of an overlayfs mount is self-contained, so that it can become an
+ * image layer. With some kernel settings it is not: a renamed folder or a file with a new owner
+ * then only points to the lower layers.
  */
 export async function isWholeInUpper(settings: string = KERNEL_SETTINGS): Promise<boolean> {
   const values = ['redirect_dir', 'metacopy'].map((name) =>
@@ -350,7 +352,8 @@ export async function isWholeInUpper(settings: string = KERNEL_SETTINGS): Promis
 }
 
 /**
- * Returns the latest image for each key. A key has several images if a build ran without the cache.
+ * Returns the latest image for each build cache key. A key has several images if a build ran with
+ * the cache turned off.
  */
 export function newestSteps(
   images: readonly { readonly name: string; readonly labels: ReadonlyMap<string, string> }[],
@@ -376,8 +379,8 @@ function chainOf(image: Contents | undefined): string {
 }
 
 /**
- * Returns the folder that contains only the files that were written to the snapshot. Returns
- * undefined if there is no such folder, which is the case without an overlay file system.
+ * Returns the overlayfs upper directory of a snapshot, which holds only the files written to it.
+ * Returns undefined if the snapshot does not use overlayfs.
  */
 function findWritten({ mounts, parent }: Snapshot): string | undefined {
   const [mount] = mounts

@@ -34,7 +34,7 @@ type Store = {
 type Base = {
   readonly id: string
   readonly name: string
-  /** The JSON document with the settings of the image. */
+  /** The image's config document (JSON). */
   readonly document: JsonObject
   readonly diffIds: readonly string[]
   readonly layers: readonly Descriptor[]

@@ -81,8 +81,8 @@ async function runProgram(
   const fifo = `${target}.${randomUUID().slice(0, 8)}`
   requireSuccess(await host.run(['mkfifo', '-m', '600', fifo]))
   try {
-    // This handle keeps the named pipe open for writing until the program has ended. Otherwise the
-    // reader could see the end of the output too early.
+    // Keep the FIFO open for writing until the decompression program has exited. Without a writer,
+    // the reader could see EOF too early.
     const holder = await open(fifo, constants.O_RDWR | constants.O_NONBLOCK)
     const fd = openSync(fifo, constants.O_RDONLY | constants.O_NONBLOCK)
     const output = new Socket({ fd, readable: true, writable: false })
@@ -90,8 +90,8 @@ async function runProgram(
     const ending = host.run(command, { timeoutMs: PROGRAM_MS }).finally(() => holder.close())
     const [copied, ended] = await Promise.allSettled([
       pipeline(output, createWriteStream(target), { signal }).catch(async (error: unknown) => {
-        // If the unpacked data cannot be stored, the named pipe is closed. This also ends the
-        // decompression program.
+        // If the unpacked data cannot be stored, closing the FIFO also makes the decompression
+        // program exit.
         await holder.close()
         throw error
       }),

@@ -1,8 +1,7 @@
 /**
- * Applies instructions of a Dockerfile to the settings of an image, for `docker import --change`
- * and `docker commit --change`. Only instructions that change settings are allowed, as in Docker.
- * The settings are the field `config` in the JSON document of an image. Its other fields stay
- * unchanged.
+ * Applies Dockerfile instructions to the config of an image, for `docker import --change` and
+ * `docker commit --change`. As in Docker, only instructions that change the config are allowed.
+ * Only the field `config` of the image's JSON document is modified.
  */
 
 import { type Instruction, parseDockerfile } from '../../../../lib/dockerfile/parse.ts'
@@ -29,8 +28,8 @@ export function applyChanges(config: JsonObject, changes: readonly string[]): Js
     if (name === 'ENTRYPOINT' && !hasCommand) changed = { ...changed, Cmd: null }
     hasCommand ||= name === 'CMD'
   }
-  // A new health check keeps the times of the old one, unless it has its own. This is different in a
-  // Dockerfile.
+  // Unlike in a Dockerfile, a new HEALTHCHECK inherits the timing options of the old one unless it
+  // sets its own.
   const check = objectAt(changed, 'Healthcheck')
   if (textsAt(check, 'Test')[0]?.startsWith('CMD') === true)
     return { ...changed, Healthcheck: { ...objectAt(config, 'Healthcheck'), ...check } }

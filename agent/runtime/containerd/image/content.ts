@@ -19,8 +19,8 @@ import type { BlobStream } from './registry.ts'
 export type BlobWrite = {
   readonly descriptor: Pick<Descriptor, 'digest' | 'sizeBytes'>
   /**
-   * The labels of this blob (`containerd.io/gc.ref.…`), which name other blobs. As long as this
-   * blob exists, containerd's garbage collector does not remove the blobs that it names.
+   * Labels (`containerd.io/gc.ref.…`) that reference other blobs. containerd's garbage collector
+   * keeps the referenced blobs as long as this blob exists.
    */
   readonly labels: ReadonlyMap<string, string>
   readonly leaseId: string
@@ -38,8 +38,8 @@ type Writer = ClientStream<WriteContentResponse, WriteContentRequest>
 
 const PIECE_BYTES: number = 512 * 1024
 /**
- * The maximum number of write requests that are sent before containerd has answered the first of
- * them. Waiting for each answer would slow down the transfer on a busy host.
+ * The maximum number of unacknowledged write requests to containerd. Waiting for each
+ * acknowledgement would slow down the transfer on a busy host.
  */
 const WRITES_AHEAD = 4
 /** The maximum number of consecutive download attempts that bring no new data. */
@@ -220,8 +220,8 @@ class WriteSession {
   /** The number of bytes that containerd has confirmed. */
   offset = 0
   /**
-   * The position in the blob at which the next write request starts. Data that was sent but not yet
-   * confirmed by containerd is before this position.
+   * The offset in the blob at which the next write request starts. It includes data that containerd
+   * has not acknowledged yet.
    */
   #end = 0
   /** The write requests that containerd has not answered yet. */
@@ -256,8 +256,8 @@ class WriteSession {
   async write(data: Uint8Array): Promise<void> {
     if (this.#writes.length === WRITES_AHEAD) await this.#writes.shift()
     const write = this.#ask({ action: 'write', offset: this.#end, data })
-    // If this write fails, the next call of `write` or `settle` throws the error. So the error can
-    // be ignored here.
+    // Prevent an unhandled rejection. The error is not lost: the next call of `write` or `settle`
+    // throws it.
     write.catch(() => undefined)
     this.#end += data.length
     this.#writes.push(write)
@@ -334,7 +334,9 @@ class WriteSession {
   }
 }
 
-/** Joins small pieces of data to larger ones, because each write request costs time. */
+/**
+ * Merges small chunks into larger ones, because each write request to containerd has an overhead.
+ */
 async function* gather(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void> {
   let waiting: Uint8Array[] = []
   let length = 0

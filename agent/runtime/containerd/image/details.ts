@@ -1,7 +1,7 @@
 /**
- * Reads the settings of an image that are only displayed to users: labels, origin and history.
+ * Reads the metadata of an image that is only displayed to users: labels, origin and history.
  * `manifest.ts` reads the settings that containers need. The image may come from an untrusted
- * source, so invalid fields count as missing.
+ * source, so invalid fields are treated as missing.
  */
 
 import {
@@ -47,8 +47,8 @@ export function parseImageDetails(bytes: Uint8Array, what: string): ParsedDetail
 }
 
 /**
- * Parses a time. Returns 0 for a missing time and for the year 1, which programs in Go write for a
- * missing time.
+ * Parses a timestamp. Returns 0 if it is missing or lies in the year 1, which is the zero time of
+ * Go programs.
  */
 function parseTime(text: string): number {
   return Math.max(0, Date.parse(text) || 0)

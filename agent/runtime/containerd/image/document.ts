@@ -1,10 +1,10 @@
 /**
- * Reads the small documents of an image: its manifests (lists of its parts) and its settings. Their
- * size is limited.
+ * Reads the JSON documents of an image (its manifests and its config) into memory, up to a size
+ * limit.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 
-/** The maximum size of a manifest or of an image's settings, in bytes. */
+/** The maximum size of an image's manifest or config, in bytes. */
 export const DOCUMENT_BYTES_MAX: number = 4 * 1024 * 1024
 
 /**

@@ -61,8 +61,8 @@ export class Downloads {
         .then(() => {
           here.add(layer.digest)
         })
-      // The error is not lost: the caller gets it from the same promise in `fetched`. This handler
-      // only prevents an unhandled rejection.
+      // This handler only prevents an unhandled rejection. The caller still gets a download error
+      // from the layer's promise in `fetched`.
       turn.catch(() => undefined)
       turns.push(turn)
       fetched.set(layer.digest, turn)
@@ -105,9 +105,8 @@ export class Downloads {
         if (isOurs || fetch.signal.aborted) throw error
       }
     }
-    // The blob may have been downloaded for another image. The lease of that image protects the
-    // blob from containerd's garbage collector, but it can end early. So the blob is also added to
-    // the lease of this image.
+    // Add the blob to this image's containerd lease. The blob may have been downloaded for another
+    // image, whose lease could end early and expose the blob to garbage collection.
     const resource = { id: digest, type: 'content' }
     await this.#client.leases.addResource({ id: leaseId, resource }, inNamespace())
   }

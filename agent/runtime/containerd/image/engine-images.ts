@@ -1,7 +1,7 @@
 /**
- * Takes images that this node lacks from a Docker Engine on the same host, before a registry is
- * asked. If a tag moves to a new image in the Engine, the node takes the new image when it next
- * needs the tag. An image that came from elsewhere is never replaced.
+ * Imports missing images from a Docker Engine on the same host, before a registry is contacted. If
+ * a tag in the Engine moves to a new image, the node imports that image the next time it needs the
+ * tag. An image that did not come from the Engine is never replaced.
  */
 import {
   formatReference,

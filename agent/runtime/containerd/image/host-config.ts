@@ -30,16 +30,14 @@ export type HostEntry = {
    */
   readonly address: string
   /**
-   * `canResolve`: this address may be asked which image a tag refers to. `canPull`: image data may
-   * be downloaded from it.
+   * `canResolve`: tags may be resolved to digests at this registry address. `canPull`: image data
+   * may be downloaded from it.
    */
   readonly canResolve: boolean
   readonly canPull: boolean
   /** Whether the server at this address may have an invalid certificate. */
   readonly skipsVerify: boolean
-  /**
-   * Whether the address already contains the whole path of the API. Otherwise `/v2` is appended.
-   */
+  /** Whether the registry address already contains the full API path. If not, `/v2` is appended. */
   readonly isWhole: boolean
   readonly headers: Readonly<Record<string, string>>
   readonly certificates: Certificates
@@ -103,9 +101,9 @@ export async function readHostConfig(
 }
 
 /**
- * Returns the folders that may contain the registry's configuration. The names are those of
- * containerd. `host_5000_` is used on file systems that do not allow colons in names, and
- * `_default` applies to all registries without a folder of their own.
+ * Returns the folders that may contain the registry's configuration, following containerd's naming.
+ * A name like `host_5000_` is for file systems that forbid colons, and `_default` applies to all
+ * registries without a folder of their own.
  */
 function listFolders(root: string, registry: string): readonly string[] {
   const names = [registry.replace(/:(\d+)$/, '_$1_'), registry, '_default']
@@ -188,8 +186,8 @@ async function readPem(path: string): Promise<string> {
 }
 
 /**
- * Returns only the first line of the parser's error message, because the other lines contain a part
- * of the file.
+ * Returns only the first line of the TOML parser's error message, because the other lines quote the
+ * file's contents.
  */
 function explain(cause: unknown): string {
   const reason = describeReadError(cause).split('\n', 1)[0] ?? ''
@@ -198,8 +196,8 @@ function explain(cause: unknown): string {
 }
 
 /**
- * Returns a function that finds a setting by name in a part of the file. Settings whose name is not
- * in `names` are removed first, so that they cause no error.
+ * Returns a lookup function for the settings in one section of `hosts.toml`. Settings that are not
+ * in `names` are dropped first, so that unknown settings cause no error.
  */
 function knownMembersOf(place: JsonPlace, names: readonly string[]): (name: string) => JsonPlace {
   const json = place.json ?? {}

@@ -1,8 +1,7 @@
 /**
- * Sends one HTTP request to a registry and follows redirects. The caller chooses the credentials
- * for each host, so credentials are never sent to the target of a redirect by mistake. There are
- * time limits for the connection, for the answer and for each further part of the data.
- * `registry.ts` interprets the answers.
+ * Sends one HTTP request to a registry and follows redirects. The caller supplies credentials per
+ * host, so they never leak to the target of a redirect. Separate timeouts apply to connecting, to
+ * the response, and to each further chunk of the body. `registry.ts` interprets the responses.
  */
 import {
   type Agent,
@@ -33,16 +32,13 @@ export type HttpRequest = {
    * certificates.
    */
   readonly agent: (url: URL) => Agent | undefined
-  /**
-   * The time limit for the connection, in milliseconds. If it is undefined, only the time limit for
-   * the answer applies.
-   */
+  /** The connect timeout in milliseconds. If undefined, only the response timeout applies. */
   readonly dialMs: number | undefined
   readonly signal: AbortSignal
 }
 
 export type HttpResponse = {
-  /** The address that has sent the answer, after all redirects. */
+  /** The final URL of the response, after all redirects. */
   readonly url: URL
   readonly status: number
   readonly headers: IncomingMessage['headers']
@@ -136,8 +132,8 @@ function send(request: HttpRequest): Promise<HttpResponse> {
   else {
     const source = Readable.from(body())
     source.on('error', (cause) => sent.destroy(cause))
-    // The registry may answer before it has received the whole request. The rest of the request is
-    // then not sent any more.
+    // Stop sending the request body when the request closes, because the registry may respond
+    // before it has received the whole body.
     sent.on('close', () => source.destroy())
     source.pipe(sent)
   }

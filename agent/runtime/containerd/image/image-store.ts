@@ -58,8 +58,8 @@ import type { Registry } from './registry.ts'
 import { searchImages } from './search.ts'
 
 /**
- * The number of images whose documents are read at the same time. It limits the memory use, because
- * the documents of one image can have 4 MiB.
+ * How many images are inspected concurrently. The limit bounds memory use, because an image's
+ * manifest and config can take 4 MiB.
  */
 const READ_AT_ONCE = 8
 /** The interval at which the progress of a pull is sent to the client, in milliseconds. */
@@ -100,7 +100,7 @@ type KnownUser = ImageContainer & { readonly imageName: string }
 type Surroundings = {
   readonly sizes: Map<string, Promise<number>>
   readonly users: ReadonlyMap<string, readonly KnownUser[]>
-  /** The names of the images that are not removed automatically when they are unused. */
+  /** The names of the images that are exempt from automatic pruning. */
   readonly kept: ReadonlySet<string>
 }
 
@@ -109,8 +109,8 @@ export class ContainerdImageStore implements LocalImages {
   readonly #images: Images
   readonly #options: ImageStoreOptions
   /**
-   * The sizes of the layers in the last list of images, by the IDs of the layers. They are reused,
-   * because layers never change.
+   * A cache of layer sizes from the last listing of images, by layer ID. Layers never change, so
+   * their sizes stay valid.
    */
   #sizes: ReadonlyMap<string, Promise<number>> = new Map()
 
@@ -231,9 +231,8 @@ export class ContainerdImageStore implements LocalImages {
   async *pull(request: PullRequest, signal: AbortSignal): AsyncGenerator<PullEvent, void> {
     const left = new AbortController()
     const pulling = this.#images.pull(request, AbortSignal.any([signal, left.signal]))
-    // If the pull fails, the client gets the error from the loop below, which waits for the same
-    // promise. This handler only prevents an unhandled rejection if the client has disconnected
-    // before.
+    // This handler only prevents an unhandled rejection if the client disconnects before the pull
+    // fails. A client that is still connected gets the error from the loop below.
     pulling.catch(() => undefined)
     try {
       for (;;) {
@@ -339,9 +338,9 @@ export class ContainerdImageStore implements LocalImages {
    * created have no layers yet. Their image is found by its name.
    */
   async #listUsers(): Promise<ReadonlyMap<string, readonly KnownUser[]>> {
-    // The list of containers that are being created must be read before the list of existing
-    // containers. If the creation of a container finishes in the meantime, it is then in both
-    // lists. In the opposite order, it could be missing in both.
+    // Read the containers that are being created before the containers that exist. A container
+    // whose creation finishes in between then appears in both lists. In the opposite order, it
+    // could be missing from both.
     const claims = [...this.#options.pruner.listClaims()]
     const containers = await listRecords(this.#client)
     const known = new Set(containers.map(({ id }) => id))
@@ -410,8 +409,7 @@ export class ContainerdImageStore implements LocalImages {
       const size = sizes.get(chainId) ?? this.#sizes.get(chainId) ?? this.#sizeOf(chainId)
       sizes.set(chainId, size)
       const sizeBytes = await size
-      // A size of 0 may mean that the layer is not unpacked yet. This size is not remembered, so it
-      // is measured again the next time.
+      // Do not cache a size of 0, because it may only mean that the layer is not unpacked yet.
       if (sizeBytes === 0) sizes.delete(chainId)
       return { chainId, sizeBytes }
     })
@@ -435,9 +433,9 @@ export class ContainerdImageStore implements LocalImages {
 }
 
 /**
- * If several images consist of the same layers, a container of one image seems to use all of them.
- * This function keeps the container only as a user of the image with the name from which it was
- * created. If none of these images has this name, the container counts as a user of all of them.
+ * Decides which image a container uses when several images have identical layers. The container is
+ * attributed to the image with the name from which it was created. If none of the images has that
+ * name, it is attributed to all of them.
  */
 function withOwnUsers(
   images: readonly NodeImage[],
@@ -460,8 +458,8 @@ function withOwnUsers(
 }
 
 /**
- * Combines two images with the same settings and files into one entry of the list. Their manifests
- * can differ, for example if the layers were compressed again.
+ * Merges two images with the same config and files into one entry of the image list. Their
+ * manifests can still differ, for example if the layers were recompressed.
  */
 function merge(left: NodeImage | undefined, right: NodeImage): NodeImage {
   if (left === undefined) return right

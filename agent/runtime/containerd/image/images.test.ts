@@ -37,9 +37,9 @@ function record(name: string, digest: string, ...labels: readonly string[]): Ima
 }
 
 /**
- * Returns the tested object for a simulated node whose containerd contains these image records. If
- * the free share of the disk is below `freeRatioMin`, images are removed early. With the value 2,
- * this is always the case.
+ * Creates the image service under test, with a fake containerd that holds these image records.
+ * Images are pruned early if the fraction of free disk space is below `freeRatioMin`, so the value
+ * 2 always forces early pruning.
  */
 function newImages(records: readonly ImageRecord[], freeRatioMin = 0) {
   const known = new Map(records.map((each) => [each.name, each]))

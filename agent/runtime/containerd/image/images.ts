@@ -1,8 +1,9 @@
 /**
- * Provides images on this node: it pulls an image, unpacks it and returns its settings. Concurrent
+ * Provides images on this node: it pulls an image, unpacks it and returns its config. Concurrent
  * requests for an image share one pull. The registry is not contacted if the image is requested by
- * its digest and already stored, or if it comes from the airgap folder. If the registry fails, a
- * stored image is used. `sources.ts` downloads the parts of images, and `content.ts` stores them.
+ * digest and already stored, or if it was imported from the folder for offline (airgap) archives.
+ * If the registry fails, a stored image is used. `sources.ts` downloads the blobs, and `content.ts`
+ * stores them.
  */
 
 import { hash } from 'node:crypto'
@@ -101,9 +102,9 @@ export type ImagesOptions = {
 }
 
 /**
- * Time limits in milliseconds for finding the digest of a tag. They are short, because `docker
- * service create` waits for the digest. An unreachable registry is detected quickly. A registry
- * with a slow connection has enough time for each of the requests.
+ * Timeouts in milliseconds for resolving a tag to a digest. They are short because `docker service
+ * create` waits for the result. The connect timeout detects an unreachable registry quickly, while
+ * the per-request timeout leaves a slow registry enough time.
  */
 const RESOLVE_LIMITS = { dialMs: 3_000, stepMs: 10_000 }
 const RESOLVE_MS = 30_000
@@ -203,8 +204,8 @@ export class Images {
     }, PROGRESS_MS)
     try {
       const { image } = await this.#ensureOnce(key, fetch)
-      // The use of the image is recorded once more, because the pull may have taken long. The
-      // pruner removes images that have not been used for some time.
+      // Record the use of the image again, because the pull may have taken so long that the image
+      // would look unused and be pruned.
       await pruner.note(name, request.serviceId)
       return image
     } finally {
@@ -236,10 +237,10 @@ export class Images {
   }
 
   /**
-   * Returns the digest and the platforms of the image to which the name refers in its registry. An
-   * image that was built or loaded here and never pushed is in no registry. If nodes exchange images,
-   * the digest of the loaded image is returned. If they do not, other nodes may have loaded a
-   * different image with this name, so a SwarmError `already-exists` is thrown.
+   * Resolves an image name to its digest and platforms in the registry. An image that was built or
+   * loaded on this node and never pushed has no registry digest. If nodes share images with each
+   * other, its local digest is returned. If they do not, a SwarmError `already-exists` is thrown,
+   * because other nodes may have a different image with the same name.
    */
   async resolve({ image, registryAuth }: PullRequest): Promise<ResolvedImage> {
     const reference = parseReference(image)
@@ -329,13 +330,13 @@ export class Images {
   }
 
   /**
-   * Returns the ID of a containerd lease for work on an image. The lease protects incomplete data
-   * from the garbage collector. After a failure it is kept, so that the next attempt with the same
-   * `key` finds the data. A lease expires within a day.
+   * Returns the ID of a containerd lease that protects the incomplete data of an image from garbage
+   * collection. The lease is kept after a failure, so that a retry with the same `key` can reuse
+   * the data. It expires within a day.
    */
   async openLease(key: string): Promise<string> {
-    // The ID of the lease contains a number that changes every 12 hours, which is half of a lease's
-    // lifetime. So if an existing lease is used again, it is still valid for at least 12 hours.
+    // The lease ID contains a counter that advances every 12 hours, half of a lease's lifetime. So
+    // a reused lease is always valid for at least 12 more hours.
     const period = Math.floor(Date.now() / (LEASE_LIFE_MS / 2))
     const id = `tsswarm-${key}-${period}`
     const expires = new Date(Date.now() + LEASE_LIFE_MS).toISOString()
@@ -403,8 +404,9 @@ export class Images {
   }
 
   /**
-   * Records that a registry now has the image under this name. Services then get the registry's
-   * digest, which differs from the local one if the push has compressed layers.
+   * Records that the image was pushed to a registry under this name. From then on, services are
+   * pinned to the registry's digest, which differs from the local one if the push compressed
+   * layers.
    */
   async notePushed(image: string): Promise<void> {
     const name = formatReference(parseReference(image))
