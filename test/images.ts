@@ -40,9 +40,7 @@ export class TestImages implements LocalImages {
   ) => AsyncIterable<PullEvent> | Iterable<PullEvent> = () => [
     { kind: 'done', digest: 'sha256:new', isNew: false },
   ]
-  /**
-   * The recorded requests to push an image. The events with which a push answers are defined below.
-   */
+  /** The recorded requests to push an image. Each one is answered with `pushEvents`. */
   readonly pushes: (PullRequest & { readonly signal: AbortSignal })[] = []
   pushEvents: readonly PushEvent[] = []
   readonly imports: (ImportRequest & { readonly archive: string })[] = []

@@ -53,7 +53,9 @@ const WORKERS = 3
 const STEP_MS = 10
 const WALL_MS = 1_700_000_000_000
 
-/** Probabilities of faults, in thousandths. The seed chooses them once for the whole run. */
+/**
+ * The probabilities of faults, in thousandths. They are drawn from the seed once for the whole run.
+ */
 type Faults = {
   /**
    * Probabilities that a stream loses, repeats or reorders a message. Real streams never do so, but
@@ -62,11 +64,11 @@ type Faults = {
   readonly lost: number
   readonly repeated: number
   readonly reordered: number
-  /** Probability that a stream breaks, every 10 ms. */
+  /** The probability that a stream breaks in each 10 ms step. */
   readonly cut: number
   /**
-   * Probabilities, every 10 ms, that an agent crashes, a manager crashes, the leader changes, or a
-   * link between managers is cut.
+   * The probabilities, per 10 ms step, that an agent crashes, a manager crashes, the leader
+   * changes, or a link between managers is cut.
    */
   readonly agentCrash: number
   readonly managerCrash: number
@@ -77,14 +79,14 @@ type Faults = {
   /** Probability that a container disappears without a trace when its agent crashes. */
   readonly containerLost: number
   /**
-   * Probability that an operation fails. The next field, `exit`, is the probability that a running
-   * container ends within 10 ms.
+   * The probability that an operation of the container runtime fails. The next field, `exit`, is
+   * the probability that a running container exits in each 10 ms step.
    */
   readonly operationFailure: number
   readonly exit: number
   /**
-   * Probability that a linearizable read (ReadIndex) wrongly returns only what the manager itself
-   * has applied.
+   * The probability that a linearizable read (ReadIndex) is faulty and returns only the manager's
+   * local, possibly stale state.
    */
   readonly readBroken: number
 }
@@ -118,8 +120,8 @@ type ManagerHost = {
   /** Whether the manager is cut off from the leader. */
   isCut: boolean
   /**
-   * How far the manager usually stays behind the leader. With 0, it applies all log entries
-   * immediately. With a higher number, it more often skips an opportunity to apply them.
+   * How much the manager lags behind the leader. With 0, it applies new log entries immediately.
+   * The higher the number, the more often it postpones applying them.
    */
   lag: number
 }
@@ -134,8 +136,8 @@ type AgentHost = {
   /** The log position of the newest task list that the agent has ever saved on disk. */
   mark: AssignmentMark
   /**
-   * What the host has lost so far: the agent's saved state, containers, or nothing. The host never
-   * loses both, because then no one would know which tasks it had started.
+   * What the host has lost so far: the agent's saved state, its containers, or nothing. The
+   * simulation never destroys both, because no record of the started tasks would be left.
    */
   losses: 'none' | 'state' | 'containers'
   /** Whether the agent has received its complete list of tasks since its last start. */
@@ -262,8 +264,8 @@ export class SessionWorld {
       manager.lag = 0
     }
     for (const host of this.#hosts) if (host.agent === undefined) this.#startAgent(host)
-    // Some tasks ended too early. Like the control loop for restarts, the simulation orders them to
-    // run again.
+    // Some tasks have ended although they should still run. Like the restart control loop, the
+    // simulation sets their desired state to shutdown.
     for (const object of this.tasks())
       if (isTerminal(object.status?.state ?? 'new') && isWanted(object.desiredState))
         this.#turnTask({ ...object, desiredState: 'running' })
@@ -367,8 +369,8 @@ export class SessionWorld {
   }
 
   /**
-   * Sets the task's state to rejected. A real manager does this if the task's node no longer
-   * fulfils the service's constraints.
+   * Sets the task's state to rejected, as a real manager does when the task's node no longer
+   * satisfies the service's constraints.
    */
   #giveUp(object: Task): void {
     const status = { ...(object.status ?? emptyTaskStatus), state: 'rejected' as const }
@@ -499,9 +501,9 @@ export class SessionWorld {
   }
 
   /**
-   * An agent may have saved the start of a task, but lost its state before it reported the start.
-   * Nobody knows of this start any more, so the task may start again. For such tasks, this function
-   * resets the count of starts.
+   * Resets the start counter of each task whose start the agent has not reported. When the agent
+   * loses its saved state, no record of such a start is left, so starting the task again is
+   * legitimate.
    */
   #forgetUnheardStarts({ nodeId }: AgentHost): void {
     for (const { id, status } of this.#truth.view().tasks.by('node', nodeId))
@@ -583,8 +585,8 @@ export class SessionWorld {
           ifAlive(() => agent.step({ kind: 'networks-held', mark: output.mark })),
         )
         break
-      // These outputs of the agent are ignored. They belong to functions that this simulation does
-      // not include, such as health checks.
+      // These outputs of the agent are ignored, because they concern features that this simulation
+      // omits, such as health checks.
       case 'probe':
       case 'cancel':
       case 'command':
@@ -608,9 +610,9 @@ export class SessionWorld {
     checkOperation(this.#truth.view(), operation)
     this.#after(this.#random.integer(400), () => {
       const isAlive = host.life === life && host.agent === agent
-      // The agent process that requested the operation may have died in the meantime. The operation
-      // is then carried out in only half of the cases. If the agent's saved state is lost too, the
-      // operation is never carried out, because the next agent process would not know about it.
+      // The agent may have died since it requested the operation. The operation then still runs in
+      // half of the cases. It never runs if the agent's saved state was lost too, because the
+      // restarted agent could not know about it.
       if (!isAlive && (host.losses === 'state' || this.#chance(500))) return
       const result = this.#runOperation(host, operation)
       if (isAlive) agent.step({ kind: 'operation-done', id, result })
@@ -900,8 +902,8 @@ function checkOperation(view: View, operation: Operation): void {
   if (operation.kind === 'start')
     assert(object?.desiredState !== 'ready', 'a task was started that was held back', facts)
   if (operation.kind === 'stop') {
-    // An agent may also stop a task that should still run, if the start of its container has failed
-    // or was interrupted.
+    // An agent may also stop a task whose desired state is still running, if the start of its
+    // container failed or was interrupted.
     const wasStarting = compareTaskState(object?.status?.state ?? 'new', 'running') < 0
     const isWantedStill = object !== undefined && isWanted(object.desiredState)
     const isGivenUp = isTerminal(object?.status?.state ?? 'new')

@@ -1,8 +1,8 @@
 /**
  * Simulates the health of a host's containers: some never work, others stop working after a while,
- * and health checks fail, time out or cannot run. It also remembers which results of health checks
- * the daemon received. With them, the checkers can tell whether an agent had a reason to stop a
- * container.
+ * and health checks fail, time out or cannot run. It also records which health check results the
+ * daemon received, so that the simulator's checkers can tell whether an agent had a reason to stop
+ * a container.
  */
 import type { ProbeResult } from '../../agent/health.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -10,7 +10,7 @@ import type { SeededRandom } from '../../lib/random.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 
 export type AilmentRates = {
-  /** Probability that a container does not work from its start on. */
+  /** The probability that a container is broken from the start. */
   readonly stillborn: number
   /** Probability that a working container stops working within a minute. */
   readonly sickPerMinute: number
@@ -66,17 +66,14 @@ export class Ailments {
   }
 
   /**
-   * Records that the daemon has died. The next daemon may not know all results of health checks
-   * that the dead one had received.
+   * Records that the daemon has died. After its restart, it may have forgotten some health check
+   * results.
    */
   forgotten(): void {
     for (const condition of this.#conditions.values()) condition.isInDoubt = true
   }
 
-  /**
-   * From now on, no more containers stop working. Those that have already stopped working are not
-   * repaired.
-   */
+  /** Stops further containers from breaking. Containers that are already broken stay broken. */
   heal(nowMs: number): void {
     this.rates = NO_AILMENTS
     for (const condition of this.#conditions.values())
@@ -130,7 +127,7 @@ export class Ailments {
   }
 }
 
-/** One in this many images contains a program that exits right after its start. */
+/** One in this many simulated images is broken: its program exits right after the start. */
 const BROKEN_OF = 8
 
 /**
@@ -143,8 +140,8 @@ export function isBroken(task: Task): boolean {
 }
 
 /**
- * Whether the task has a health check. Only specs can contain one, because the simulator's images
- * have none.
+ * Whether the task has a health check. Only its spec is examined, because the simulator's images
+ * define no health checks.
  */
 export function isChecked(task: Task): boolean {
   const kind = task.spec?.container?.healthcheck?.test[0]

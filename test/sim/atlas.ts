@@ -1,9 +1,9 @@
 /**
- * Decides when the simulator may damage a manager's log (a "fault atlas", as in TigerBeetle). The
- * cluster must always be able to recover. So at most one log is damaged at a time, and all other
- * members must have on their disks everything that its manager has acknowledged. If a manager uses
- * damaged data, or the cluster does not recover, that is a bug. Some managers refuse to start
- * because of the damage. The atlas then acts as the operator who rebuilds them with `--rebuild`.
+ * Decides when the simulator may damage a manager's log, like the "fault atlas" in TigerBeetle. The
+ * cluster must always be able to recover. So only one log is damaged at a time, and only if all
+ * other members have on disk everything that this log's manager has acknowledged. It is a bug if a
+ * manager then uses damaged data, or if the cluster does not recover. If a manager refuses to start
+ * because of the damage, the atlas acts as the operator and rebuilds it with `--rebuild`.
  */
 import { AssertionError } from '../../lib/assert.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -13,8 +13,8 @@ import type { World } from './world.ts'
 const REPAIR_AFTER_MS = 2_000
 const REPAIR_SPREAD_MS = 20_000
 /**
- * Kinds of errors with which a manager refuses to start from a damaged log. Errors of a failing
- * disk (`eio`) have other causes and are not in this list.
+ * The kinds of errors with which a manager refuses to start from a damaged log. I/O errors (`eio`)
+ * are not included, because they come from a failing disk and not from damage.
  */
 const REFUSALS: readonly unknown[] = ['damage', 'foreign', 'unknown-key', 'newer-format']
 
@@ -37,8 +37,8 @@ export class Atlas {
   #world: World
   #damage: Damage | undefined
   /**
-   * Damaged managers that the cluster removed while they were down. They notice their removal when
-   * they start again.
+   * Managers with a damaged log that were removed from the cluster while they were down. They
+   * notice their removal only when they start again.
    */
   readonly #left: Map<SimNode, Damage> = new Map()
   /**
@@ -94,7 +94,8 @@ export class Atlas {
   damaged(node: SimNode, isForgetful: boolean): void {
     const { lastIndex } = this.#world.checkers.durable(node)
     this.#damage = { node, raftId: node.raftId, lastIndex, isForgetful }
-    // The node may forget votes and acknowledgements, because its log is now an older copy.
+    // If the log was replaced by an older copy, the checkers must allow the node to forget its
+    // votes and acknowledgements.
     if (isForgetful) this.#world.checkers.replaced(node)
   }
 

@@ -1,8 +1,7 @@
 /**
- * A call from one simulated host to another, as with gRPC between nodes. The request or the answer
- * can be lost; then the call ends at its deadline with an unknown outcome. A host without a running
- * process refuses the call. The caller's process may have ended when the answer arrives, so the
- * caller must check that.
+ * Simulates a gRPC call from one host to another. If the request or the response is lost, the call
+ * times out with an unknown outcome. A host whose process is down refuses the call. The caller must
+ * check that its own process is still alive when the response arrives.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { SimNode } from './sim-node.ts'

@@ -28,8 +28,9 @@ export function calmCluster(seed: number): World {
 }
 
 /**
- * Whether the cluster is complete: all four nodes are ready, and all three managers know that all
- * three are voters. A manager that knows of only two voters would need both of them for a quorum.
+ * Whether the cluster is fully formed: all four nodes are ready, and each of the three managers
+ * knows that all three are voters. A manager that still sees only two voters could not tolerate a
+ * failure.
  */
 export function isFormed(world: World): boolean {
   const view = world.findLeader()?.manager?.view()
@@ -51,8 +52,8 @@ export function until(world: World, isDone: () => boolean, limitMs = 60_000): nu
     if (world.violations.length > 0) throw new Error(world.violations.join('\n'))
     if (world.schedule.nowMs - beganMs > limitMs)
       throw new Error('timed out while waiting for a state of the cluster')
-    // The condition is checked after each event, because some states of the cluster exist only
-    // while a message passes from one thread to another.
+    // The condition is checked after every simulated event, because some states last only while a
+    // message is on its way from one thread to another.
     world.schedule.step(beganMs + limitMs + 1)
   }
   return world.schedule.nowMs - beganMs

@@ -1,7 +1,7 @@
 /**
- * Simulates certificates without cryptography. A simulated certificate contains the names of the
- * roots that signed it instead of signatures. As with TLS, a node refuses another node's
- * certificate unless it trusts one of these roots.
+ * Simulates certificates without cryptography. In place of signatures, a simulated certificate
+ * lists the names of the root CAs that signed it. As with TLS, a node refuses a peer's certificate
+ * unless it trusts one of these roots.
  */
 import type { CertificateClaims } from '../../manager/ca/signer.ts'
 import { signingRoot, trustedRoots } from '../../manager/model/root-ca.ts'
@@ -13,20 +13,20 @@ export type SimCertificate = CertificateClaims & {
    * cross-signed that root certificate, the list contains the older one too.
    */
   readonly signers: readonly string[]
-  /** The roots that the node itself trusts, as the cluster last sent them. */
+  /** The root certificates that this node trusts, as last received from the managers. */
   readonly roots: string
 }
 
 /**
- * Returns the simulated root certificate with this number. No certificate's text is the beginning
- * of another one's.
+ * Returns the simulated root certificate with this number. No root's text is a prefix of another
+ * root's text.
  */
 export function newRoot(number: number): Pick<RootCa, 'certificatePem' | 'keyPem' | 'digest'> {
   const digest = String(number).padStart(50, 'r')
   return { certificatePem: `<root ${number}>`, keyPem: 'key', digest }
 }
 
-/** Issues a certificate, as a manager does while the cluster has this root certificate. */
+/** Issues a node certificate that is signed by `rootCa`, as a manager would. */
 export function certify(claims: CertificateClaims, rootCa: RootCa = emptyRootCa): SimCertificate {
   const { next, certificatePem } = rootCa
   const signers = next === undefined ? [certificatePem] : [next.certificatePem, certificatePem]

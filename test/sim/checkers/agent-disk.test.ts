@@ -1,6 +1,6 @@
 /**
- * Tests that the checker of agents' disks detects an agent whose saved state becomes older, and
- * operations for which the state on disk gives no reason.
+ * Tests the checker of the agents' saved state. It must detect a saved state that goes back to an
+ * older version, and container operations that the saved state does not justify.
  */
 import { expect, test } from 'vitest'
 import {

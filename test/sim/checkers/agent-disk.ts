@@ -1,8 +1,8 @@
 /**
- * Checks that an agent acts only on what it has saved on its disk (rule T9 in docs/simulator.md).
- * The version of the saved task list never decreases, even across restarts. Each operation on a
- * container must follow from the saved task. If an agent acted on a task list before it had saved
- * the list, a crash would make it forget the reason for the action.
+ * Checks that an agent acts only on what it has saved to disk (rule T9 in docs/simulator.md). The
+ * version of the saved task list never decreases, even across restarts, and the saved task must
+ * justify each operation on its container. An agent that acted before saving would forget the
+ * reason for its action in a crash.
  */
 import type { OperationKind } from '../../../agent/task.ts'
 import { compareMarks, ZERO_MARK } from '../../../proto/assignment-mark.ts'
@@ -20,8 +20,8 @@ export class AgentDiskChecker {
   #files = new Map<string, Uint8Array>()
 
   /**
-   * Checks the state that the agent has saved, or that a new process of the agent has loaded. It
-   * must not be older than the previous one.
+   * Checks that the state that an agent has just saved, or loaded after a restart, is not older
+   * than its previous state.
    */
   holds(nodeId: string, file: Uint8Array | undefined): string | undefined {
     const before = markOf(stateOf(this.#files.get(nodeId)))
@@ -42,11 +42,10 @@ export class AgentDiskChecker {
   }
 
   /**
-   * Checks an operation that the agent is about to run on a container. The agent must have saved
-   * the reason for the operation on its disk. If the disk is full, this is impossible. The agent
-   * may then stop any task without a saved reason, and remove any task that has been started.
-   * `hasRun` says whether the host has started the container. An agent that has lost its state knows
-   * this only from the container.
+   * Checks that the agent has saved the reason for a container operation before it runs the
+   * operation. A full disk is the exception: the agent may then stop any task, and remove any task
+   * that was started. `hasRun` says whether the host has started the container. An agent that has
+   * lost its state can learn this from the container itself.
    */
   operation(
     nodeId: string,

@@ -7,7 +7,10 @@ import { AskedChecker } from './asked.ts'
 
 const asked = specOf('old')
 
-/** Returns a spec as a client writes it, with a reference to one version of its secret. */
+/**
+ * Returns a service spec as a client would write it. The spec refers to the given version of a
+ * secret.
+ */
 function specOf(secretId: string): ServiceSpec {
   const secrets = [{ ...emptyFileReference, id: secretId, name: 'key', target: 'key' }]
   const { spec } = service({

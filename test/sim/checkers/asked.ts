@@ -14,10 +14,7 @@ import {
 import { labelOf } from '../workload/specs.ts'
 
 export class AskedChecker {
-  /**
-   * Maps the label of each write to the task spec that the client wrote. Every write has its own
-   * label.
-   */
+  /** Maps the unique label of each client write to the task spec that was written. */
   #asked = new Map<string, TaskSpec>()
 
   /** Remembers a spec that a client is about to write. */
@@ -41,8 +38,8 @@ export class AskedChecker {
 }
 
 /**
- * Returns the spec without the versions of secrets and configs. The cluster sets these versions
- * when data is replaced; clients do not write them.
+ * Returns the spec without the versions of its secrets and configs. Clients do not write these
+ * versions: the cluster sets them when the data of a secret or config is replaced.
  */
 function withoutVersions(task: TaskSpec = emptyTaskSpec): TaskSpec {
   const { container } = task

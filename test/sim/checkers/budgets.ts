@@ -1,11 +1,13 @@
 /**
- * Checks disruption budgets (docs/task-model.md), which limit how many slots of a service may be
- * without a running task. No log entry may stop tasks in more slots than the budget still allows.
- * Some services start new tasks before they stop old ones. Their slots must always have a running
- * task, unless a drain has reached its deadline. An update must not stop a running task before its
- * successor is prepared. A log entry may contain several consecutive
- * changes, and the checker sees only the state before and after all of them. So it counts only
- * slots that certainly had no running task.
+ * Checks disruption budgets, which limit how many slots of a service may be without a running task
+ * (docs/task-model.md).
+ * - No log entry may stop tasks in more slots than the budget still allows.
+ * - With the order `start-first`, a slot must always have a running task, unless a drain has
+ *   reached its deadline.
+ * - An update must not stop a running task before its successor is prepared.
+ *
+ * A log entry may contain several changes, and the checker cannot see the states between them. So
+ * it counts only slots that certainly had no running task.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Service, Task } from '../../../proto/gen/objects.ts'
@@ -16,9 +18,8 @@ import { isFenced, isMissing, isWanted, stateOf } from './task-facts.ts'
 
 export class BudgetChecker implements StepChecker {
   /**
-   * Ids of the tasks that existed when the cluster was restored from one surviving manager. Some
-   * decisions about them were lost with the log entries, but their agents may still act on these
-   * decisions.
+   * The ids of the tasks that existed when the cluster was restored from one surviving manager.
+   * Their agents may still act on decisions whose log entries were lost.
    */
   readonly #restored: Set<string> = new Set();
 
@@ -40,10 +41,10 @@ export class BudgetChecker implements StepChecker {
 }
 
 /**
- * Checks a task that was the last running one of its slot and was told to end. If an update is
- * replacing it, a successor must have been prepared. Tasks that must leave their node are left out,
- * and so are fenced tasks, which the enforcer ends in the same way. Before cluster version 3, a task
- * also ends first if its successor needs its room.
+ * Checks that an update stops the last running task of a slot only after its successor is prepared.
+ * The rule does not apply to tasks that must leave their node, or to fenced tasks (which must never
+ * run twice). It also does not apply before cluster version 3, where the old task stops first if
+ * its successor needs its resources.
  */
 function* checkPrepared({ before, after }: Step, old: Task): Iterable<string> {
   const [cluster] = before.clusters.list()
@@ -83,9 +84,9 @@ function* checkService(
 }
 
 /**
- * Whether the slot's new task could not start alongside the old one, because no node had room for
- * both. This is also assumed if a single log entry stops the old task and creates the new one on
- * the same node.
+ * Whether the slot's new task could not start next to the old one, because no node had enough
+ * resources for both. The checker also assumes this if a single log entry stops the old task and
+ * creates the new one on the same node.
  */
 function isCrowded({ before, after }: Pick<Step, 'before' | 'after'>, slot: string): boolean {
   const ended = [...before.tasks.by('slot', slot)].filter(runs)

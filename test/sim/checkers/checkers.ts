@@ -1,8 +1,9 @@
 /**
- * Observes a simulated run from outside and checks it against the rules in docs/simulator.md, which
- * have codes such as S7. The simulated nodes report every message, disk write, applied entry and
- * operation to this class, which passes them to the checker of the rule. Each committed entry is
- * also applied once to a reference store, on which the rules of tasks and services are checked.
+ * Observes a simulated run and checks it against the invariants in docs/simulator.md, which have
+ * codes such as S7. The simulated nodes report every message, disk write, applied entry and
+ * operation to this class, which passes each to the responsible checker. Each committed entry is
+ * also applied once to a reference store, on which the invariants of tasks and services are
+ * checked.
  */
 
 import { type Operation, wasStarted } from '../../../agent/task.ts'
@@ -59,22 +60,22 @@ import { TaskChecker } from './tasks.ts'
 /** Interval between two inspections of the running containers. */
 const INSPECT_EVERY_MS = 1_000
 /**
- * Maximum number of log entries in a run: three times as many as in the busiest runs. A run exceeds
- * it if two control loops undo each other's changes repeatedly.
+ * The maximum number of log entries in a run, three times as many as the busiest runs need. The
+ * limit detects control loops that keep undoing each other's changes.
  */
 const ENTRIES_MAX = 20_000
 
 type Committed = { readonly term: number; readonly data: string; readonly digest: string }
 
 /**
- * What a Raft group had committed when its quorum was lost for good: its log entries and the
- * resulting state.
+ * The log entries and the state that a Raft group had committed when it permanently lost its
+ * quorum.
  */
 type Over = { readonly committed: Map<number, Committed>; readonly view: View }
 
 /**
- * What the checkers know about one node: the term, the vote and the end of the log on its disk, and
- * how far the node has applied the log.
+ * The checkers' record of one node: the term, vote and last log index on its disk, and how far it
+ * has applied the log.
  */
 type Seen = {
   durable: HardState
@@ -113,14 +114,14 @@ export class Checkers {
   #reference = new Store()
   #seen = new Map<string, Seen>()
   /**
-   * Maps each change to the version that the object had before it. Changes are written as
-   * `epoch/table/id/index`.
+   * Maps each committed change to the version that the object had just before it. The key has the
+   * form `epoch/table/id/index`.
    */
   #foundVersions = new Map<string, number>()
   /**
-   * The names of removed secrets and configs, if no other object had the same name after the
-   * removal. Each entry consists of the cluster's epoch, the table, the name, and the index of the
-   * log entry that removed the object.
+   * Records each removal of a secret or config that left no object with the same name. An entry
+   * consists of the epoch (the number of the Raft group), the table, the name and the log index of
+   * the removal.
    */
   #goneNames = new Set<string>()
   /** Ids of all nodes that were ever part of the cluster. */
@@ -130,8 +131,8 @@ export class Checkers {
   #agentDisks = new AgentDiskChecker()
   #asked = new AskedChecker()
   /**
-   * Maps each host to the tasks that its agent has reported as running. A clone of a host counts as
-   * a separate host.
+   * Maps each host to the tasks that its agent has reported as running. A cloned host (a copy with
+   * the same node identity) has its own entry.
    */
   #seenRunning = new Map<SimNode, Set<string>>()
   #tasks: TaskChecker
@@ -207,9 +208,8 @@ export class Checkers {
   }
 
   /**
-   * Begins a new Raft group after the quorum was lost for good. The group starts from the complete
-   * log of this manager, which has a new Raft id. Everything outside that log is lost, even if
-   * clients had received an acknowledgement.
+   * Records that `--force-new-cluster` has started a new Raft group from this manager's complete
+   * log, with a new Raft id. Everything outside that log is lost, even acknowledged writes.
    */
   forced(node: SimNode, log: Surviving): void {
     this.replaced(node)
@@ -225,8 +225,8 @@ export class Checkers {
       for (const entry of log.entries) if (entry.index > view.index) this.#extend(wordsOf(entry))
     } else this.#goBack(log)
     this.#beginEpoch()
-    // The managers of the new Raft group know only the tasks in the surviving log. So they cannot
-    // wait until the containers of other tasks have stopped.
+    // The new Raft group knows only the tasks in the surviving log. Its managers cannot be expected
+    // to wait for the containers of any other tasks to stop.
     const { tasks } = this.#reference.view()
     for (const { runtime } of this.#world.nodes.values()) {
       const running = runtime.listRunning()
@@ -243,9 +243,9 @@ export class Checkers {
   }
 
   /**
-   * Called when the quorum was lost for good. Rebuilds the reference state from the surviving
-   * manager's log. Each entry that was already committed before the loss must lead to the same
-   * state as before the loss.
+   * Rebuilds the reference store from the surviving manager's log after a permanent loss of the
+   * quorum. Replaying an entry that was committed before the loss must give the same state as it
+   * did then.
    */
   #goBack({ snapshot, entries }: Surviving): void {
     const before = this.#committed
@@ -320,8 +320,8 @@ export class Checkers {
   }
 
   /**
-   * Records that the node got another data directory. Votes and acknowledgements from the previous
-   * directory no longer count.
+   * Records that the node's data directory was replaced. The node is no longer bound by the votes
+   * and acknowledgements in the old directory.
    */
   replaced(node: SimNode): void {
     this.#seen.delete(node.id)
@@ -341,8 +341,8 @@ export class Checkers {
   }
 
   /**
-   * Records that the host was reset to an older copy. It has only the containers that existed when
-   * the copy was made, and they no longer run.
+   * Records that the host was reset to an earlier snapshot. It now has only the containers from the
+   * time of that snapshot, and none of them is running.
    */
   containersReplaced(node: SimNode): void {
     this.#seenRunning.delete(node)
@@ -398,8 +398,9 @@ export class Checkers {
   sent(node: SimNode, message: Message): void {
     const { durable, lastIndex, ends } = this.#seenOf(node)
     if (message.type === 'vote-response' && !message.reject) {
-      // A vote that waited for the disk may be sent late. If the disk then contains a higher term,
-      // the vote is still valid, because the node can no longer vote in the earlier term.
+      // A vote response waits for the disk, so the node may have stored a higher term by the time
+      // it is sent. The vote is still safe, because the node can never vote again in the earlier
+      // term.
       const isDurable =
         durable.term > message.term ||
         (durable.term === message.term && durable.vote === message.to)
@@ -455,8 +456,8 @@ export class Checkers {
     const known = this.#committedBy(node)?.get(index)
     if (known === undefined) return
     const digest = hex(manager.digest())
-    // Members of a former Raft group may still be running. The checker does not know what their
-    // state should be. It only checks that all of them have the same state.
+    // Members of a Raft group that `--force-new-cluster` replaced may still be running. The checker
+    // has no expected state for them, so it only checks that they agree with each other.
     if (known.digest === '') this.#committedBy(node)?.set(index, { ...known, digest })
     else if (digest !== known.digest)
       this.#violation(`S8: ${node.id} has digest ${digest} at index ${index}, not ${known.digest}`)
@@ -502,12 +503,13 @@ export class Checkers {
     const isUnhealthy = node.runtime.ailments.mayEnd(task)
     if (kind === 'stop' && isUnhealthy) this.#world.reached('unhealthy tasks stopped')
     const mark = node.agent?.status().mark ?? ZERO_MARK
-    // Until the agent learns of the new Raft group, it follows the task lists of the former group.
+    // After `--force-new-cluster`, an agent still follows the task lists of the former Raft group
+    // until it learns of the new one.
     const over = this.#over.get(mark.epoch)
     const isLost = over === undefined && this.#lost.isLost(task.id, mark)
-    // The managers have lost the information that this task was assigned to the node. So they do
-    // not know that it was started, and may assign it to the node again. Its container may then be
-    // started a second time.
+    // The task's assignment to this node was lost together with the quorum. The managers do not
+    // know that the task was started and may assign it again, so a second start of its container is
+    // allowed.
     if (kind === 'remove' && isLost) node.runtime.startLost(task.id)
     const operation = { kind, taskId: task.id, hasRun, isUnhealthy, isLost }
     const problem = checkEnding(over?.view ?? this.#reference.view(), node.id, operation)
@@ -520,8 +522,8 @@ export class Checkers {
   }
 
   /**
-   * Records that a manager refuses the agent's process, because the manager regards its host as a
-   * clone of the node.
+   * Records that a manager refuses an agent as a clone: a second host with the identity of an
+   * existing node.
    */
   refusedClone(agent: { nodeId: string; instance: string }, manager: SimNode): void {
     this.#hearing.refused(agent, manager)
@@ -551,8 +553,8 @@ export class Checkers {
     this.counts.acknowledged++
     const what = `${write.table}/${write.id}`
     const found = this.#foundVersions.get(`${this.#epoch}/${what}/${index}`)
-    // If one log entry both creates and removes an object, the resulting state does not show that
-    // the object existed. It only shows that no object with its name is left.
+    // If one log entry both creates and removes an object, no state ever contains the object. The
+    // write then counts as applied if that entry left no object with this name.
     const isGone = this.#goneNames.has(`${this.#epoch}/${write.table}/${write.name}/${index}`)
     if (index > this.#reference.view().index)
       this.#violation(`S5: ${what} was acknowledged at ${index} before it was committed`)
@@ -600,9 +602,8 @@ export class Checkers {
   }
 
   /**
-   * Checks rules S2 and S3: all members must commit the same entry at each index. When the first
-   * member commits an entry, the checker also applies this entry to its own copy of the state, the
-   * reference state.
+   * Checks rules S2 and S3: all members must commit the same entry at each index. When an entry is
+   * committed for the first time, it is also applied to the checker's own reference store.
    */
   #commit(
     node: SimNode,
@@ -688,13 +689,13 @@ export class Checkers {
       }
   }
 
-  /** Processes a message from a manager after the agent has received it. */
+  /** Records a message from a manager once the agent has received it. */
   told(node: SimNode, { body }: SessionMessage): void {
     if (node.agent?.status().session === 'running' && !node.isClone) this.#fences.told(node, body)
   }
 
   /**
-   * Checks an event of a session between a manager and an agent. The events come in the order in
+   * Checks an event in an agent's session with a manager. Events must be passed in the order in
    * which the manager sees them.
    */
   session(held: Held, event: SessionEvent): void {
@@ -716,9 +717,8 @@ export class Checkers {
 
   /**
    * Checks rule H1: an agent reports a task with a health check as running only after a successful
-   * check. There is one exception. A clone of the host, which has the same identity, may have
-   * reported the task as running. If the host's agent then loses its saved state, it takes over
-   * this report from the managers.
+   * check. Cloned hosts, which share one node identity, are an exception. An agent that has lost
+   * its saved state may repeat the clone's report, which it learns from the managers.
    */
   #checkHealth(node: SimNode, taskId: string): void {
     const task = this.#reference.view().tasks.get(taskId)
@@ -779,8 +779,8 @@ function storeOf({ index, data }: Snapshot): Store {
 }
 
 /**
- * Returns the labels that clients wrote into the object's current spec and into its previous spec,
- * to which a rollback would return.
+ * Returns the unique labels that clients wrote into the object's current spec and into its previous
+ * spec (the target of a rollback).
  */
 function findWritten(
   view: View,

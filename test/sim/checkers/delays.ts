@@ -1,7 +1,7 @@
 /**
- * Checks the delay before a failed task is restarted (docs/task-model.md). The new task contains
- * its start time and must not run before it. The start time refers to cluster time, so a change of
- * leader makes no difference.
+ * Checks the restart delay of failed tasks (docs/task-model.md). The replacement task stores its
+ * earliest start time and must not run before it. This time is in cluster time, so a change of
+ * leader does not affect it.
  */
 import type { Step, StepChecker } from './step.ts'
 

@@ -1,7 +1,7 @@
 /**
- * Checks secrets and configs.
- * - K1: a task starts with all secrets and configs that it refers to and that the cluster has.
- *   Their data is that of the task's creation.
+ * Checks the rules for secrets and configs.
+ * - K1: a task starts with all existing secrets and configs that it refers to, with the data that
+ *   they had when the task was created.
  * - K2: when the cluster is stable, a node has only those secrets and configs that a task still
  *   needs for its start.
  * - K3: no service refers to a removed secret or config.
@@ -50,9 +50,8 @@ export class ReplacedChecker implements StepChecker {
       if (was === undefined || after[table].get(id) !== undefined) continue
       const name = was.spec?.annotations?.name ?? ''
       const newest = listVersions(after, KINDS[table], name).at(-1)
-      // By rule K4, an old version of a secret or config must not be removed while something still
-      // needs it. The rule only applies if there is a newer version. Otherwise, a user has removed
-      // the secret or config completely, which is allowed.
+      // A version that is still in use must be kept only if a newer version has replaced it.
+      // Without a newer version, a user has removed the whole secret or config, which is allowed.
       if ((newest?.generation ?? 0) <= was.generation) continue
       const user = findUser(after, id)
       if (user !== undefined)
@@ -83,9 +82,8 @@ function isWaiting(task: Task): boolean {
 }
 
 /**
- * Checks the rules K2, K3 and K4 of docs/simulator.md, which say how long secrets and configs are
- * kept. The cluster must be stable. `held` contains the ids of the secrets and configs that the
- * node's agent has.
+ * Checks that a stable cluster keeps secrets and configs exactly as long as they are needed (rules
+ * K2 to K4 in docs/simulator.md). `held` contains the ids of those that the node's agent has.
  */
 export function findLeft(view: View, nodeId: string, held: readonly string[]): string | undefined {
   const needed = new Set<string>()

@@ -28,8 +28,8 @@ const inZone: Part<TaskSpec> = { placement: { constraints: ['node.labels.zone==a
 const ended: Part<Task> = { desiredState: 'shutdown' }
 
 /**
- * Applies the log entries and returns the problems that the checker finds. The node has been in the
- * given `state` since one second after the start of the test.
+ * Applies the log entries and returns the problems that the checker finds. The task's node enters
+ * `state` one second after the start of the test.
  */
 function play(first: Task, state: 'down' | 'ready', entries: readonly Entry[]): readonly string[] {
   const store = storeWith({

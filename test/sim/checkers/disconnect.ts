@@ -1,12 +1,14 @@
 /**
- * Checks the tasks of nodes that are down (docs/disconnect.md) in the committed state. A task is
+ * Checks how the managers treat the tasks of nodes that are down (docs/disconnect.md). A task is
  * lost when its node has been down for the time that the task's spec allows.
  * - D1: a task is not replaced before it is lost.
- * - D2: it is replaced soon after that.
- * - D4: when its node returns, the task that the spec prefers stays and the other one ends.
+ * - D2: a lost task is replaced soon.
+ * - D4: when the node returns, the spec decides whether the original task or its replacement stays.
+ *   The other one ends.
  * - D5: a task is not told to end while its node may still return in time.
  *
- * The checker has its own copy of the times, so that it finds a wrong constant.
+ * The checker has its own copy of the timeouts, so that it detects a wrong constant in the
+ * production code.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Node, Service, Task } from '../../../proto/gen/objects.ts'
@@ -54,7 +56,8 @@ function findLostMs(view: View, task: Task): number | undefined {
 }
 
 /**
- * Checks rule D1: a new task must not replace another one whose node has not been down long enough.
+ * Checks rule D1: the task of a down node must not be replaced before the node has been down for
+ * the time that the task's spec allows.
  */
 function* checkSuccessor({ before, after }: Step, made: Task): Iterable<string> {
   const was = before.tasks.get(made.replaces)
@@ -73,8 +76,8 @@ function* checkSuccessor({ before, after }: Step, made: Task): Iterable<string> 
 }
 
 /**
- * Whether the task may no longer run on its node, because of its own constraints or those of the
- * service's current spec.
+ * Whether the task's node violates the placement constraints of the task, or those of the service's
+ * current spec.
  */
 function isMisplaced(view: View, { nodeId, serviceId, spec }: Task): boolean {
   const node = view.nodes.get(nodeId)
@@ -119,8 +122,8 @@ function mayBeKept(view: View, service: Service, task: Task): boolean {
     service.specVersion === task.specVersion &&
     view.services.get(service.id)?.specVersion === task.specVersion &&
     satisfiesAll(node, service.spec?.task?.placement?.constraints ?? []) &&
-    // If a task was lost with its node, and the task that replaced it was lost too, only the older
-    // one can get the slot back.
+    // If both a task and its replacement were lost with their nodes, only the older of the two can
+    // get the slot back.
     ![...view.tasks.by('slot', slotOf(task))].some(
       (other) => isMissing(other) && other.createdClusterMs < task.createdClusterMs,
     )
@@ -155,9 +158,8 @@ function* checkLate(view: View, task: Task): Iterable<string> {
 }
 
 /**
- * Whether the task must wait until its node returns, because it gets no replacement on another
- * node. This is the case for tasks of global services, which belong to one node, and for tasks that
- * are never restarted.
+ * Whether the task gets no replacement elsewhere and must wait for its node to return. This applies
+ * to tasks of global services, which are bound to one node, and to tasks that are never restarted.
  */
 function isHeldOn({ slot, spec }: Task): boolean {
   return slot === 0 || spec?.restart?.condition === 'none'

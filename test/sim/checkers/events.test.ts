@@ -8,7 +8,10 @@ import { Store } from '../../../manager/store/store.ts'
 import { applyTo, config } from '../../build.ts'
 import { EventChecker } from './events.ts'
 
-/** Several managers that apply log entries. The checker compares their events after each entry. */
+/**
+ * A set of test managers that apply log entries. The checker compares their events after each
+ * entry.
+ */
 class Managers {
   reached = 0
   readonly #checker = new EventChecker(() => {

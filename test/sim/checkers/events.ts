@@ -1,8 +1,9 @@
 /**
- * Checks the events that users receive from managers (docs/events.md). It compares two managers at
- * a time. Rule E1: all managers report the same content for an event. Rule E2: all managers report
- * the events in the same order. This also applies to a client that continues at another manager,
- * unless that manager reports a gap.
+ * Checks the event streams that users receive from managers (docs/events.md), by comparing two
+ * managers at a time.
+ * - E1: all managers report the same content for an event.
+ * - E2: all managers report events in the same order. A client that resumes its stream at another
+ *   manager also sees this order, unless that manager reports a gap.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import {
@@ -14,15 +15,15 @@ import {
 import type { Manager } from '../../../manager/manager.ts'
 
 /**
- * Maximum size of the managers' event log. It is small, so that a slow reader sometimes finds a
- * gap.
+ * The maximum size of a manager's event log. It is small, so that a slow reader sometimes misses
+ * events and gets a gap.
  */
 const BYTES_MAX = 48 * 1024
 const EVENTS_WAITING_MAX = 1_000
 const FOLLOWED_MAX = 2
 /**
- * The checker compares two managers. It runs each time a manager has applied log entries. If one of
- * the two applies none during this many runs, another manager takes its place.
+ * The checker compares two managers and runs whenever any manager applies log entries. If one of
+ * the two is inactive for this many runs, the checker picks another manager instead.
  */
 const SILENT_MAX = 100
 /**
@@ -53,8 +54,8 @@ export class EventChecker {
   #next = new Map<string, string>()
   #rounds = 0
   /**
-   * The last event that a simulated client has received. The client switches between managers, and
-   * always continues with the event after this one.
+   * The position of a simulated client in the event stream. The client switches between managers,
+   * and always resumes after this event.
    */
   #reader: { readonly eventId: EventId; readonly isEvent: boolean; readonly at: string } | undefined
 
@@ -89,8 +90,7 @@ export class EventChecker {
   #follow(name: string, manager: Followed['manager']): Followed | undefined {
     const known = this.#followed.find((each) => each.manager === manager)
     if (known !== undefined) return known
-    // After a restart, a node has a new manager object. The checker then reads the events of the
-    // new object instead of those of the old one.
+    // A restart gives the node a new `Manager` object, so the checker stops following the old one.
     const others = this.#followed.filter(
       (each) => each.name !== name && each.heardAt + SILENT_MAX > this.#rounds,
     )

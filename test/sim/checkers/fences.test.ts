@@ -1,5 +1,5 @@
 /**
- * Tests the checker for fenced tasks. An agent stops such tasks if it loses contact with the
+ * Tests the checker for fenced tasks, which an agent must stop when it loses contact with the
  * managers. The tests cover which containers may run at the same time, and when an agent may stop a
  * container.
  */
@@ -36,8 +36,7 @@ function watch(
 
 /**
  * Returns the problems that the checker finds while the hosts n1 and n2 each run one of the given
- * tasks. The function `part` is called for each second. It returns the properties in which n1 then
- * differs from a normal host.
+ * tasks. The callback `part` returns overrides for the properties of n1 in each second.
  */
 function inspect(
   checker: FenceChecker,
@@ -81,8 +80,8 @@ test('an unknown container is exempt, but older ones beside it are not', () => {
 })
 
 test('a forgotten container does not count beside newer tasks', () => {
-  // After `--force-new-cluster`, cluster time continues from the time of the surviving manager, so
-  // it may go back.
+  // A newer task can have an earlier creation time: after `--force-new-cluster`, cluster time
+  // continues from the surviving manager's time, so it may go back.
   const checker = new FenceChecker()
   const forgotten = fenced('forgotten', 20)
   checker.forget([forgotten])

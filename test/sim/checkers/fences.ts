@@ -1,10 +1,11 @@
 /**
- * Checks tasks with a fence (docs/disconnect.md). The agent of such a task stops it when the agent
- * loses contact with the managers. Rule D3: while the container of such a task runs, no other
- * container of its slot runs. This does not apply if the host could not stop the container, for
- * example because the daemon was dead or the runtime hung. As long as an agent has contact with the
- * managers, it must not stop such a task on its own initiative. The checker derives the time of the
- * last contact from sent and delivered messages.
+ * Checks fenced tasks, which an agent must stop when it loses contact with the managers
+ * (docs/disconnect.md). Rule D3 has two parts:
+ * - While a fenced task's container runs, no other container of its slot runs. Hosts that could not
+ *   stop the container are exempt, for example if the daemon was dead or the runtime hung.
+ * - An agent that has contact with the managers must not stop a fenced task on its own.
+ *
+ * The checker derives the time of the last contact from the messages that were sent and delivered.
  */
 import type { AgentMessage, SessionMessage } from '../../../proto/gen/dispatcher.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
@@ -12,8 +13,8 @@ import { slotOf } from './slots.ts'
 import { isFenced } from './task-facts.ts'
 
 /**
- * The time that a daemon has for stopping overdue containers, measured from the moment when it
- * works again after a failure. It consists of the grace period and a margin.
+ * After a daemon recovers from a failure, it has this long to stop the containers that it should
+ * already have stopped. The time is the stop grace period plus a margin.
  */
 const STOP_MAX_MS = 15_000
 /**
@@ -38,9 +39,8 @@ type Contact = {
   readonly sent: Map<number, number>
   isTold: boolean
   /**
-   * When the agent sent its last heartbeat that was answered, or its first message if there is no
-   * such heartbeat. This time counts as contact with the managers only after the agent has received
-   * its complete list of tasks.
+   * The time at which the agent sent its last answered heartbeat, or else its first message. It
+   * counts as contact with the managers only once the agent has received its complete task list.
    */
   pendingMs: number | undefined
   lastMs: number | undefined
@@ -63,8 +63,8 @@ export class FenceChecker {
   readonly #forgotten: Set<string> = new Set()
   readonly #contacts: Map<string, Contact> = new Map()
   /**
-   * Tasks that an agent has begun to stop because it lost contact with the managers, written as
-   * `node task`. The agent continues to stop such a task even if it gets contact again.
+   * The tasks that an agent has begun to stop because it lost contact with the managers, as `node
+   * task`. The agent finishes stopping them even if it regains contact.
    */
   readonly #stopped: Set<string> = new Set();
 
@@ -101,9 +101,8 @@ export class FenceChecker {
   }
 
   /**
-   * Excludes the containers of these tasks from the checks, because the managers no longer know the
-   * tasks. The managers therefore cannot wait for the end of these containers before they start new
-   * tasks.
+   * Excludes these tasks from the checks, because the managers have lost all record of them. The
+   * managers cannot wait for unknown containers to end before they start new tasks.
    */
   forget(running: readonly Task[]): void {
     for (const { id } of running) this.#forgotten.add(id)
@@ -126,7 +125,7 @@ export class FenceChecker {
       this.#contacts.get(process.id)?.sent.set(body.heartbeat.sequence, nowMs)
   }
 
-  /** Processes a message that the agent has received in a running session. */
+  /** Records a message that the agent has received in an established session. */
   told({ id }: Process, body: SessionMessage['body']): void {
     const contact = this.#contacts.get(id)
     if (contact === undefined) return
@@ -141,9 +140,9 @@ export class FenceChecker {
 
   /**
    * Returns whether this agent process may stop the task because it has lost contact with the
-   * managers. This is allowed only for fenced tasks, which may run without contact only for a
-   * limited time. If this process has had no contact yet, it may stop them at any time, because the
-   * checker does not know the contacts of earlier processes.
+   * managers. Only fenced tasks, whose time without contact is limited, may be stopped for this
+   * reason. A process that has had no contact yet may stop them at any time, because the checker
+   * does not track contact across restarts.
    */
   stops(process: Process, task: Task, nowMs: number): boolean {
     if (!isFenced(task)) return false

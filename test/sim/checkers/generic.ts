@@ -1,8 +1,8 @@
 /**
  * Checks generic resources, such as GPUs (rule T4 in docs/simulator.md). Each placed task must get
- * as many as it requests, and its node must have them. If the resources have names, no two tasks on
- * a node may use the same one, unless one task waits for the room of the other (`places.ts`). The
- * checker adds up the resources of the node's tasks without the scheduler's code.
+ * as many as it requests, and its node must have them. No two tasks on a node may hold the same
+ * named resource, unless one is waiting to take over the other's resources (`places.ts`). The
+ * checker does its own accounting, without the scheduler's code.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Node, Task } from '../../../proto/gen/objects.ts'

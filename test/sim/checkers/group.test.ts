@@ -1,6 +1,6 @@
 /**
- * Tests the checker of the Raft group. The simulated cluster is healthy, and the tests report
- * invented events to the checker.
+ * Tests the checker of the Raft group by feeding it fabricated events from a healthy simulated
+ * cluster.
  */
 import { expect, test } from 'vitest'
 import type { Persist } from '../../../manager/consensus/consensus-interface.ts'
@@ -41,8 +41,8 @@ test('a candidate must have applied all committed membership changes that it kno
   expect([...group.committed(leader, [change])]).toEqual([])
   expect([...group.campaigns(leader, { role: 'leader', term })]).toEqual([])
 
-  // A fourth manager joins, so the leader now has a configuration with four voters. The checker was
-  // not told about this membership change, so it must report a violation.
+  // A fourth manager joins, so the leader now has four voters. The test hides this membership
+  // change from the checker, which must therefore report a violation.
   world.join('m4', 'manager')
   until(world, () => leader.consensus?.confState.voters.length === 4)
   expect([...group.campaigns(leader, { role: 'leader', term })].join()).toContain('S12')
@@ -60,8 +60,8 @@ test('an index has one configuration, checked once all committed entries have ar
   until(world, () => leader.consensus?.confState.voters.length === 4)
   const end = leader.consensus?.status().commit ?? 0
 
-  // The checker first receives only a part of the entries that the leader has committed. It checks
-  // the configuration only when it has received the last entry.
+  // The test first reports only some of the committed entries. The checker must not check the
+  // configuration until it has seen the last one.
   expect([...group.committed(leader, [{ term, index: end - 1 }])]).toEqual([])
   expect([...group.committed(leader, [{ term, index: end }])].join()).toContain('S12')
 })
@@ -95,7 +95,9 @@ function newPersist(entries: readonly Entry[]): Persist {
   return { sequence: 1, ...nothing, entries, mustSync: true }
 }
 
-/** Commits one more log entry. The checker is not told that any node has the entry on its disk. */
+/**
+ * Commits one more log entry, without reporting to the checker that any node has stored it on disk.
+ */
 function commitMore(world: World, leader: SimNode, name: string): { term: number; index: number } {
   const before = leader.consensus?.status().commit ?? 0
   const spec = drawServiceSpec(name, name, world.random.split(name))

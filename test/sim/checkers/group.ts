@@ -1,12 +1,12 @@
 /**
- * Checks the Raft group. The checker knows what is on the disks of all members.
+ * Checks the invariants of the Raft group. The checker knows what is on the disks of all members.
  *
- * - S4: an entry that a leader commits is on the disks of a quorum. It is of the leader's own term
- *   or precedes such an entry.
- * - S9: entries that are removed from a log are in its snapshot.
- * - S12: a membership change starts only after the previous one is applied. Each index has one
- *   configuration. A candidate has applied all changes that it knows to be committed. No Raft id is
- *   used for a second directory.
+ * - S4: an entry that a leader commits is on the disks of a quorum. It is from the leader's own
+ *   term or precedes such an entry.
+ * - S9: entries are removed from a log only if its snapshot covers them.
+ * - S12: a membership change starts only after the previous one is applied. All members agree on
+ *   the configuration at each index. A candidate has applied all membership changes that it knows
+ *   to be committed. No Raft id is reused with a new data directory.
  * - S13: a leader that reaches no quorum for several seconds steps down.
  */
 import type { Persist } from '../../../manager/consensus/consensus-interface.ts'
@@ -59,14 +59,17 @@ export class GroupChecker {
     this.#durable.set(raftId, end)
   }
 
-  /** Checks that a node with an empty directory gets a Raft id that was never used before. */
+  /**
+   * Checks that a node that joins with an empty data directory gets a Raft id that was never used
+   * before.
+   */
   *joined(node: SimNode, raftId: number): Iterable<string> {
     if (this.#raftIds.has(raftId))
       yield `S12: ${node.id} has an empty directory and was given the Raft id ${raftId} of an earlier one`
     this.#raftIds.add(raftId)
   }
 
-  /** Records that the node got another data directory. */
+  /** Records that the node's data directory was replaced. */
   replaced(node: SimNode): void {
     this.#changes.delete(node.id)
     this.#leading.delete(node.id)
@@ -77,9 +80,8 @@ export class GroupChecker {
   }
 
   /**
-   * Checks what a leader has committed. This method must be called after each input that the leader
-   * has processed. The leader counts acknowledgements by its current configuration, which the next
-   * input may change.
+   * Checks that a quorum has stored what a leader has committed. Call it after each input that the
+   * leader processes, because the next input may change the configuration that defines the quorum.
    */
   *stepped(node: SimNode): Iterable<string> {
     const { consensus } = node
@@ -90,9 +92,8 @@ export class GroupChecker {
     if (role === 'leader') this.#leading.set(node.id, { term, commit, confState })
     else this.#leading.delete(node.id)
     if (role !== 'leader' || before?.term !== term || commit <= before.commit) return
-    // A membership change takes effect as soon as the leader commits it. So the state after the
-    // commit does not show which configuration was used for the commit. A quorum of the
-    // configuration before or after the change is accepted.
+    // A membership change takes effect as soon as the leader commits it, so the checker cannot tell
+    // which configuration the commit used. It accepts a quorum of either the old or the new one.
     const end = { term, index: commit }
     if (!this.#isOnQuorum(before.confState, end) && !this.#isOnQuorum(confState, end))
       yield `S4: ${node.id} commits index ${commit}, which is not on the disks of a quorum`
@@ -108,8 +109,8 @@ export class GroupChecker {
   ): Iterable<string> {
     if (consensus === undefined) return
     const { role, term, commit } = consensus.status()
-    // If the node has already changed its role or term again, its present configuration may not be
-    // that of the election, so it is not checked.
+    // The check is skipped if the node's role or term has changed since the election began, because
+    // its configuration may have changed too.
     if (role !== began.role || term !== began.term) return
     const change = this.#changes.get(id)?.findLast((at) => at <= commit)
     const known = change === undefined ? undefined : this.#confAt.get(`${epoch}/${change}`)
@@ -153,8 +154,8 @@ export class GroupChecker {
       if (isOlder && own?.term === term && commit > own.index)
         yield `S4: ${node.id} leads term ${term} and commits index ${commit} of term ${last.term} by counting`
     }
-    // The committed entries are reported in several parts, but the node's configuration already
-    // includes the last part. So the configuration is checked only when the last part is reported.
+    // Committed entries are reported in batches, but the node's configuration already reflects all
+    // of them. So the configuration is checked only with the last batch.
     if (last.index === commit) yield* this.#checkConfState(node, commit, confState)
   }
 

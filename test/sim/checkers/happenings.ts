@@ -1,8 +1,8 @@
 /**
- * Counts situations that clients and faults cause together, such as an update during an update, a
- * drain during an update, or a full cluster. None of these situations is an error. The counts show
- * whether a range of seeds has reached them. This class receives each committed change as the
- * checkers do, but never reports a problem.
+ * Counts notable situations that arise when client requests and faults coincide, such as an update
+ * during an update, a drain during an update, or a full cluster. They are not errors: the counts
+ * show whether a range of seeds has covered them. This class sees each committed change like a
+ * checker, but never reports a problem.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Service, Task } from '../../../proto/gen/objects.ts'
@@ -14,7 +14,7 @@ import type { Step, StepChecker, TaskStep } from './step.ts'
 
 export class Happenings implements StepChecker {
   #world: World
-  /** Names of removed services. The checker counts how often a new service gets such a name. */
+  /** The names of removed services, kept to count how often a new service reuses one. */
   #removed = new Set<string>()
 
   constructor(world: World) {

@@ -54,8 +54,8 @@ test('processes that send only one heartbeat do not keep their node up', () => {
 })
 
 test('simultaneous heartbeats of a node and its clone count once', () => {
-  // A clone is a second host with the same identity. The heartbeats of the original host and its
-  // clone are forwarded to the leader in one message, so both can be lost at once.
+  // A clone is a second host with the same node identity. Simultaneous heartbeats of both hosts are
+  // forwarded to the leader in one message, so one lost message loses both.
   const world = calmWorld()
   const leader = leaderOf(world)
   const { nowMs } = world.schedule
@@ -110,8 +110,8 @@ test('heartbeats of a clone count only after it has replaced the original', () =
 })
 
 /**
- * Returns a function that sends heartbeats through a follower and calls `before` before each one.
- * The function returns the problem that the checker finds, if there is one.
+ * Returns a test cluster and a function `judge`, which sends heartbeats through a follower and
+ * returns the problem that the checker finds, if any. `judge` calls `before` before each heartbeat.
  */
 function newJudge(): {
   readonly world: World

@@ -1,11 +1,14 @@
 /**
- * Checks that a leader marks a node as down only after it has missed the node's heartbeats for ten
- * seconds (rule L6 in docs/simulator.md). A heartbeat counts if it reached a healthy manager that
- * had a working link to the leader and knew the leader. If a link is cut, one heartbeat may be lost
- * in transit, but not three. If an agent process sent only one heartbeat, it may have died before a
- * manager forwarded the heartbeat. A second host with the same identity is called a clone. Its
- * heartbeats do not count while the leader refuses it (docs/sessions.md). The checker uses the
- * leader's log messages, because the commit of a decision may take a long time.
+ * Checks that a leader marks a node as down only after ten seconds without its heartbeats (rule L6
+ * in docs/simulator.md). A heartbeat counts if it reached a healthy manager that knew the leader
+ * and had a working link to it. The checker allows for three special cases:
+ * - A cut link may lose a heartbeat in transit, so a violation needs three ignored heartbeats.
+ * - If an agent process sent only one heartbeat, it may have died before that was forwarded.
+ * - The heartbeats of a clone (a second host with the same identity) do not count while the leader
+ *   refuses it (docs/sessions.md).
+ *
+ * The checker reads the leader's decision from its log messages, because the commit may come much
+ * later.
  */
 import type { SimNode } from '../sim-node.ts'
 import type { World } from '../world.ts'
@@ -40,9 +43,8 @@ export class HearingChecker {
   }
 
   /**
-   * Forgets which heartbeats have arrived, and which agents the previous leader has refused as
-   * clones (agents on a second host with the same identity). A new leader does not know this
-   * either.
+   * Called when a leader is elected. Like the new leader, the checker starts without any record of
+   * earlier heartbeats or of refused clones (second hosts with the same identity).
    */
   elected(leader: SimNode): void {
     this.#leader = leader
@@ -76,8 +78,8 @@ export class HearingChecker {
    */
   turnedDown(nodeId: string, manager: SimNode): string | undefined {
     if (manager !== this.#leader) return undefined
-    // The leader now regards the node's host as dead. So it may accept the host's clone (a second
-    // host with the same identity), which it has refused until now.
+    // Once the node is marked as down, the leader may accept a clone of it (a second host with the
+    // same identity) that it has refused so far.
     this.#refused.delete(nodeId)
     const { nowMs } = this.#world.schedule
     const heard = this.#heard.get(nodeId) ?? []
@@ -86,9 +88,9 @@ export class HearingChecker {
     let count = 0
     let lastMs = nowMs - DOWN_AFTER_MS
     for (const { atMs, instance } of heard) {
-      // Two hosts with the identity of the same node may send heartbeats at the same time. A
-      // manager then passes both on to the leader in one message, which can be lost. So heartbeats
-      // at nearly the same time count only once.
+      // Two hosts with the same node identity may send heartbeats simultaneously. A manager
+      // forwards both to the leader in one message, which can be lost. So nearly simultaneous
+      // heartbeats count only once.
       const isCounted = count === 0 ? atMs > lastMs : atMs >= lastMs + APART_MS
       if (!isCounted || atMs >= nowMs - ON_ITS_WAY_MS || !wasPassedOn(instance)) continue
       count++

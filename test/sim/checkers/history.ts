@@ -1,9 +1,11 @@
 /**
- * Records the requests of all clients of a run with their answers, in order. Each object of the API
- * counts as a register, identified by its kind and name. A client writes a unique label into the
- * object, so a read shows which write it saw. A label begins with a number for the creation of its
- * object (`c7`, then `c7.12`), because an object that is removed and created again counts as
- * another one. `registers.ts` checks the history at the end of the run.
+ * Records the requests and answers of all clients in a run, in order. `registers.ts` checks this
+ * history for linearizability at the end of the run.
+ *
+ * Each API object is treated as a register, identified by its kind and name. Each write stores a
+ * unique label in the object, so a read shows which write it saw. A label starts with the id of the
+ * object's creation (`c7`, then `c7.12`), which distinguishes a recreated object from its
+ * predecessor.
  */
 export type Kind = 'service' | 'node' | 'secret' | 'config' | 'network'
 
@@ -12,9 +14,9 @@ export type Request =
   | { readonly kind: 'update'; readonly from: string; readonly to: string }
   | { readonly kind: 'rollback'; readonly from: string }
   /**
-   * Removes an object. Each write gives an object a new label. For a secret or config, `from` is
-   * the label that the client saw before the removal. Only the version with this label is removed,
-   * because each new version of a secret or config is an object of its own.
+   * Removes an object. For a secret or config, `from` is the unique label of the write that the
+   * client last saw. Only that version is removed, because each version of a secret or config is a
+   * separate object.
    */
   | { readonly kind: 'remove'; readonly creation: string; readonly from?: string }
   /**
@@ -22,15 +24,14 @@ export type Request =
    */
   | { readonly kind: 'read' }
   /**
-   * Records that a new Raft group has started with the state of one surviving manager, after the
-   * quorum was lost permanently. The object now has the value that this manager knew. No client
-   * sends such a request.
+   * A pseudo-request that no client sends. It records that `--force-new-cluster` has reset the
+   * object to the value that the surviving manager had.
    */
   | { readonly kind: 'restore'; readonly label: string; readonly previous: string }
 
 /**
- * The result of a request. If there was no answer, the request may have been carried out, or may
- * still be carried out later.
+ * The result of a request. A request without an answer may already have taken effect, or may still
+ * do so later.
  */
 export type Answer =
   | { readonly kind: 'done' }
@@ -50,8 +51,8 @@ export type Answer =
 export type Call = {
   readonly request: Request
   /**
-   * The numbers of the events at which the request was sent and answered. If request A was answered
-   * before request B was sent, A must have taken effect before B.
+   * The logical times (event numbers) at which the request was sent and answered. If request A was
+   * answered before request B was sent, A must take effect before B.
    */
   readonly invokedAt: number
   answeredAt: number | undefined
@@ -72,14 +73,13 @@ export class History {
    */
   readonly labels: Set<string> = new Set()
   /**
-   * Identifies the service specs that request an automatic rollback if their update fails. Clients
-   * write a unique label into each spec, and this set contains these labels.
+   * The service specs that request an automatic rollback if their update fails. Each spec is
+   * identified by the unique label that a client wrote into it.
    */
   readonly rollsBack: Set<string> = new Set()
   /**
-   * When the data of a secret or config is replaced, the cluster changes the specs that use it.
-   * These specs differ from the previous ones only in the version of the secret or config. This set
-   * contains their labels, which are unique texts that clients write into each spec.
+   * The service specs that the cluster has rewritten to refer to a new version of a secret or
+   * config. Each spec is identified by the unique label that a client wrote into it.
    */
   readonly movedOn: Set<string> = new Set()
   #events = 0
@@ -90,9 +90,9 @@ export class History {
   }
 
   /**
-   * Returns a new label for an update of an object. A simulated client stores a different label
-   * with each write, so that the checker can recognise the write. `label` is the label of an
-   * earlier write to the same object. All labels of an object begin with the label of its creation.
+   * Returns a unique label for the next write to an object, by which the checker later recognises
+   * this write. `label` is the label of any earlier write to the object. The new label has the same
+   * prefix, which identifies the object's creation.
    */
   nextLabel(label: string): string {
     return `${creationOf(label)}.${++this.#labelCount}`
@@ -122,9 +122,9 @@ export class History {
   }
 
   /**
-   * Sets all objects to the states that `find` returns. This method is called when a new Raft group
-   * starts with the state of one surviving manager. Requests that were sent earlier and have no
-   * answer yet may still reach the new group.
+   * Records that `--force-new-cluster` has reset all objects to the surviving manager's values,
+   * which `find` returns. Earlier requests that are still unanswered may yet reach the new Raft
+   * group.
    */
   restore(
     find: (register: Register) => { readonly label: string; readonly previous: string },

@@ -1,10 +1,10 @@
 /**
- * Checks jobs (docs/task-model.md).
- * - J1: no more slots are active than `maxConcurrent`.
+ * Checks the rules for jobs (docs/task-model.md).
+ * - J1: at most `maxConcurrent` slots are active.
  * - J2: a job has as many slots as requested completions, and a completed slot never runs again.
  * - J3: failed tasks are retried only as their restart policy allows.
- * - J4: tasks of an earlier iteration are neither created nor started, and the leader soon ends
- *   them.
+ * - J4: when a job runs again, tasks of its earlier run (iteration) are neither created nor
+ *   started, and the leader soon ends them.
  *
  * `rest.ts` checks whether a job finishes.
  */
@@ -15,14 +15,14 @@ import type { Step, StepChecker } from './step.ts'
 import { isWanted, stateOf } from './task-facts.ts'
 
 /**
- * When a job runs again, the leader must end the tasks of the previous run within this time and
- * this number of log entries. The rule is broken only if both limits are exceeded, because a
- * stalled leader uses up time but writes no entries.
+ * When a job runs again, the leader must end the tasks of the previous run within this time or
+ * within the following number of log entries. Time alone is not enough for a violation, because a
+ * stalled leader lets time pass without writing entries.
  */
 const ENDING_MS = 5_000
 const ENDING_ENTRIES = 20
 
-/** Cluster time and log index at which a job began its present iteration. */
+/** The cluster time and log index at which a job began its current run (iteration). */
 type Begun = { readonly iteration: number; readonly atMs: number; readonly index: number }
 
 export class JobChecker implements StepChecker {
@@ -31,7 +31,7 @@ export class JobChecker implements StepChecker {
    * written as `slot iteration`.
    */
   readonly #retries: Map<string, number> = new Map()
-  /** Maps each job to its present iteration. */
+  /** Maps each job to its current run (iteration) and the moment when that run began. */
   readonly #begun: Map<string, Begun> = new Map();
 
   *check(step: Step): Iterable<string> {
@@ -137,8 +137,8 @@ function* checkCounts(view: View, id: string): Iterable<string> {
 }
 
 /**
- * Searches these states of the cluster for the task's service. Returns the service from the first
- * state in which the job was in the same run (iteration) as the task.
+ * Returns the task's service from the first of these views in which the job is in the same run
+ * (iteration) as the task.
  */
 function findService(views: readonly View[], task: Task): Service | undefined {
   return views

@@ -7,7 +7,7 @@ import { describe, expect, test } from 'vitest'
 import { judge, type Operation } from './linearizable.ts'
 
 /**
- * Returns an operation that writes one letter to a register. The request is sent at `invokedAt` and
+ * Returns an operation that writes `value` to a register. The request is sent at `invokedAt` and
  * answered at `answeredAt`.
  */
 const write = (invokedAt: number, answeredAt: number | undefined, value: string) =>
@@ -31,7 +31,7 @@ const append = (invokedAt: number, answeredAt: number | undefined, value: string
     next: (state: string) => [`${state}${value}`],
   }) satisfies Operation<string>
 /**
- * Returns an operation with an unknown outcome. If the value is `from`, the operation either
+ * Returns a compare-and-swap with an unknown outcome. If the value is `from`, the operation either
  * replaces it with `to` or has no effect.
  */
 const attempt = (invokedAt: number, answeredAt: number | undefined, from: string, to: string) =>
@@ -143,8 +143,9 @@ describe('judge()', () => {
 })
 
 /**
- * Tries all orders of the operations. Returns whether one of them explains the results. The order
- * must contain all answered operations, and may contain any of the unanswered ones.
+ * A brute-force linearizability check: returns whether any order of the operations explains their
+ * results. The order must contain all answered operations, and may contain any of the unanswered
+ * ones.
  */
 function hasOrder(left: readonly Operation<string>[], state: string): boolean {
   if (left.every(({ answeredAt }) => answeredAt === undefined)) return true

@@ -1,13 +1,14 @@
 /**
- * Decides whether the history of one object is linearizable: whether the operations could have
- * happened one after another, each at some moment between its invocation and its answer (Herlihy
- * and Wing).
+ * Decides whether the history of one object is linearizable: whether each operation could have
+ * taken effect atomically at some moment between its invocation and its answer.
  *
- * The search is Lowe's just-in-time linearization. It processes the events in order and keeps all
- * configurations that the object may be in. It orders operations only when an answer demands it,
- * and merges equal configurations. An operation without an answer may happen at any later time, or
- * never. Two configurations may differ only in such operations. If one of them has used all
- * unanswered operations of the other and some more, it is dropped.
+ * The algorithm is just-in-time linearization. It processes the events in order and tracks all
+ * possible configurations. A configuration is a state of the object plus the pending operations
+ * that have already taken effect. Operations are ordered only when an answer requires it, and equal
+ * configurations are merged.
+ *
+ * An unanswered operation may take effect at any later time, or never. So a configuration is
+ * dropped if another one differs only by having used a subset of its unanswered operations.
  */
 export type Operation<S extends string> = {
   readonly invokedAt: number
@@ -28,14 +29,14 @@ export type Verdict =
    */
   | { readonly kind: 'violated'; readonly at: number }
   /**
-   * The search for a valid order of the operations was given up, because there were too many
+   * The search for a valid order of the operations was aborted, because there were too many
    * possibilities.
    */
   | { readonly kind: 'undecided' }
 
 /**
- * A state that the object may have, and the unfinished operations that must already have happened
- * if it has this state.
+ * A possible state of the object, together with the pending operations that must have taken effect
+ * to produce it.
  */
 type Configuration<S> = {
   readonly state: S
@@ -85,10 +86,9 @@ export function judge<S extends string>(
 }
 
 /**
- * Processes the answer to an operation. The answer proves that the operation has taken effect.
- * `wanted` is the position of the operation in `operations`. Returns the states that the object can
- * have now, each with the unfinished operations that must also have taken effect. Returns undefined
- * if there are too many possibilities.
+ * Advances the search past the answer to `operations[wanted]`, which must have taken effect by now.
+ * Returns the object's possible states, each with the pending operations that must also have taken
+ * effect. Returns undefined if there are too many possibilities.
  */
 function demand<S extends string>(
   wanted: number,
@@ -102,10 +102,9 @@ function demand<S extends string>(
   const { operations, pending, configurationsMax } = search
   const seen = new Least<S>()
   const reached: Configuration<S>[] = []
-  // The configurations that the search still has to examine. A configuration is a possible state of
-  // the object, with the unfinished operations that must already have happened. `open[n]` contains
-  // the configurations with `n` operations that never got an answer, and the search begins with `n`
-  // = 0.
+  // The work queue of the search: possible states of the object, each with the pending operations
+  // that produced it. `open[n]` contains those that use `n` unanswered operations, and the search
+  // starts at `n` = 0.
   const open: Configuration<S>[][] = []
   const push = (one: Configuration<S>): void => {
     const alike = open[one.lost.length] ?? []
@@ -129,9 +128,8 @@ function demand<S extends string>(
 }
 
 /**
- * Returns the configurations that are possible after the operation if it happens now. A
- * configuration is a state of the object together with the unfinished operations that have led to
- * it. The list is empty if the operation cannot happen now.
+ * Returns the configurations that result if the operation takes effect now; none if it cannot. A
+ * configuration is a state of the object together with the pending operations that produced it.
  */
 function after<S extends string>(
   { state, early, lost }: Configuration<S>,
@@ -149,24 +147,23 @@ function after<S extends string>(
 }
 
 /**
- * A set of configurations. Each configuration is a possible state of the object, together with the
- * unanswered operations that must have happened if the object has this state. If two configurations
- * differ only in these operations, and one needs only a part of those that the other needs, the
- * other one is left out.
+ * A set of configurations without redundant members. A configuration is a possible state of the
+ * object plus the pending operations that produced it. It is redundant if another one differs only
+ * by having used a subset of its unanswered operations.
  */
 class Least<S extends string> {
   size = 0
   /**
-   * The configurations in this set, grouped by their fields `early` and `state`, which form the
-   * key. The value lists the field `lost` of each configuration in the group. This field contains
-   * the unanswered operations that must have happened.
+   * The members of this set, grouped by a key made of their `state` and `early` fields. For each
+   * member of a group, the value lists the unanswered operations that it has used (its `lost`
+   * field).
    */
   #lost = new Map<string, (readonly number[])[]>()
 
   /**
-   * Adds a configuration and returns true. Returns false if the set already contains the same
-   * configuration, or one that only differs because it needs fewer of the unanswered operations.
-   * Callers must add configurations that need few unanswered operations first.
+   * Adds a configuration, unless the set already has an equal one, or one that differs only by
+   * using a subset of its unanswered operations. Returns whether it was added. Callers must add
+   * configurations in ascending order of their number of unanswered operations.
    */
   add({ state, early, lost }: Configuration<S>): boolean {
     const key = `${early.join(',')} ${state}`

@@ -1,9 +1,9 @@
 /**
- * Records for each Raft term at which index the log on one disk ended (for rule S7 in
- * docs/simulator.md). An acknowledgement of log entries is valid only in its term, like a vote. On
- * a slow disk, one sync may write the entries of one leader together with those of the next leader,
- * which replace them. The acknowledgement to the first leader is nevertheless valid, as if there
- * had been two syncs. If several indexes are recorded in one term, only the last one counts.
+ * Records the last durable log index of one disk in each Raft term, to check that acknowledgements
+ * are durable (rule S7 in docs/simulator.md). An acknowledgement applies only to its own term. On a
+ * slow disk, a single sync may cover one leader's entries and also the next leader's entries that
+ * overwrite them. The acknowledgement to the first leader is still valid, as if there had been two
+ * syncs. Within a term, only the last recorded index counts.
  */
 import type { Persist } from '../../../manager/consensus/consensus-interface.ts'
 
@@ -26,7 +26,7 @@ export class LogEnds {
     this.#ends.set(term, index)
   }
 
-  /** Records a write that is safely on disk. The calls must have the same order as the writes. */
+  /** Records a write that has been synced. Call it in the order of the writes. */
   persisted({
     hardState,
     entries,
@@ -38,9 +38,9 @@ export class LogEnds {
   }
 
   /**
-   * Returns whether the log on this disk contained the entry `index` after its last write in the
-   * term `term`. The result is also true if the log contains the entry now, and the node is in this
-   * term or a later one.
+   * Whether an acknowledgement of `index` in `term` is backed by the disk. Either the log reached
+   * `index` after its last write in that term, or it reaches `index` now and the stored term is at
+   * least `term`.
    */
   reached(term: number, index: number): boolean {
     const isNow = term <= this.#term && index <= this.#index

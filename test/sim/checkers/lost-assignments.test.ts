@@ -1,4 +1,7 @@
-/** Tests until when an agent may end a task whose assignment was lost together with the quorum. */
+/**
+ * Tests for how long an agent is allowed to stop a task whose assignment was lost together with the
+ * quorum.
+ */
 import { expect, test } from 'vitest'
 import { newEntry } from '../../../manager/store/entry.ts'
 import type { Store } from '../../../manager/store/store.ts'

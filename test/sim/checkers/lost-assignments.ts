@@ -1,12 +1,11 @@
 /**
- * Tracks tasks whose assignment to a node was lost together with the quorum. In the log of the
- * surviving manager, such a task still waits for a node, but an agent may already run it. The
- * agent's next task list does not contain the task, so the agent stops it. This is not an error,
+ * Tracks tasks whose assignment to a node was lost together with the quorum. In the surviving
+ * manager's log, such a task still waits for a node, but an agent may already run it. The agent's
+ * next task list lacks the task, so the agent stops it. The checkers must accept this stop,
  * although the task should run.
  *
- * The managers may assign the task again later. As soon as the agent has received the new
- * assignment, it must not end the task for this reason any more. So this class records the log
- * index of each new assignment.
+ * The exception ends once the managers have assigned the task again and the agent has received that
+ * assignment. So this class records the log index of each new assignment.
  */
 
 import type { View } from '../../../manager/store/view.ts'
@@ -39,8 +38,8 @@ export class LostAssignments implements StepChecker {
   }
 
   /**
-   * Whether the agent may still end the task, because it has not received the new assignment yet.
-   * `index` is the log index of the agent's last task list.
+   * Whether the agent may still stop a task whose assignment was lost with the quorum. It may until
+   * it receives the task's new assignment. `index` is the log index of the agent's last task list.
    */
   isLost(taskId: string, { index }: Pick<AssignmentMark, 'index'>): boolean {
     const assignedAt = this.#assignedAt.get(taskId)

@@ -37,9 +37,9 @@ function* checkFar(view: View, task: Task): Iterable<string> {
 }
 
 /**
- * Checks that a task with an affinity to another service was placed on a node that runs a task of
- * that service. If the log entry that placed the task has also changed tasks of the other service,
- * nothing is reported. One of those tasks may have been on the node when the scheduler chose it.
+ * Checks that a task with an affinity to another service was placed on a node with a task of that
+ * service. The check is skipped if the same log entry also changed tasks of that service, because
+ * one of them may have been on the node when the scheduler chose it.
  */
 function* checkNear({ before, after, tasks }: Step, task: Task): Iterable<string> {
   for (const { service, isAnti } of task.spec?.placement?.affinities ?? []) {
@@ -68,8 +68,8 @@ export function mayBeBeside(view: View, task: Task, nodeId: string): boolean {
 }
 
 /**
- * Returns another task on the node if an anti-affinity forbids that `task` runs on the same node.
- * Returns undefined if there is none.
+ * Returns a task on the node that has an anti-affinity conflict with `task`, or undefined if there
+ * is none.
  */
 function findShunned(view: View, task: Task, nodeId: string): Task | undefined {
   const own = nameOf(task)

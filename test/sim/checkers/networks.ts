@@ -1,10 +1,10 @@
 /**
- * Checks overlay networks (docs/overlay.md) without the production code.
+ * Checks the rules for overlay networks (docs/overlay.md), independently of the production code.
  * - W1: no address of a network and no published port is used twice.
  * - W2: a task that waits for a node has an address on each of its networks.
  * - W3: no node sends connections to a task that never ran.
- * - W4: when the cluster is stable, the kernel of each node contains the network tables that follow
- *   from the state.
+ * - W4: when the cluster is stable, the network tables in each node's kernel match the committed
+ *   state.
  */
 
 import type { View } from '../../../manager/store/view.ts'

@@ -21,8 +21,8 @@ export type Host = {
   /** Whether the host is up and its agent has a session. */
   readonly isReached: boolean
   /**
-   * Whether this host has had a clone, a second host with the same identity. The clone may have
-   * reported task states that do not apply to the containers of this host.
+   * Whether this host has ever been cloned, so that a second host had its identity. The clone may
+   * have reported task states that do not match the containers of this host.
    */
   readonly isCloned: boolean
   /** Tasks whose containers run on the host. */
@@ -33,9 +33,8 @@ type Running = { readonly host: Host; readonly task: Task }
 
 export class OverlapChecker {
   /**
-   * Contains the tasks that should end but still run at the same time as another task of their
-   * slot. The key is the id of the task. The value is the time since which the task's host has been
-   * reachable.
+   * Tracks the tasks that should end but still overlap with another task of their slot. It maps
+   * each task's id to the time since which its host has been reachable.
    */
   #sinceMs: ReadonlyMap<string, number> = new Map();
 

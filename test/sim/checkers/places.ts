@@ -1,13 +1,12 @@
 /**
  * Checks the placement of tasks on nodes.
  * - T4: reservations fit into the node's resources.
- * - T5: a host port is used once on a node, and the maximum number of replicas per node is
- *   respected.
+ * - T5: no host port is used twice on a node, and the limit of replicas per node is respected.
  * - T7: hard constraints are satisfied when the task is assigned.
  *
- * A task may be placed to take the room of an old task of its slot. Such a pair counts only with the
- * larger of its two tasks. In return, the new task must not be allowed to run until the old one has
- * ended. So the limits always hold for the tasks that may run.
+ * A new task may be placed to take over the resources of an old task of its slot. Only the larger
+ * of the two counts towards the limits. In return, the new task must not run until the old one has
+ * ended, so the limits always hold for the tasks that may run.
  *
  * The checker has its own evaluator for the constraints that simulated clients use.
  */
@@ -29,14 +28,15 @@ export class PlaceChecker implements StepChecker {
   }
 }
 
-/** Returns the tasks that occupy room on the node. */
+/** Returns the tasks that hold resources on the node. */
 export function listPlaced(view: View, nodeId: string): readonly Task[] {
   return [...view.tasks.by('node', nodeId)].filter(isPlaced)
 }
 
 /**
- * Returns the most that the tasks of one node can need at the same time. `amountOf` returns what one
- * task needs. A task and the successor that takes its room count with the larger of their amounts.
+ * Returns the peak demand of one node's tasks for a resource. `amountOf` returns the demand of one
+ * task. If a successor is waiting to take over an old task's resources, only the larger of their
+ * two demands counts.
  */
 export function sumNeeds(there: readonly Task[], amountOf: (task: Task) => number): number {
   return there.reduce((sum, task) => {
@@ -45,7 +45,10 @@ export function sumNeeds(there: readonly Task[], amountOf: (task: Task) => numbe
   }, 0)
 }
 
-/** Checks a task that takes the room of an old task, as long as the old task has not ended. */
+/**
+ * Checks a new task that is waiting to take over the resources of an old task. It must have the old
+ * task's node and slot, be its only such successor, and not run yet.
+ */
 function* checkHandover({ after: view }: Step, task: Task): Iterable<string> {
   const old = task.takesRoomOf === '' ? undefined : view.tasks.get(task.takesRoomOf)
   if (old === undefined || !isPlaced(old) || !isPlaced(task)) return
@@ -80,9 +83,9 @@ function* checkPlacement(step: Step, task: Task, there: readonly Task[]): Iterab
     if (demandOf(task)[field] > 0 && reserved > total)
       yield `T4: node ${node.id} has ${reserved} ${unit} reserved of ${total} with task ${task.id}`
   }
-  // One log entry can contain several changes that the leader made one after another. The checker
-  // does not know after which of them the node was chosen. So it accepts a node that was suitable
-  // either before or after the entry.
+  // One log entry can contain several changes, and the checker does not know at which point among
+  // them the node was chosen. So it accepts a node that was eligible either before or after the
+  // entry.
   if (!isEligible(step.before, task) && !isEligible(step.after, task))
     yield `T7: task ${task.id} was given to node ${node.id} (${describe(node)}), which it is not allowed on`
 }

@@ -1,6 +1,6 @@
 /**
- * Helps to test checkers of the committed state. A test describes a few log entries, and the result
- * contains the problems that the checker reports for them.
+ * A harness for testing the checkers of the committed state. A test describes a few log entries and
+ * gets back the problems that the checker reports for them.
  */
 import type { Change } from '../../../manager/store/change.ts'
 import { newEntry } from '../../../manager/store/entry.ts'

@@ -1,16 +1,17 @@
 /**
- * Checks rule S10: the history of every object is linearizable, which means that the requests could
- * have happened one after another. An object of the API counts as a register that contains the
- * label of its last write. A creation needs an empty register. An update or removal needs the value
- * that the client had seen. A list reads all registers of its kind. If a service's spec says so,
- * the cluster may roll an update back by itself.
+ * Checks rule S10: the history of every API object is linearizable. Each object is modelled as a
+ * register that holds the unique label of its last write.
+ * - A creation requires an empty register.
+ * - An update or removal requires the value that the client had seen.
+ * - A list reads all registers of its kind.
+ * - The cluster may roll an update back by itself, if the service's spec allows this.
  */
 import { type Call, creationOf, type History, type Register } from './history.ts'
 import { judge, type Operation } from './linearizable.ts'
 
 /**
- * If the results of the requests for an object contradict each other, the report shows at most this
- * many of these requests.
+ * The maximum number of requests shown in the report about an object whose history is not
+ * linearizable.
  */
 const SHOWN = 12
 
@@ -68,8 +69,8 @@ function nextOf(register: Register, { request, answer }: Call, state: State): re
       if (!isDone) return [state]
       return label === request.from && previous !== '' ? [`${previous} ${label}`] : []
     case 'remove':
-      // A removed node is identified by its id. Other objects are identified by a label that is
-      // written at their creation, but simulated clients never create nodes.
+      // The removed object must be the one that the client meant. Objects are matched by the label
+      // from their creation. Clients never create nodes, so a node is matched by its id alone.
       if (isDone) return isSame(register, label, request.creation) ? [' '] : []
       return answer.kind === 'missing' && isThere(register, request, label) ? [] : [state]
     case 'read':
@@ -82,9 +83,8 @@ function nextOf(register: Register, { request, answer }: Call, state: State): re
 }
 
 /**
- * Returns whether the object to which the client's request refers still exists. This is not the
- * case if the data of a secret or config was replaced, because a new object has then taken the
- * place of the old one.
+ * Whether the object that the client's request refers to still exists. A secret or config whose
+ * data was replaced does not, because the new version is a separate object.
  */
 function isThere(
   { kind }: Register,
@@ -100,9 +100,9 @@ function isSame({ kind }: Register, label: string, creation: string): boolean {
 }
 
 /**
- * Returns whether this refusal was possible while the object contained the write with the given
- * `label`. Each write has its own label. Updates of services and nodes may always be refused
- * because of a newer version, because the cluster itself changes these objects too.
+ * Whether the cluster could have refused the request in this way while the object held the write
+ * identified by `label`. Version conflicts are always possible for services and nodes, because the
+ * cluster itself updates them too.
  */
 function isRefusalPossible(
   register: Register,
@@ -122,7 +122,9 @@ function nameOf({ kind, name }: Register): string {
   return `${kind} ${name}`
 }
 
-/** Returns the request whose answer is impossible and the requests before it, as text. */
+/**
+ * Formats the request whose answer violates linearizability, together with the requests before it.
+ */
 function describe({ calls }: Register, at: number): string {
   const culprit = calls[at]
   const shown = calls

@@ -1,7 +1,4 @@
-/**
- * If a simulated run violates a rule, only the relevant events of the run are shown. Tests which
- * events these are.
- */
+/** Tests which events of a simulated run are selected for the report of a violation. */
 import { expect, test } from 'vitest'
 import { selectRelevant } from './relevant.ts'
 

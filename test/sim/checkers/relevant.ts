@@ -21,9 +21,8 @@ export function selectRelevant(
   count: number,
 ): readonly string[] {
   const text = violations.join('\n')
-  // If the violations name objects, such as tasks, the log lines about these objects are chosen.
-  // Otherwise, the lines about the named nodes are chosen. Nodes come second because many more
-  // events name a node.
+  // The report prefers trace lines about the objects that the violation names, such as tasks. It
+  // falls back to the named nodes, which match far more lines.
   const objects = new Set(text.match(OBJECT) ?? [])
   const names = objects.size > 0 ? objects : new Set(text.match(NODE) ?? [])
   const isRelevant = (line: string, at: number): boolean =>

@@ -1,6 +1,6 @@
 /**
- * Tests in which sessions an agent may report the states of its tasks. The simulated cluster is
- * healthy, and the tests report invented events to the checker.
+ * Tests the checker that decides from which sessions task reports may be accepted. The tests feed
+ * it fabricated events from a healthy simulated cluster.
  */
 import { expect, test } from 'vitest'
 import { newEntry } from '../../../manager/store/entry.ts'
@@ -14,7 +14,7 @@ import { newStep, type Step } from './step.ts'
 
 const CLONE = 'w1-1-clone'
 
-/** Gives a new checker invented events of sessions between the worker w1 and the leader. */
+/** Feeds a new checker with fabricated session events between the worker w1 and the leader. */
 class Watch {
   readonly world: World
   readonly checker: ReporterChecker

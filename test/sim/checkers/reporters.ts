@@ -1,9 +1,8 @@
 /**
- * Checks that task states come from the right session (rule T9 in docs/simulator.md). A manager may
- * store a status only if the agent reported it in the node's current session. Two hosts can have
- * the identity of the same node. The leader then refuses one of them as a clone, and none of the
- * clone's reports may be stored. The checker computes from the heartbeats of the other host how
- * long the leader refuses the clone.
+ * Checks that a manager stores a task status only if the agent reported it in the node's current
+ * session (rule T9 in docs/simulator.md). If two hosts have the same node identity, the leader
+ * refuses one of them as a clone, and none of the clone's reports may be stored. The checker
+ * derives the duration of this refusal from the heartbeats of the accepted host.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import type { AgentMessage, SessionMessage } from '../../../proto/gen/dispatcher.ts'
@@ -20,14 +19,15 @@ import type { Step, TaskStep } from './step.ts'
  */
 const REFUSED_MS = 8_000
 /**
- * The leader refuses a clone (a second host with the same identity) until the clone has been silent
- * for a minute. The checker therefore expects a refusal only for this slightly shorter time.
+ * The leader forgets its refusal of a clone (a second host with the same identity) once the clone
+ * has been silent for a minute. To leave a margin, the checker expects the refusal to last only
+ * this long.
  */
 const REFUSAL_MAX_MS = 50_000
 
 /**
- * The session of an agent, as its manager sees it. Sessions are compared by the identity of these
- * objects and not by their fields.
+ * An agent's session, as its manager sees it. Sessions are compared by object identity, not by
+ * their fields.
  */
 export type Held = {
   readonly manager: SimNode
@@ -68,10 +68,7 @@ type Refusal = {
 
 export class ReporterChecker {
   readonly #world: World
-  /**
-   * For each manager, the nodes that have started a session with it. The value for a node is its
-   * latest session with this manager.
-   */
+  /** Maps each manager and node id to the node's latest session with that manager. */
   readonly #current = new Map<SimNode, Map<string, Held>>()
   /** Maps each session to the time at which the agent's first message, `hello`, arrived. */
   readonly #helloMs = new Map<Held, number>()
@@ -200,8 +197,8 @@ export class ReporterChecker {
   }
 
   /**
-   * Records the leader's current time when a heartbeat reaches a manager. The manager forwards the
-   * heartbeat, so the leader receives it at this time or later.
+   * Records the time on the leader's clock at which a heartbeat reaches any manager. This is a
+   * lower bound for the time at which the leader receives the forwarded heartbeat.
    */
   #heard(held: Held, sequence: number): void {
     if (this.#leader === undefined) return

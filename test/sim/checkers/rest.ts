@@ -1,8 +1,8 @@
 /**
- * Checks that the committed state is stable after all faults have ended: nothing is left to do
- * (rules L1 to L7 in docs/simulator.md). `converge.ts` also compares the state with the containers
- * on the hosts. A paused update waits for its user, so its service may have tasks of two specs. A
- * task that fits on no node waits, and its status contains the reason.
+ * Checks that the committed state has converged after all faults have ended, so that no work is
+ * left (rules L1 to L7 in docs/simulator.md). Two kinds of waiting count as converged: a paused
+ * update, whose service may have tasks of two specs, and a task that fits on no node and says so in
+ * its status. `converge.ts` also compares the state with the containers on the hosts.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Node, Service, Task } from '../../../proto/gen/objects.ts'
@@ -156,13 +156,13 @@ function isFinished(view: View, tasks: readonly Task[]): boolean {
   if (newest === undefined || !(hasEnded(newest) || isAway(view, newest))) return false
   const { condition = 'any', maxAttempts = 0 } = newest.spec?.restart ?? {}
   if (condition === 'none') return true
-  // The maximum number of restart attempts applies to programs that end. It does not apply to tasks
-  // that were lost with their node.
+  // The limit on restart attempts applies only to tasks whose program exited, not to tasks that
+  // were lost with their node.
   if (!hasEnded(newest)) return false
   if (condition === 'on-failure' && stateOf(newest) === 'complete') return true
   if (maxAttempts === 0) return false
-  // The attempts of a job are counted separately in each iteration. If a secret is replaced, the
-  // spec changes but the iteration continues.
+  // A job's attempts are counted per run (iteration) and not per spec version, because replacing a
+  // secret changes the spec within the same run.
   const isOfSameRow = (task: Task): boolean =>
     newest.jobIteration > 0
       ? task.jobIteration === newest.jobIteration
@@ -194,8 +194,8 @@ function findUnfinishedUpdate(survey: Survey, service: Service): string | undefi
 }
 
 /**
- * Whether the task of a global service waits for its node, which is down. Updates do not wait for
- * such nodes.
+ * Whether this task of a global service is waiting for its down node to return. Updates do not wait
+ * for such tasks.
  */
 function isKeptAway(view: View, task: Task): boolean {
   return task.slot === 0 && keepMsOf(task) > 0 && isAway(view, task)
@@ -217,8 +217,8 @@ function findLongHistory({ view, slots }: Survey, service: Service): string | un
   const limit = cluster?.spec?.taskHistoryLimit ?? 0
   if (limit < 0) return undefined
   for (const [slot, tasks] of slots) {
-    // The managers keep ended tasks that a running update has created, because these tasks show
-    // which slots the update has already handled.
+    // Ended tasks of an update in progress do not count towards the history limit. The managers
+    // keep them to know which slots the update has already processed.
     const dead = tasks.filter(
       (task) =>
         !isWanted(task) &&
@@ -264,8 +264,9 @@ function findUnsettled(view: View, task: Task): string | undefined {
 }
 
 /**
- * Whether the task should have left its drained node. Before the drain's deadline, the task may
- * stay if it fits on no other node or if the disruption budget is used up.
+ * Whether the task is still on a drained node although it should have left. Until the drain's
+ * deadline, it may stay if it fits on no other node or if the service's disruption budget is used
+ * up.
  */
 function isOnDrained(view: View, task: Task): boolean {
   const node = view.nodes.get(task.nodeId)

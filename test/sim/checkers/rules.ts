@@ -1,6 +1,6 @@
 /**
- * Lists the checkers that only need to see each change of the committed state. They check the rules
- * of tasks, services and placement.
+ * Lists the checkers whose only input is the sequence of committed changes. They check the rules
+ * for tasks, services and placement.
  */
 import { BudgetChecker } from './budgets.ts'
 import { DelayChecker } from './delays.ts'

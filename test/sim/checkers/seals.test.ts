@@ -1,6 +1,6 @@
 /**
- * Tests the checker that finds encryption nonces which are used twice. The test data are the bytes
- * that the log really writes.
+ * Tests the checker that detects the reuse of encryption nonces. Its input is the bytes that the
+ * real write-ahead log writes.
  */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../../lib/random.ts'

@@ -26,9 +26,9 @@ export class SealChecker {
   /** The encryption key of each file that is being written, by the file's path. */
   readonly #keys = new Map<string, string>()
   /**
-   * The encryption key of the log segment that was renamed last. The checker does not see the
-   * segment's new name. It therefore assumes that the next segment that is written is the renamed
-   * one, and assigns this key to it. Undefined if no key is waiting to be assigned.
+   * The encryption key of the most recently renamed log segment, until the next write to a segment
+   * claims it. The checker does not see the new name of a renamed file, so it assumes that this
+   * write goes to the renamed segment.
    */
   #renamedKey: string | undefined;
 

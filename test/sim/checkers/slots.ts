@@ -1,10 +1,11 @@
 /**
- * Checks the rules for slots (docs/task-model.md). A task starts only if no other task of its slot
- * blocks it. Two tasks of a slot run at the same time only if an update starts new tasks before it
- * stops old ones, or if one of the tasks must leave its node. An update replaces no more slots at
- * once than its parallelism allows. This limits both the slots without a running task and the slots
- * with two tasks. If a new spec lowers the parallelism, slots that are already being replaced may
- * exceed the new limit.
+ * Checks the rules for slots (docs/task-model.md).
+ * - A task starts only if no other task of its slot blocks it.
+ * - Two tasks of a slot run at the same time only in a `start-first` update, or if one of them must
+ *   leave its node.
+ * - An update's parallelism limits both the slots without a running task and the slots with two
+ *   tasks. If a new spec lowers the parallelism, slots that are already being replaced may exceed
+ *   the new limit.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Service, Task } from '../../../proto/gen/objects.ts'
@@ -22,8 +23,8 @@ import {
 } from './task-facts.ts'
 
 /**
- * If a task was ordered to stop and its end is not reported, the next task in its slot must wait at
- * least this long after the order, in milliseconds.
+ * If a task was told to stop but its end is never reported, the next task of its slot must wait at
+ * least this long after the stop request.
  */
 const STOP_WAIT_MS = 60_000
 const STOP_GRACE_MS = 10_000
@@ -36,8 +37,8 @@ export class SlotChecker implements StepChecker {
    */
   readonly #taken: Map<string, number> = new Map()
   /**
-   * Tasks that an update has created to replace the old task of a slot. Tasks that the update has
-   * created only because another task was lost or has ended are not in this set.
+   * The tasks that an update has created on purpose, to replace the old task of a slot.
+   * Replacements for tasks that were lost or ended by themselves are not included.
    */
   readonly #takers: Set<string> = new Set();
 
@@ -67,9 +68,8 @@ export class SlotChecker implements StepChecker {
     }
     const before = this.#taken.get(id) ?? 0
     const now = this.#countTaken(view, service)
-    // The next log entry may increase the number of slots that the update replaces, without
-    // breaking the rule. For example, all tasks that wait for a node may get one at the same time.
-    // The next check therefore allows this number plus the number of waiting tasks.
+    // Waiting tasks may all get a node in the next log entry, which legitimately raises the number
+    // of slots being replaced. So the limit for the next check includes them.
     this.#taken.set(id, now + countWaiting(view, id))
     const { parallelism = 1, order = 'stop-first' } = configOf(service) ?? {}
     if (parallelism > 0 && now > Math.max(parallelism, before))
@@ -105,8 +105,8 @@ export function isUnplaced(task: Task): boolean {
 }
 
 /**
- * Returns the number of new tasks that do not affect their slot yet: they have no node, or they
- * wait while the old task continues.
+ * Returns the number of an update's new tasks that do not affect their slot yet, because they have
+ * no node or are waiting while the old task still runs.
  */
 function countWaiting(view: View, id: string): number {
   return [...view.tasks.by('service', id)].filter(
@@ -132,9 +132,9 @@ function isServed(view: View, task: Task): boolean {
 }
 
 /**
- * Returns whether an update has begun to replace a slot with this log entry. There are two cases:
- * the update has created `task` to replace a task that could have continued, or `task` existed
- * before and now belongs to the update.
+ * Whether this log entry makes an update begin to replace the task's slot. Either the update has
+ * created `task` to replace one that could have continued, or an existing `task` has become part of
+ * the update.
  */
 function isTaker({ before, after }: Step, was: Task | undefined, task: Task): boolean {
   if (!task.madeByUpdate || was?.madeByUpdate === true) return false
@@ -151,8 +151,8 @@ function isTaker({ before, after }: Step, was: Task | undefined, task: Task): bo
 }
 
 /**
- * Whether the task only takes the place of an earlier task of its slot. An update had created that
- * earlier task with the current spec, but it has never run.
+ * Whether the task merely replaces an up-to-date task that an update had created in its slot but
+ * that never ran.
  */
 function standsIn({ before, after }: Pick<Step, 'before' | 'after'>, task: Task): boolean {
   const service = after.services.get(task.serviceId)
@@ -169,8 +169,8 @@ function isDrained(view: View, task: Task): boolean {
 }
 
 /**
- * Whether the task must leave its node. This is the case if the node is drained or does not satisfy
- * the service's constraints, or if the service's tasks are being distributed more evenly.
+ * Whether the task must leave its node, because the node is drained, the node violates the
+ * service's constraints, or the service is being rebalanced.
  */
 export function mustLeave(view: View, task: Task): boolean {
   const node = view.nodes.get(task.nodeId)
@@ -181,8 +181,8 @@ export function mustLeave(view: View, task: Task): boolean {
 }
 
 /**
- * Returns whether the log entry allows the task to run. This is so if the entry sets the desired
- * state to `running`, either for a new task or for one that was only prepared before.
+ * Whether the log entry sets the task's desired state to `running`, either for a new task or for
+ * one that was held back.
  */
 function isLetRun(task: TaskStep): task is TaskStep & { readonly after: Task } {
   const { before, after } = task

@@ -1,12 +1,13 @@
 /**
- * Checks the deployments of the stack in `workload/stacks.ts` (docs/stacks.md).
+ * Checks the deployments of the simulator's sample stack (`workload/stacks.ts`), which has a
+ * database, a migration job and a web service. See docs/stacks.md.
  * - Y1: a deployment changes all services and stores its revision in one step.
  * - Y2: a migration starts only after the database of its deployment was healthy.
- * - Y3: the web service starts with a new image only after the migration with this image.
+ * - Y3: the web service starts with a new image only after that image's migration.
  * - Y4: a migration that has completed never starts again.
  *
- * Y2 to Y4 do not apply to the images of a rollback, because services do not wait for each other
- * then. `rest.ts` checks that a deployment ends.
+ * Y2 to Y4 do not apply to the images of a rollback, in which services do not wait for each other.
+ * `rest.ts` checks that a deployment ends.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Stack, Task } from '../../../proto/gen/objects.ts'
@@ -15,20 +16,28 @@ import type { Step, StepChecker } from './step.ts'
 import { stateOf } from './task-facts.ts'
 
 export class StackChecker implements StepChecker {
-  /** The images with which the database was healthy. */
+  /** The database images that have been healthy at least once. */
   readonly #healthy = new Set<string>()
-  /** The images of migrations whose database was healthy. */
+  /**
+   * The migration images that may start, because the database of their deployment has been healthy.
+   */
   readonly #prepared = new Set<string>()
   /** The images whose migration has completed. */
   readonly #migrated = new Set<string>()
   /**
-   * The images whose migration has completed before the job was started again. A task on a lost
-   * node may report its success later, when a user has already repeated the deployment.
+   * The images whose migration reported success while its run of the job was still the current one.
+   * Only these must never run again. A task on a lost node may report success too late, after a
+   * user has repeated the deployment.
    */
   readonly #confirmed = new Set<string>()
-  /** The images to which a rollback has returned. */
+  /**
+   * The images that a rollback has restored. The rules for the start order do not apply to them.
+   */
   readonly #restored = new Set<string>()
-  /** The deployments that were stored as a revision. A rollback stores one of them again. */
+  /**
+   * The deployments seen so far in the stack's revisions. If one appears a second time, it is a
+   * rollback.
+   */
   readonly #deployments = new Set<string>();
 
   *check({ before, after, tasks, changed }: Step): Iterable<string> {
@@ -51,7 +60,10 @@ export class StackChecker implements StepChecker {
     for (const task of started) yield* this.#checkStart(task)
   }
 
-  /** The surviving manager may have log entries that this checker has not seen, or lack some. */
+  /**
+   * Rebuilds the checker's records after `--force-new-cluster`, because the surviving manager's log
+   * may have more or fewer entries than this checker has seen.
+   */
   restored(view: View): void {
     this.#migrated.clear()
     this.#confirmed.clear()

@@ -1,10 +1,9 @@
 /**
  * Checks that an agent stops or removes a container only if a committed state demands it (rule T9
- * in docs/simulator.md). If a task should run on the node and its agent has reported it as running,
- * no committed state has ever requested its end. So an agent that ends the task acts on outdated
- * state. The exceptions are:
+ * in docs/simulator.md). If a task was reported as running and should still run, an agent that ends
+ * it must be acting on outdated state. The exceptions are:
  * - tasks that this host's agent never reported as running, even if a clone of the host did;
- * - tasks whose health checks failed as often in a row as their spec allows;
+ * - tasks that have reached their limit of consecutive failed health checks;
  * - tasks whose assignment was lost with the quorum.
  */
 import type { OperationKind } from '../../../agent/task.ts'

@@ -18,8 +18,8 @@ export function isWanted({ desiredState }: Task): boolean {
 }
 
 /**
- * Whether the task has been given a node, so that it uses resources and ports there. The node id
- * alone does not show this, because a global task has one before it is placed.
+ * Whether the scheduler has placed the task, so that it holds resources and ports on its node. A
+ * node id alone does not prove this, because a global task has one from its creation.
  */
 export function isPlaced(task: Task): boolean {
   const number = TaskStateNumber[stateOf(task)]
@@ -45,8 +45,8 @@ export function isFenced(task: Task): boolean {
 }
 
 /**
- * Returns the longest time, in milliseconds, for which the task's node can be down and the task
- * still gets its slot back afterwards. 0 means that the task never gets its slot back.
+ * Returns how long the task's node may be down for the task to still get its slot back, in
+ * milliseconds. 0 means that the task never gets its slot back.
  */
 export function keepMsOf({ spec, jobIteration }: Task): number {
   const { disconnect } = spec ?? {}
@@ -79,7 +79,10 @@ export function isMissing(task: Task): boolean {
   return task.lostClusterMs > 0 && isWanted(task)
 }
 
-/** Whether one of the two tasks was placed to take the room of the other one after its end. */
+/**
+ * Whether one of the two tasks was placed to take over the other's resources once that one has
+ * ended.
+ */
 export function shareRoom(left: Task, right: Task): boolean {
   return left.takesRoomOf === right.id || right.takesRoomOf === left.id
 }

@@ -1,13 +1,13 @@
 /**
- * Checks single tasks.
- * - T1: states only advance, each transition is made by the side that is responsible for it, and
- *   fields that are written once stay.
+ * Checks the invariants of individual tasks.
+ * - T1: states only advance, each transition is made by the responsible side (manager or agent),
+ *   and write-once fields never change.
  * - T2: a task is created for an existing service, and no id is reused.
- * - T3: the node never changes.
+ * - T3: a task never changes its node.
  * - T6: a task keeps its ports.
  *
- * The table of responsibilities repeats that of docs/task-model.md on purpose. `reported` records
- * the states that agents have reported.
+ * The table of which side may write which state deliberately repeats the one in docs/task-model.md.
+ * `reported` records the states that agents have reported.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
