@@ -438,9 +438,9 @@ function requireTaskId(taskId: string): void {
 }
 
 /**
- * Runs `work` and converts its errors. Errors of the operating system and lost connections to
- * containerd are marked as retriable, so that the caller tries again. The start of a container is
- * an exception: it is never repeated, whatever the error was.
+ * Runs `work` and converts operating system errors and lost connections to containerd into
+ * retriable SwarmErrors, so that the caller tries again. Starting a container does not use this
+ * wrapper, because a start must never be retried.
  */
 async function refusing<T>(what: string, work: () => Promise<T>): Promise<T> {
   try {

@@ -82,8 +82,8 @@ export interface Host {
 }
 
 /**
- * Facts about the host that are determined when the daemon starts. Only `mtu` and the last three
- * fields may change later.
+ * Facts about the host that are determined when the daemon starts. Only `mtu`, `routes`,
+ * `hasWireGuard` and `warnings` may change later.
  */
 export type HostFacts = {
   /** containerd's gRPC address, such as `unix:///run/tsswarm/HASH/containerd.sock`. */

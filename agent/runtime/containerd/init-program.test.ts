@@ -21,7 +21,7 @@ afterEach(() => {
   rmSync(root, { recursive: true })
 })
 
-/** Returns the first bytes of a 64-bit program whose header lists segments of these types. */
+/** Returns the header of a 64-bit ELF executable with segments of these types. */
 function program(...types: readonly number[]): Buffer {
   const head = Buffer.alloc(64 + types.length * 56)
   head.writeUInt32BE(0x7f454c46, 0)

@@ -1,8 +1,8 @@
 /**
- * Finds the init program for services with the option `Init`. It is `docker-init`, which is tini,
- * or another program with the same arguments. The host's program is mounted into the container,
- * where the host's libraries are missing, so it must be linked statically. The search is repeated
- * for each container, so the option works as soon as such a program is installed.
+ * Finds the init program for services with the option `Init`: `docker-init` (tini), or another
+ * program that takes the same arguments. It must be statically linked, because it is mounted from
+ * the host into a container that lacks the host's libraries. The search is repeated for each
+ * container, so the option works as soon as such a program is installed.
  */
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -45,7 +45,7 @@ async function isStatic(path: string): Promise<boolean> {
     const { buffer, bytesRead } = await file.read(Buffer.alloc(HEAD_BYTES), 0, HEAD_BYTES, 0)
     return !listSegmentTypes(buffer.subarray(0, bytesRead)).includes(PT_INTERP)
   } catch {
-    // The program does not exist or has no ELF format, so it cannot be used.
+    // The file is missing or is not an ELF executable, so it cannot serve as the init program.
     return false
   }
 }

@@ -12,8 +12,8 @@ import type { Exit } from '../runtime.ts'
 
 export const TASK_ID_LABEL = 'com.docker.swarm.task.id'
 /**
- * Marks a standalone container. It does not get the labels of a task, because daemons of older
- * versions remove containers that look like unknown tasks.
+ * The label that marks a standalone container. Such a container must not have the labels of a task,
+ * because an older daemon would remove it as an unknown task.
  */
 const STANDALONE_LABEL = 'io.tsswarm.standalone'
 /** The filters with which containerd lists all containers of this node. */
@@ -27,15 +27,15 @@ export const SERVICE_ID_LABEL = 'com.docker.swarm.service.id'
  */
 export const STARTED_LABEL = 'io.tsswarm.started'
 /**
- * This label records how the container has ended. Once it is set, containerd's record of the
- * process is no longer needed.
+ * This label records how the container ended. Once it is set, containerd's record of the exited
+ * process can be deleted.
  */
 export const EXIT_LABEL = 'io.tsswarm.exit'
 export const PORTS_LABEL = 'io.tsswarm.ports'
 export const ADDRESS_LABEL = 'io.tsswarm.address'
 /**
- * This label contains those addresses of the container that its node has assigned, and not the
- * managers. For example, nodes assign the addresses on macvlan networks.
+ * This label holds the container's addresses that the node assigned itself, such as those on
+ * macvlan networks. Addresses from the managers are not included.
  */
 const NETWORKS_LABEL = 'io.tsswarm.networks'
 /** This label contains the names of the mounted volumes, separated by spaces. */
@@ -44,8 +44,8 @@ export const VOLUMES_LABEL = 'io.tsswarm.volumes'
 export const STOP_SIGNAL_LABEL = 'io.containerd.image.config.stop-signal'
 
 /**
- * Marks an image that no registry has, such as one from the airgap folder. No registry is contacted
- * for such an image.
+ * Marks an image that exists in no registry, such as one imported from an offline archive. No
+ * registry is contacted for it.
  */
 export const AIRGAP_LABEL = 'io.tsswarm.airgap'
 /**
@@ -73,8 +73,8 @@ export function isPublicImage(image: LabelledImage): boolean {
 }
 
 /**
- * The name of the part of a container's record that contains all labels as JSON. containerd's own
- * labels cannot hold all of them, because empty and long labels are refused.
+ * The name of the extension in containerd's container record that holds all labels as JSON. It is
+ * needed because containerd refuses empty and long values as native labels.
  */
 export const LABELS_EXTENSION = 'io.tsswarm.labels'
 
@@ -89,8 +89,8 @@ export type PreparedFacts = {
 }
 
 /**
- * Returns all labels of a prepared container. The user's labels come first, so that they cannot
- * replace the others.
+ * Returns all labels of a prepared container. If a user's label has the same key as a system label,
+ * the system label wins.
  */
 export function newLabels(task: Task, facts: PreparedFacts): ReadonlyMap<string, string> {
   return new Map<string, string>([

@@ -53,16 +53,16 @@ export type LifecycleOptions = {
 }
 
 /**
- * Used instead of an exit code if nobody has observed the end of the process. No program can have
- * this exit code.
+ * A placeholder exit code for a process whose exit was not observed. No real program can return
+ * this value.
  */
 export const NO_EXIT_CODE = -1
 const SIGKILL_EXIT_CODE = 137
 const RESUBSCRIBE_MIN_MS = 100
 const RESUBSCRIBE_MAX_MS = 2_000
 /**
- * The interval at which the running containers are checked, in milliseconds. The check finds
- * containers whose end was not reported by an event.
+ * The interval in milliseconds at which running containers are polled, to catch exits for which
+ * containerd's event was missed.
  */
 const LOOK_MS = 15_000
 const GONE_ATTEMPTS = 20
@@ -130,10 +130,9 @@ export class Lifecycle {
   }
 
   /**
-   * Waits until the container ends and returns how it ended. Returns undefined if the container
-   * still runs after `timeoutMs`. This method must only be called for a container that was started.
-   * It regards the container as running without checking it, because a restarted daemon may not
-   * have found the container yet.
+   * Waits until the container exits and returns how it ended, or undefined if it still runs after
+   * `timeoutMs`. Call this only for a container that was started. The method assumes that the
+   * container is running, because a restarted daemon may not have discovered it yet.
    */
   async waitForExit(taskId: string, timeoutMs: number): Promise<Exit | undefined> {
     const running = this.#markRunning(taskId)
@@ -153,8 +152,8 @@ export class Lifecycle {
       await this.#starting.get(taskId)?.catch(() => undefined)
       await this.#windUp(taskId)
     } catch (error) {
-      // If an ended container cannot be cleaned up now, this is tried again later: by the next
-      // regular check or, if this daemon is about to end, by the next daemon.
+      // A failed cleanup of an exited container is retried later: by the next periodic check, or by
+      // the next daemon if this one is shutting down.
       if (this.#closed.signal.aborted) return
       this.#options.log.warn({ task: taskId, error }, 'ended container could not be cleaned up')
     }
@@ -165,8 +164,8 @@ export class Lifecycle {
   }
 
   /**
-   * Returns all containers of this node. If a container has ended without an event, it is cleaned
-   * up first.
+   * Returns all containers of this node. Containers whose exit event was missed are cleaned up
+   * first.
    */
   async list(): Promise<readonly Container[]> {
     const { client } = this.#options
@@ -239,8 +238,8 @@ export class Lifecycle {
       this.#markRunning(id)
       return { ...known, state: 'running', exit: undefined }
     }
-    // A container that is being started has no process yet. It must not be taken for a container
-    // whose process was lost.
+    // A container that is still starting has no process yet. Do not mistake it for one whose
+    // process was lost.
     if (!labels.has(STARTED_LABEL) || this.#starting.has(id)) {
       return { ...known, state: 'created', exit: undefined }
     }
@@ -259,8 +258,8 @@ export class Lifecycle {
   }
 
   /**
-   * Reports the end of a container to the functions that wait for it. If the same end is noticed
-   * again, nothing happens.
+   * Wakes up the callers that wait for a container's exit. A second report of the same exit is
+   * ignored.
    */
   #markExited(exit: Exit): void {
     const running = this.#running.get(exit.taskId)
@@ -322,9 +321,9 @@ export class Lifecycle {
   }
 
   /**
-   * Returns the container's process as soon as its state is certain. If containerd's shim, which
-   * supervises the process, has died, containerd still lists the process for a moment but answers
-   * with errors.
+   * Returns the container's process, waiting until containerd reports a stable state for it. After
+   * the supervising shim has died, containerd briefly still lists the process but returns errors
+   * for it.
    */
   async #findSettledProcess(taskId: string): Promise<Process | undefined> {
     for (let attempt = 1; ; attempt++) {
@@ -342,8 +341,8 @@ export class Lifecycle {
     try {
       await this.release(taskId)
     } catch (error) {
-      // An error is only logged here, because the cleanup is repeated when the container is
-      // removed. If it fails again then, the error is reported to the caller.
+      // Only log the failed cleanup. It is retried when the container is removed, and a failure at
+      // that point is reported to the caller.
       this.#options.log.warn({ task: taskId, error }, 'ended container could not be released')
     }
   }
@@ -394,8 +393,8 @@ export class Lifecycle {
   }
 
   /**
-   * Checks the containers regularly. The first check begins only when containerd already sends
-   * events. So the daemon also learns about a container that ends during the check.
+   * Polls the state of the containers periodically. The first poll waits until the subscription to
+   * containerd's events is active, so that an exit during the poll is not missed.
    */
   async #lookAgainAndAgain(signal: AbortSignal): Promise<void> {
     await this.#try(() => this.list())
@@ -417,8 +416,8 @@ export class Lifecycle {
     try {
       await look()
     } catch (error) {
-      // If containerd is down, it sends no events either. The containers are checked again when
-      // containerd is back.
+      // Ignore the failed poll if containerd is down. The containers are polled again when it is
+      // back.
       if (isCode(error, 'unavailable') || this.#closed.signal.aborted) return
       this.#options.log.warn({ error }, 'containers could not be listed')
     }

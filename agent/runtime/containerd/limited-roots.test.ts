@@ -1,7 +1,6 @@
 /**
- * Tests containers whose own files have a size limit: the error on hosts that do not support it,
- * and that containers without a limit stay unchanged. `test/e2e/containerd.test.ts` tests a real
- * limit.
+ * Tests the disk quota for a container's writable layer: hosts without support report an error, and
+ * containers without a quota are unaffected. `test/e2e/containerd.test.ts` tests a real quota.
  */
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,9 +1,9 @@
 /**
- * Limits the size of the files that a container writes outside of its volumes. containerd sets no
- * disk quotas, and quotas of the host's file system depend on its type and mount options. So a
- * container with a size limit writes to a file system of its own (ext4), which is stored in a file
- * of the given size in the state directory. It is mounted until the container ends, and removed
- * with the container. The file takes only the disk space that is used.
+ * Limits how much a container can write outside of its volumes. containerd has no disk quotas, and
+ * quotas of the host's file system depend on its type and mount options. So a container with a
+ * limit writes to its own ext4 file system, which is backed by a sparse file of that size in the
+ * state directory. The file system stays mounted until the container ends, and is deleted with the
+ * container.
  */
 import { chmod, chown, mkdir, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -16,9 +16,8 @@ import { KeyedLock } from './keyed-lock.ts'
 /** The command that creates a file system for a container whose disk space is limited. */
 const FORMAT = ['mkfs.ext4', '-q', '-F', '-m', '0']
 /**
- * Options for the file systems of tasks. They have no journal, because a task's container is never
- * started again after a crash of the host. A standalone container can be started again, so its file
- * system has a journal.
+ * mkfs options that turn off the journal. A task's container needs none, because it is never
+ * restarted after a host crash. Standalone containers can be restarted, so they keep the journal.
  */
 const NO_JOURNAL = ['-O', '^has_journal']
 const OPTIONS = 'loop,discard,noatime,noinit_itable'
@@ -30,14 +29,13 @@ export class LimitedRoots {
   readonly #host: Host
   readonly #directory: string
   /**
-   * Ensures that only one call of `lend` runs at a time for each task. At its end, each call
-   * unmounts the container's file system, which another call could still need.
+   * A lock per task that serialises calls of `lend`. Each call ends by unmounting the container's
+   * file system, which a concurrent call could still need.
    */
   readonly #lock = new KeyedLock()
 
   /**
-   * `directory` is the folder for the file systems with a size limit, each of which is stored in a
-   * file. The folder gets a subfolder for each task.
+   * `directory` holds the image files of the size-limited file systems, in one subfolder per task.
    */
   constructor(host: Host, directory: string) {
     this.#host = host
@@ -51,7 +49,7 @@ export class LimitedRoots {
   async prepare(taskId: string, sizeBytes: number): Promise<void> {
     if (this.#host.facts.snapshotter !== 'overlayfs')
       throw refusal('this node has no overlay file systems, without which a root has no limit')
-    // The file system of an earlier attempt is removed, because it may have had another size.
+    // Remove the file system left by an earlier attempt, because it may have a different size.
     await this.remove(taskId)
     const paths = this.#pathsOf(taskId)
     await mkdir(paths.mounted, { recursive: true, mode: 0o700 })
@@ -90,9 +88,10 @@ export class LimitedRoots {
   }
 
   /**
-   * Mounts the file system of an ended container, calls the function `mount`, and then unmounts the
-   * file system. Its files stay accessible through the mounts that the function has created. Calls
-   * for the same task run one after another, because each call unmounts the file system at its end.
+   * Temporarily mounts the size-limited file system of an ended container while the callback
+   * `mount` runs. The files stay accessible afterwards through any mounts that the callback
+   * created. Calls for the same task are serialised, because each one ends by unmounting the file
+   * system.
    */
   async lend(
     taskId: string,
@@ -109,8 +108,8 @@ export class LimitedRoots {
   }
 
   /**
-   * Unmounts the limited file system, but keeps the file in which this file system is stored. Does
-   * nothing if it is not mounted.
+   * Unmounts the container's size-limited file system, but keeps its backing file. Does nothing if
+   * it is not mounted.
    */
   async release(taskId: string): Promise<void> {
     const { mounted } = this.#pathsOf(taskId)
@@ -127,8 +126,8 @@ export class LimitedRoots {
   }
 
   /**
-   * Mounts the container's own file system, which limits the size of its files. Does nothing if it
-   * is already mounted. It is not mounted after a reboot, for example.
+   * Mounts the container's size-limited file system unless it is already mounted. This is needed
+   * after a reboot, for example.
    */
   async #mount({ image, mounted }: Paths): Promise<void> {
     if (await isMountPoint(mounted)) return

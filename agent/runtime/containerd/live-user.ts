@@ -1,7 +1,8 @@
 /**
- * Finds a user in the present /etc/passwd and /etc/group of a running container. Many images change
- * these files when they start, so that their user gets an ID that the service has chosen. Symbolic
- * links are resolved within the container, so they cannot lead out of it.
+ * Looks up a user in the current /etc/passwd and /etc/group of a running container, instead of
+ * those in its image. Many images rewrite these files at startup to give their user an ID that the
+ * service has chosen. Symbolic links are resolved within the container, so they cannot lead out of
+ * it.
  */
 import { constants } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'

@@ -1,9 +1,8 @@
 /**
- * Reads a task's log files (`log-file.ts`) as one sequence of records. Reading starts at the last
- * lines or at a given time, and continues when the keeper, which writes the logs, starts a new
- * file. The current file stays open, so that it can be read to its end even if it is removed. If
- * whole files were removed before they were read, a gap is reported. Only a part of one file is in
- * memory at a time.
+ * Reads a task's rotated log files (`log-file.ts`) as one sequence of records. Reading starts at
+ * the last lines or at a given time, and follows the log across rotations. The current file is kept
+ * open, so it can be read to its end even after it is deleted. If whole files are deleted before
+ * they are read, a gap is reported. Only a part of one file is in memory at a time.
  */
 import { randomUUID } from 'node:crypto'
 import { type FileHandle, open, readdir, rm } from 'node:fs/promises'
@@ -53,7 +52,7 @@ export class LogFiles {
   #index = 0
   #offset = 0
   #skipBytes = 0
-  /** The highest number of a log file that this reader has seen. */
+  /** The highest sequence number of a log file that this reader has seen. */
   #newest = 0
 
   constructor(folder: string) {
@@ -93,8 +92,8 @@ export class LogFiles {
         if (indexes.length === 0 && this.#newest > this.#index) throw newRemovedError()
         return undefined
       }
-      // The current file is read once more before the next one is opened. Its last records may have
-      // been written after the previous reading.
+      // Read the current log file once more before moving to the next one, because records may have
+      // been appended just before the rotation.
       const last = await this.#readPieces(this.#file)
       if (last.length > 0) return { pieces: last, isAfterGap }
       if (following > this.#index + 1) isAfterGap = true
@@ -134,8 +133,8 @@ export class LogFiles {
 }
 
 /**
- * Returns the error for a reader that has not read all logs of a container before they were removed
- * together with the container.
+ * Returns the error for a container that was removed, along with its logs, before the reader had
+ * read them all.
  */
 export function newRemovedError(): SwarmError {
   return new SwarmError('not-found', 'a container was removed before its log was read to the end')
@@ -183,8 +182,8 @@ export function isWanted(
 type FoundLines = {
   readonly start: Omit<LogStart, 'index'> | undefined
   /**
-   * How many of the requested lines must still be found in older files. It is only used if `start`
-   * is undefined.
+   * How many of the requested last lines were not in this log file and must be searched in older
+   * ones. Used only if `start` is undefined.
    */
   readonly missing: number
 }
@@ -273,14 +272,12 @@ function skipLines(text: Uint8Array, lines: number): number {
 async function listIndexes(folder: string): Promise<readonly number[]> {
   const names = await readdir(folder).catch(() => [])
   const indexes = names.map(parseLogFileName).filter((index) => index !== undefined)
-  // While a log file is being compressed, both its old and its compressed form exist. Its number
-  // must be returned only once.
+  // Remove duplicate file numbers: while a log file is being compressed, it exists both in plain
+  // and in compressed form.
   return [...new Set(indexes)].sort((a, b) => a - b)
 }
 
-/**
- * Opens a log file. Returns undefined if it no longer exists, because the oldest files are removed.
- */
+/** Opens a log file. Returns undefined if log rotation has already deleted it. */
 async function openFile(folder: string, index: number): Promise<FileHandle | undefined> {
   const path = join(folder, logFileName(index))
   return (

@@ -13,8 +13,8 @@ import { decodeProcess } from './spec/oci.ts'
 
 const TASK_NAME_LABEL = 'com.docker.swarm.task.name'
 /**
- * Labels whose names begin with these strings are internal. They are left out, because Docker's
- * containers do not have them.
+ * Prefixes of internal labels. Log drivers do not get these labels, because containers in Docker do
+ * not have them.
  */
 const OWN_LABELS = ['io.tsswarm.', 'io.containerd.']
 

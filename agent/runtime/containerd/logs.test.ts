@@ -59,8 +59,8 @@ test.each<[Partial<LogOptions>, string]>([
   [{}, 'a\nb\n!x\ncd\ne\nf'],
   [{ stderr: false }, 'a\nb\ncd\ne\nf'],
   [{ stdout: false }, '!x\n'],
-  // The log ends with a line without a newline. This line does not count as one of the requested
-  // lines, but is always returned.
+  // The last line of this log has no newline. Such a line does not count towards `tail`, but is
+  // always returned.
   [{ tail: 0 }, 'f'],
   [{ tail: 1 }, 'e\nf'],
   [{ tail: 2 }, 'cd\ne\nf'],

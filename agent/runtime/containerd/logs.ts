@@ -34,8 +34,8 @@ export async function* readLogs(
   source: LogSource,
   given: LogOptions,
 ): AsyncGenerator<LogPiece, void> {
-  // Without `follow`, only output that was written until now is returned. Otherwise, reading the
-  // output of a busy container would never end.
+  // Without `follow`, stop at the current time. Otherwise a busy container could keep the reader
+  // going forever.
   const nowMs = given.follow ? 0 : Date.now() + CLOCK_MS
   const options = given.untilMs === 0 ? { ...given, untilMs: nowMs } : given
   const files = new LogFiles(source.folder)
@@ -48,8 +48,8 @@ export async function* readLogs(
 }
 
 /**
- * Returns the output of a container to an attached client as soon as it is read. The output is not
- * collected to whole lines, because a prompt does not end with a newline.
+ * Streams a container's output to an attached client as soon as it is read. The output is not
+ * line-buffered, because a prompt does not end with a newline.
  */
 export async function* followPieces(
   source: LogSource,
@@ -83,8 +83,8 @@ async function* readOn(
   const { follow, signal, untilMs } = options
   let readMs = 0
   while (!signal.aborted) {
-    // If the log is already complete before it is read, this reading returns all remaining output.
-    // So this is checked first.
+    // Check whether the log is complete before reading it, not afterwards. Only then is the
+    // following read certain to return all remaining output.
     const isLast = !follow || (await source.isOver())
     if (!files.isOpen) await files.begin(await findStart(source.folder, { ...options, tail: -1 }))
     for (let read = await files.read(); read !== undefined; read = await files.read()) {
@@ -111,8 +111,8 @@ async function* readOn(
 }
 
 /**
- * Returns a line that reports missing output. It belongs to the error output, but readers that
- * requested only the normal output get it too.
+ * Returns a notice line that says that some output is missing. It is marked as stderr, but readers
+ * that requested only stdout get it too.
  */
 function sayGap(fromMs: number, next: LogPiece): LogPiece {
   const until = new Date(next.timestampMs).toISOString()

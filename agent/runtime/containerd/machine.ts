@@ -12,9 +12,11 @@ import { listRlimits, parseCeilings, type RlimitCeilings } from './spec/rlimits.
 import type { SpecHost } from './spec/spec.ts'
 
 export type Machine = {
-  /** The operating system and architecture in the notation of nodes: linux, x86_64. */
+  /**
+   * The operating system and architecture as node descriptions name them, such as linux and x86_64.
+   */
   readonly platform: Platform
-  /** The operating system and architecture in the notation of images: linux, amd64. */
+  /** The operating system and architecture as images name them, such as linux and amd64. */
   readonly imagePlatform: ImagePlatform
   readonly resources: Resources
   readonly specHost: SpecHost

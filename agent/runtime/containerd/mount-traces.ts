@@ -56,7 +56,7 @@ async function removeIfEmpty(folder: string): Promise<boolean> {
 async function findInLayers(layers: readonly string[], path: string): Promise<Stats | undefined> {
   for (const layer of layers) {
     const stat = await find(join(layer, path))
-    // In an overlay file system, a device node marks a removed file.
+    // overlayfs marks a deleted file with a whiteout: a character device with device number 0.
     if (stat !== undefined) return stat.isCharacterDevice() && stat.rdev === 0 ? undefined : stat
   }
   return undefined

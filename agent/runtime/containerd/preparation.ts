@@ -1,7 +1,8 @@
 /**
- * Prepares a task's container so that it can be started at once. The steps create the image,
- * volumes, user, root folder, network and files, and finally the container's record in containerd.
- * So a container that has a record is complete. Each step reuses the results of an earlier attempt.
+ * Prepares a task's container so that it can be started at once. The steps set up the image,
+ * volumes, user, root file system, network and files. The container's record in containerd is
+ * created last, so a container that has a record is complete. Each step reuses the results of an
+ * earlier attempt.
  */
 
 import { open } from 'node:fs/promises'
@@ -180,8 +181,8 @@ export class Preparation {
    */
   async #prepareRoot(taskId: string, image: Image): Promise<readonly Mount[]> {
     const { client, host } = this.#options
-    // This label protects the root folder from containerd's garbage collector until the container
-    // has a record that refers to it.
+    // This label protects the new root snapshot from containerd's garbage collector until the
+    // container's record refers to it.
     const labels = new Map([['containerd.io/gc.root', new Date().toISOString()]])
     const snapshot = { snapshotter: host.facts.snapshotter, key: taskId }
     const prepare = (): Promise<{ readonly mounts: readonly Mount[] }> =>
@@ -190,8 +191,8 @@ export class Preparation {
       return (await prepare()).mounts
     } catch (error) {
       if (!isCode(error, 'already-exists')) throw error
-      // The root folder that an earlier attempt has created is removed. It may come from another
-      // image, because the image's tag may have moved since.
+      // Remove the root snapshot left by an earlier attempt. It may be based on a different image,
+      // because the tag may have moved since.
       await client.snapshots.remove(snapshot, inNamespace())
       return (await prepare()).mounts
     }
@@ -284,8 +285,8 @@ function newNetworkOptions(
     case 'host':
     case 'none':
       return { ...options, mode: standalone.network }
-    // If the container uses the network of another container, this network is only known at the
-    // start. Until then, the new container has no network.
+    // A container that shares another container's network gets no network for now, because the
+    // other container's namespace is known only at start time.
     case 'container':
       return { ...options, mode: 'none' }
     case 'bridge':
@@ -316,8 +317,8 @@ function hostnameOf(task: Task, container: ContainerSpec): string {
  */
 async function markRoot(mounts: readonly Mount[]): Promise<void> {
   const folder = findWritten(mounts) ?? mounts[0]?.source ?? ''
-  // If `.dockerenv` already exists in the image, even as a symbolic link, opening it with `wx`
-  // fails and nothing is written.
+  // The flag `wx` makes the open fail if the image already has a `.dockerenv`, even a symbolic
+  // link, so nothing is overwritten.
   const mark = await open(join(folder, '.dockerenv'), 'wx', 0o755).catch(() => undefined)
   await mark?.close()
 }

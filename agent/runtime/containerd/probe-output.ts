@@ -1,8 +1,7 @@
 /**
- * Reads the output of health checks from a named pipe (FIFO) among the task's files. All checks of
- * a task use the same pipe, one after another. The pipe is opened here for reading and writing, so
- * neither the reader nor a check has to wait for the other. Output that an earlier check has left
- * in the pipe is discarded.
+ * Reads the output of health checks from a named pipe (FIFO) in the task's folder. All checks of a
+ * task use the same pipe, one after another. The daemon opens it for both reading and writing, so
+ * that neither side blocks in `open`. Output that an earlier check left in the pipe is discarded.
  */
 import { existsSync, constants as fileConstants, openSync, readSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'

@@ -1,9 +1,9 @@
 /**
- * Runs health checks in containers. Each check is an additional process with the user, environment
- * and confinement of the container's first process. When a check has ended or has taken too long,
- * its processes are killed, except those that have started a session of their own. A check that an
- * earlier daemon has left running is killed too. The agent decides when checks run and how their
- * results affect the task.
+ * Runs health checks in containers. Each check is an exec process that inherits the user,
+ * environment and security settings of the container's main process. When a check ends or times
+ * out, its processes are killed, except those that called `setsid`. A check left running by a
+ * previous daemon is killed too. The agent decides when checks run and how their results affect the
+ * task.
  */
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -27,9 +27,8 @@ export type ProbesOptions = {
 }
 
 /**
- * The ID that containerd uses for the process of a health check. All checks can have the same ID,
- * because only one of them runs in a container at a time. With this ID, a restarted daemon finds a
- * check that is still running.
+ * The containerd exec ID of every health check. One fixed ID is enough, because only one check runs
+ * in a container at a time. It also lets a restarted daemon find a check that is still running.
  */
 const EXEC_ID = 'health'
 const FIFO = 'health'
@@ -64,10 +63,9 @@ export class Probes {
   }
 
   /**
-   * Throws an error if the container has ended. The end of a container also ends its health check,
-   * which must not count as a failed check. The kernel kills the health check a moment before the
-   * container's first process. So if the check was killed, the container's state is read several
-   * times.
+   * Throws an error if the container has exited, so that a health check that died with its
+   * container does not count as failed. The kernel kills the check just before the container's main
+   * process is gone. So if the check was killed, the container's state is polled several times.
    */
   async #refuseEnded(taskId: string, exitCode: number | undefined): Promise<void> {
     const attempts = exitCode === SIGKILL_EXIT_CODE ? GONE_ATTEMPTS / 5 : 1

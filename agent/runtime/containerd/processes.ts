@@ -147,9 +147,8 @@ export class Processes {
   async #openPorts(task: Task, record: ContainerRecord): Promise<readonly PortConfig[]> {
     const ports = (task.endpoint?.ports ?? []).filter((port) => port.publishMode === 'host')
     const address = record.labels.get(ADDRESS_LABEL) ?? ''
-    // No ports are opened for a container without an address of its own. Such a container has no
-    // network, or it uses the host's network. On the host's network, its processes open the ports
-    // themselves, as in Docker.
+    // Open no ports for a container without its own address. It either has no network, or uses the
+    // host's network, where its processes bind the ports themselves, as in Docker.
     if (ports.length === 0 || address === '') return []
     return this.#options.host.openPorts(task.id, { address, ports })
   }
@@ -181,7 +180,7 @@ export class Processes {
     const rootfs = await this.#options.roots.apply(taskId, mounts)
     const { tty: terminal, openStdin } = spec?.container ?? emptyContainerSpec
     const stdin = openStdin ? await makeInput(join(taskDirectory, taskId), host) : ''
-    // If the process has a terminal, its normal output and its error output are a single stream.
+    // With a terminal, stdout and stderr are a single stream, so no stderr pipe is needed.
     const streams = { terminal, stdin, stdout, stderr: terminal ? '' : stderrFifo }
     await client.tasks.create(
       { ...emptyCreateTaskRequest, containerId: taskId, rootfs, ...streams },
@@ -212,8 +211,8 @@ export class Processes {
   async #endsWithin(taskId: string, timeoutMs: number): Promise<boolean> {
     const { lifecycle } = this.#options
     if ((await lifecycle.waitForExit(taskId, timeoutMs)) !== undefined) return true
-    // containerd's message about the end of the container can be late or get lost. The state of the
-    // container's process is therefore read too.
+    // Also query the state of the process directly, because containerd's exit event can be late or
+    // lost.
     return !(await this.#runs(taskId))
   }
 
@@ -225,7 +224,7 @@ export class Processes {
     try {
       await this.#options.client.tasks.kill(request, inNamespace())
     } catch (error) {
-      // The container had already ended when the signal was sent, so nothing has to be done.
+      // Ignore `not-found`: the container had already exited when the signal was sent.
       if (!isCode(error, 'not-found')) throw error
     }
   }

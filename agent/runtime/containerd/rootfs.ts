@@ -31,8 +31,8 @@ export type WrittenFiles = {
 }
 
 /**
- * Mount options for the files of images. They prevent the host from running programs or opening
- * devices of an image. The first option, `ro`, is left out if files must be written.
+ * Mount options for the files of images. They prevent programs in an image from being executed on
+ * the host, and its device nodes from being opened. `ro` is left out if files must be written.
  */
 const SAFE_OPTIONS = ['ro', 'nosuid', 'nodev', 'noexec']
 const UPPER = 'upperdir='
@@ -44,8 +44,8 @@ export class Rootfs {
   readonly #host: Host
   readonly #options: RootfsOptions
   /**
-   * The IDs of users that were already looked up, by snapshot and user name. They can be reused,
-   * because the files of an image never change.
+   * A cache of user lookups, by snapshot and user name. The files of an image never change, so the
+   * IDs stay valid.
    */
   readonly #users = new Map<string, Promise<ContainerUser>>()
 
@@ -154,8 +154,8 @@ export class Rootfs {
     if (mounts.length !== 1 || mount === undefined) {
       throw new SwarmError('internal', `snapshot ${key} has ${mounts.length} mounts, not one`)
     }
-    // The files are already in a normal directory, so nothing must be mounted. containerd returns
-    // such a directory if the image has a single layer or if the host has no overlay file systems.
+    // For a bind mount, use its source directory without mounting anything. containerd returns a
+    // bind mount if the image has a single layer or the host lacks overlayfs.
     if (mount.type === 'bind') return use(mount.source)
     return this.#atPlace(key, use, (target) => this.#run(mountCommand(mount, target)))
   }
@@ -196,8 +196,8 @@ export function findWritten(mounts: readonly Mount[]): string | undefined {
 }
 
 /**
- * Returns a read-only version of an overlay mount. The folder with the files that the container has
- * written becomes the highest read-only layer.
+ * Returns a read-only version of an overlay mount, in which the container's upper directory becomes
+ * the topmost lower layer.
  */
 export function withoutWriting(mount: Mount): Mount {
   const optionOf = (name: string): string | undefined =>
@@ -220,9 +220,9 @@ export function mountCommand(
   const lower = mount.options.find((option) => option.startsWith('lowerdir='))
   const layers = lower?.slice('lowerdir='.length).split(':') ?? []
   const snapshots = posix.dirname(posix.dirname(layers.at(-1) ?? '/'))
-  // The folder with the files that the container has written can be outside of the common folder of
-  // the image's layers (`limited-roots.ts`). The command then contains the absolute path of this
-  // folder.
+  // Find the common parent folder only among the layers in containerd's snapshot directory. A
+  // container with a disk quota has its writable layer elsewhere (`limited-roots.ts`), and that
+  // layer keeps its absolute path.
   const shared = sharedFolder(layers.filter((layer) => layer.startsWith(`${snapshots}/`)))
   const relative = layers
     .map((layer) => (layer.startsWith(`${shared}/`) ? layer.slice(shared.length + 1) : layer))
@@ -243,8 +243,7 @@ export function mountCommand(
  * Symbolic links are resolved within `root`. Returns undefined if the file does not exist.
  */
 export async function findInRoot(root: string, path: string): Promise<string | undefined> {
-  // Every error counts as a missing file. For example, a part of the path may be a file and not a
-  // folder.
+  // Treat every error as a missing file, for example if a component of the path is not a folder.
   const found = await followPath(root, path, { isLastFollowed: true }).catch(() => undefined)
   await found?.handle.close()
   return found && join(root, found.path)

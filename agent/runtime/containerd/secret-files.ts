@@ -43,8 +43,7 @@ export class SecretFiles {
     await mkdir(folder, { recursive: true, mode: 0o700 })
     const mount = ['mount', '-t', 'tmpfs', '-o', OPTIONS, 'tmpfs', folder]
     const { exitCode, stderr } = await this.#host.run(mount)
-    // Checks that the folder really is a file system in memory. Otherwise the daemon would write
-    // secrets to the disk.
+    // Verify that the tmpfs is really mounted. Otherwise the secrets would be written to disk.
     const isMounted = exitCode === 0 && (await isMountPoint(folder))
     if (!isMounted)
       throw new SwarmError('internal', `no tmpfs for secrets at ${folder}: ${stderr.trim()}`)
@@ -52,7 +51,7 @@ export class SecretFiles {
       const path = join(folder, String(at))
       await writeFile(path, data, { mode: 0o600 })
       await chown(path, uid, gid)
-      // The permissions are set again, because `writeFile` restricts them by the daemon's umask.
+      // Set the permissions again, because `writeFile` applies the daemon's umask.
       await chmod(path, mode)
     }
   }

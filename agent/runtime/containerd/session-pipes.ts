@@ -50,18 +50,17 @@ export class SessionPipes {
   }
 
   /**
-   * Must be called when the process has opened the pipes. Until then, the daemon itself also keeps
-   * the output pipes open for writing. After this call, the output ends as soon as the process
-   * closes the pipes.
+   * Call this once the process has opened the pipes. It closes the daemon's own write ends of the
+   * output pipes, so that the reader sees EOF when the process closes them.
    */
   started(): void {
     for (const output of this.#outputs) output.release()
   }
 
   /**
-   * Passes the output of the process on to the client, and resolves after the last output. The
-   * caller aborts the signal `exited` when the process has ended. If other processes in the
-   * background still keep the output open at that time, the promise resolves soon afterwards.
+   * Copies the output of the process to the client, and resolves at its end. The caller aborts the
+   * signal `exited` when the process exits. From then on, background processes that keep the output
+   * open can delay the promise only briefly.
    */
   async copyOutput(
     take: (piece: OutputPiece) => Promise<void>,
@@ -79,8 +78,8 @@ export class SessionPipes {
   }
 
   /**
-   * Closes the daemon's end of the input. If another process also has the pipe open for writing,
-   * the input does not end yet.
+   * Closes the daemon's end of the input pipe. The process sees EOF only after all other writers
+   * have closed the pipe too.
    */
   closeInput(): void {
     this.#input?.destroy()
@@ -128,18 +127,18 @@ export async function writeInput(input: Socket, data: Uint8Array): Promise<void>
   await new Promise<void>((resolve) => input.write(data, () => resolve()))
 }
 
-/** One of the two outputs of a process: the normal output or the error output. */
+/** One output stream of a process: stdout or stderr. */
 class Output {
   readonly #kind: OutputPiece['kind']
   /**
-   * A file descriptor that keeps the named pipe open for writing until the process, whose output
-   * goes to this pipe, has opened it.
+   * A file descriptor that holds the FIFO open for writing until the process has opened it, so that
+   * the reader does not see EOF too early.
    */
   #holder: number | undefined
   readonly #socket: Socket
   /**
-   * The number of pieces of output that were read so far. The field `#isWaiting` says whether the
-   * reader is waiting for the next piece.
+   * The number of output chunks read so far. `#isWaiting` says whether the reader is waiting for
+   * the next chunk.
    */
   #count = 0
   #isWaiting = false

@@ -279,8 +279,8 @@ class WriteSession {
     { descriptor, onOffset }: Pick<BlobWrite, 'descriptor' | 'onOffset'>,
   ): Promise<void> {
     const { sizeBytes } = descriptor
-    // The stream may begin again at the start of the blob, although containerd has already stored a
-    // part of it. containerd then discards the stored part.
+    // Continue at the stream's offset. It is 0 if the source restarts the blob from the beginning,
+    // in which case containerd discards the part that it has already stored.
     this.#end = stream.offset
     try {
       for await (const piece of gather(stream.chunks)) {

@@ -100,8 +100,8 @@ export class Downloads {
         })
         break
       } catch (error) {
-        // The failed download was started for another image, possibly with other credentials. Its
-        // failure says nothing about this image, so the blob is downloaded again.
+        // If the shared download that failed was started for another image, retry it for this one.
+        // The other image may have used different credentials, so its failure proves nothing.
         if (isOurs || fetch.signal.aborted) throw error
       }
     }

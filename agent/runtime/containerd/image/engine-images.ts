@@ -55,8 +55,9 @@ export class EngineImages {
     const id = await engine.findImageId(nameInEngine(reference))
     if (id === undefined || id === knownId) return false
     const labels = new Map([[ENGINE_LABEL, id]])
-    // A tag may exist only in the Engine, so other nodes can get it like a loaded image. A digest
-    // comes from a registry, so that image is removed when it is no longer used.
+    // An image that was requested by tag may exist only in the Docker Engine, so label it like a
+    // loaded image, which other nodes can fetch. An image that was requested by digest comes from a
+    // registry, so it may be pruned when unused.
     if (digest === undefined) labels.set(AIRGAP_LABEL, name)
     await store.load(await engine.saveImage(id, signal), signal, { name, labels })
     log.info({ image: name, id }, 'image taken from Docker')
@@ -64,7 +65,10 @@ export class EngineImages {
   }
 }
 
-/** The Engine finds an image either by its tag or by its digest. */
+/**
+ * Returns the name under which to look up an image in the Docker Engine. The Engine takes a tag or
+ * a digest, so the tag is dropped if the reference has both.
+ */
 function nameInEngine(reference: ImageReference): string {
   const { registry, repository, digest } = reference
   return digest === undefined ? formatReference(reference) : `${registry}/${repository}@${digest}`

@@ -200,8 +200,9 @@ export class ContainerdImageStore implements LocalImages {
   }
 
   /**
-   * Loads the images in an archive. The archive is first stored in a file, because its parts can be
-   * in any order. `record` replaces the names in the archive and the labels of a loaded image.
+   * Loads the images in an archive. The archive is first saved to a file, because its parts can be
+   * in any order. If `record` is given, the image gets that name and those labels instead of the
+   * usual ones.
    */
   async load(
     archive: AsyncIterable<Uint8Array>,

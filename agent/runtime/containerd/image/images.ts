@@ -396,8 +396,9 @@ export class Images {
     const record = await this.#findRecord(from)
     if (record === undefined) throw new SwarmError('not-found', `No such image: ${from}`)
     const labels = new Map<string, string>(record.isPublic ? PUBLIC : NO_LABELS)
-    // All names of the image count, because `from` may be the name with a digest that a service
-    // uses. That name does not show that the image was built or loaded here.
+    // Check all names of the image to find out whether it was built or loaded on this node. `from`
+    // alone is not enough: it may be the digest reference that a service uses, which does not show
+    // the origin.
     const same = await this.#listByDigest(record.target.digest)
     if (same.some(isOwnImage)) labels.set(AIRGAP_LABEL, to)
     await this.#record(name, record.target, labels)
@@ -444,7 +445,10 @@ export class Images {
     return (await this.#findRecord(name)) !== undefined
   }
 
-  /** Gives a stored manifest this name, without checks. */
+  /**
+   * Creates an image record in containerd that points this name at a stored manifest. Nothing is
+   * validated.
+   */
   async addRecord(
     name: string,
     target: Descriptor,
@@ -481,8 +485,8 @@ export class Images {
   }
 
   /**
-   * Finds a stored image by its digest if it has another name than the requested one. The image
-   * then gets the requested name too, which protects it from removal.
+   * Finds an image with this digest that is stored under a different name. The image then also gets
+   * the requested name, which protects it from pruning.
    */
   async #findByDigest(name: string, digest: string | undefined): Promise<Image | undefined> {
     if (digest === undefined) return undefined
@@ -528,8 +532,8 @@ export class Images {
     const unchanged =
       known?.target.digest === top.digest ? await this.#findUnpacked(name, known.target) : undefined
     if (unchanged !== undefined) {
-      // If an older version of tsswarm pulled this image, it did not record that the image is
-      // available without credentials. So this is recorded now.
+      // Mark the image as public, because it was just pulled without credentials. The mark may be
+      // missing if an older version of tsswarm pulled the image.
       if (fetch.credentials === undefined && known?.isPublic === false)
         await this.#record(name, known.target, PUBLIC)
       return unchanged
@@ -601,8 +605,8 @@ export class Images {
     const { fetched, progress } = this.#downloads.fetchLayers(pulled.manifest.layers, download)
     const asked: string[] = []
     pull.findProgress = () => {
-      // The unpacker requests one layer after another. The last requested layer is still being
-      // downloaded or unpacked, and all layers before it are unpacked.
+      // Layers are unpacked in order, so every layer that the unpacker has requested is finished,
+      // except for the last one.
       const unpacked = new Set(asked.slice(0, -1))
       return progress().map((layer) => ({ ...layer, isUnpacked: unpacked.has(layer.digest) }))
     }
@@ -616,7 +620,8 @@ export class Images {
       await Promise.all(all)
       return await unpacked
     } finally {
-      // After an error, the other downloads are cancelled, unless another image needs them too.
+      // Cancel the layer downloads that are still running after an error. A download continues if
+      // another image needs it too.
       failed.abort()
       await Promise.allSettled(all)
     }
@@ -680,8 +685,8 @@ export class Images {
   }
 
   /**
-   * Returns the digests of all parts of an image that this node needs. An image can contain further
-   * parts for other platforms.
+   * Returns the digests of the image's blobs that this node needs. Blobs for other platforms are
+   * left out.
    */
   async findParts(name: string, target: Target): Promise<ReadonlySet<string>> {
     const found = await this.findManifestBytes(name, target)
@@ -748,8 +753,8 @@ export class Images {
     if (previous === undefined || previous.target.digest === digest) return
     const { registry, repository } = parseReference(name)
     const { target, isAirgap, isPublic } = previous
-    // The old image is kept under a name that consists of its repository and its digest. An image
-    // that was imported from an archive belongs to no repository, so `UNNAMED` is used instead.
+    // Keep the replaced image under the name `repository@digest`. An image that was imported from
+    // an archive has no repository, so it gets the placeholder `UNNAMED`.
     const repositoryOf = isAirgap ? UNNAMED : `${registry}/${repository}`
     if ((await this.#listByDigest(target.digest)).length > 1) return
     const labels = isPublic ? PUBLIC : NO_LABELS
@@ -782,8 +787,8 @@ export class Images {
 }
 
 /**
- * Returns the key of a pull. Concurrent pulls with the same key share their work. The key includes
- * the credentials, so that a user without access does not get an image through another user's pull.
+ * Returns the key by which concurrent pulls are deduplicated. The key includes the credentials, so
+ * that a user without access cannot get an image through another user's pull.
  */
 function newKey(name: string, credentials: Credentials | undefined): string {
   return hash('sha256', JSON.stringify([name, credentials]))
@@ -800,8 +805,8 @@ function sumUp(layers: readonly LayerProgress[]): PullProgress {
 }
 
 /**
- * Throws an error if the image's compressed layers alone exceed the limit for the unpacked image,
- * because unpacked layers are rarely smaller.
+ * Throws an error if the compressed layers of an image already exceed the size limit for unpacked
+ * images. Unpacking rarely makes layers smaller, so the image is refused early.
  */
 function requireSize(name: string, { layers }: Manifest, { unpackedBytesMax }: ImageLimits): void {
   const bytes = layers.reduce((sum, layer) => sum + layer.sizeBytes, 0)

@@ -33,15 +33,16 @@ export async function refuseFullDisk(
     const message = `no space left for ${image}: ${freeBytes} bytes are free in ${folder}`
     return new SwarmError('resource-exhausted', message, { facts, retriable: true })
   }
-  // Some file systems do not limit the number of files. For these, `files` is 0.
+  // Check for free inodes. A file system without an inode limit reports a total (`files`) of 0.
   if (files === 0 || ffree > files / 100) return undefined
   const message = `no space left for ${image}: ${folder} can hold ${ffree} more files`
   return new SwarmError('resource-exhausted', message, { facts, retriable: true })
 }
 
 /**
- * Runs `work` and returns its result. The function `refuse` is called before, during and after the
- * work. If `refuse` returns an error, the work is cancelled and this error is thrown.
+ * Runs `work` while polling the check `refuse`, which is called before, during and after the work.
+ * If the check returns an error, such as a full disk, the work is cancelled and that error is
+ * thrown. Otherwise returns the result of the work.
  */
 export async function unlessRefused<T>(
   refuse: () => Promise<SwarmError | undefined>,
@@ -74,7 +75,7 @@ async function watch(
 ): Promise<void> {
   while (!signal.aborted) {
     await delay(LOOK_MS, undefined, { signal }).catch(() => undefined)
-    // If `refuse` itself fails, the operation in progress is not ended. `refuse` is called again
+    // If the periodic check `refuse` itself throws, let the work continue. The check runs again
     // after the next interval.
     const reason = signal.aborted ? undefined : await refuse().catch(() => undefined)
     if (reason === undefined) continue

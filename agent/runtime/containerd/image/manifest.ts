@@ -53,7 +53,7 @@ export type IndexEntry = Descriptor & {
 
 export type Manifest = { readonly config: Descriptor; readonly layers: readonly Descriptor[] }
 
-/** The maximum number of retries of a health check: the largest 32-bit number. */
+/** The upper limit for a health check's `Retries`: the largest unsigned 32-bit integer. */
 const RETRIES_MAX = 2 ** 32 - 1
 /** The maximum number of layers that the kernel's overlay file system supports. */
 const LAYERS_MAX = 500
@@ -193,8 +193,8 @@ export function findManifest(
     const found = entries.find(({ platform }) => platform !== undefined && equals(platform, wanted))
     if (found !== undefined) return found
   }
-  // If an index contains a single image, it often does not say for which platform. The platform is
-  // then checked in the image's config.
+  // An index with a single image often declares no platform. Accept that image here, because its
+  // platform is checked later against the image's config.
   return entries.length === 1 && entries[0]?.platform === undefined ? entries[0] : undefined
 }
 

@@ -28,7 +28,8 @@ test('an import that fails frees the space of its archive', async () => {
   const importing = importRoot(images, archive, { name: '', comment: '', changes: [] }, work)
 
   await expect(importing).rejects.toBe(full)
-  // A removed file occupies disk space as long as a process has it open.
+  // Check that no file is left open, because a deleted file keeps using disk space until it is
+  // closed.
   await vi.waitFor(() => expect(listOpen(directory)).toEqual([]))
   rmSync(directory, { recursive: true })
 })

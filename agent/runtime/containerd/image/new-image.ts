@@ -1,7 +1,7 @@
 /**
- * Creates images on this node from an archive with all files of a system (`docker import`) or from
- * a new layer (`docker commit`). The layer is compressed while it is stored. `images.ts` unpacks
- * the image and creates its record.
+ * Creates images on this node from an archive of a root file system (`docker import`) or from a new
+ * layer (`docker commit`). The layer is compressed while it is stored. `images.ts` unpacks the
+ * image and creates its record.
  */
 import { createHash, randomUUID } from 'node:crypto'
 import { createReadStream, createWriteStream } from 'node:fs'
@@ -81,8 +81,8 @@ async function writeArchive(
     try {
       return await writeLayer(images, file, work)
     } finally {
-      // After an error, the file is still open because it was not read to its end. It is closed
-      // here. Otherwise it would occupy disk space even after its removal.
+      // Close the file explicitly, because after an error it was not read to the end and is still
+      // open. An open file would keep using disk space after its deletion.
       file.destroy()
     }
   } finally {
@@ -149,9 +149,8 @@ export async function storeImage(
   const isNamed = image.name !== ''
   await images.adopt(isNamed ? image.name : `${UNNAMED}@${target.digest}`, target, {
     ...work,
-    // This label prevents the automatic removal of the image, which could not be pulled again
-    // because no registry has it. An image without a name gets no label, so it is removed when it
-    // is unused.
+    // Exempt a named image from automatic pruning, because no registry has it and it could not be
+    // pulled again. An unnamed image does not get this label, so it is pruned when unused.
     labels: isNamed ? new Map([[AIRGAP_LABEL, image.name]]) : NO_LABELS,
   })
   return id

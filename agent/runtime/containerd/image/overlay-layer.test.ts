@@ -1,4 +1,4 @@
-/** Tests the conversion of an overlay folder's archive into a layer. */
+/** Tests how a tar archive of an overlayfs upper directory is converted into an image layer. */
 import { expect, test } from 'vitest'
 import { readTar } from '../../../../lib/tar.ts'
 import { toLayer } from './overlay-layer.ts'
@@ -35,8 +35,7 @@ test('removed files and replaced folders are marked as in OCI layers', async () 
     entry('short', '3'),
     Buffer.alloc(2 * BLOCK),
   ])
-  // The archive is split into pieces of 700 bytes, so that many of its entries continue in the next
-  // piece.
+  // Split the archive into chunks of 700 bytes, so that many tar entries cross a chunk boundary.
   const chunks = Array.from({ length: Math.ceil(archive.length / 700) }, (_, at) =>
     archive.subarray(at * 700, (at + 1) * 700),
   )

@@ -1,7 +1,7 @@
 /**
- * Converts an archive of the writable folder of an overlay file system into a layer of an image.
- * The kernel marks a removed file with a device node, and a replaced folder with an extended
- * attribute. Layers contain files with the prefix `.wh.` instead (OCI image-spec, "Whiteouts").
+ * Converts a tar archive of an overlayfs upper directory into an image layer. overlayfs marks a
+ * deleted file with a device node, and a replaced folder with an extended attribute. Image layers
+ * use files with the prefix `.wh.` instead (OCI image-spec, "Whiteouts").
  */
 
 const BLOCK = 512
@@ -136,7 +136,7 @@ function whiteoutOf(path: string): string {
   return `${path.slice(0, start)}.wh.${path.slice(start)}`
 }
 
-/** Returns the tar entry of an empty file whose name marks the removal of another file. */
+/** Returns the tar entry of a whiteout: an empty file whose name marks another file as deleted. */
 function newMark(name: string): Buffer {
   const isLong = Buffer.byteLength(name) > NAME_BYTES
   const header = newHeader(isLong ? 'whiteout' : name, FILE, 0)
@@ -145,7 +145,7 @@ function newMark(name: string): Buffer {
 
 function newPax(records: readonly Buffer[]): Buffer {
   const lines = records.map((record) => {
-    // A pax record starts with its own length, which also counts the digits of this number.
+    // A pax record starts with its own length, which includes the digits of that length.
     let length = record.length + 3
     while (String(length).length + record.length + 2 !== length) length += 1
     return Buffer.concat([Buffer.from(`${length} `), record, Buffer.from('\n')])

@@ -21,13 +21,13 @@ export type Retention = {
   /** An image is removed if it was unused for longer than this time, in milliseconds. */
   readonly unusedMsMax: number
   /**
-   * An image that was used within this time (in milliseconds) is never removed, because it may
-   * belong to a container that is being created.
+   * A grace period in milliseconds after each use of an image. The image is never removed during
+   * this time, because a container may be about to use it.
    */
   readonly settledMs: number
   /**
-   * Shares of the disk, from 0 to 1. If less than `freeRatioMin` is free, images are removed early
-   * until `freeRatioWanted` is free.
+   * Thresholds for free disk space, as fractions from 0 to 1. If less than `freeRatioMin` is free,
+   * images are removed early until `freeRatioWanted` is free.
    */
   readonly freeRatioMin: number
   readonly freeRatioWanted: number
@@ -66,8 +66,8 @@ export class Pruner {
   constructor(client: ContainerdClient, options: PrunerOptions) {
     this.#client = client
     this.#options = options
-    // If the file `images.json` cannot be read, the node no longer knows which images it keeps for
-    // possible rollbacks of services. In the worst case, these images must be pulled again.
+    // An unreadable `images.json` is not fatal. The node only forgets which images it keeps for
+    // service rollbacks, and at worst has to pull them again.
     this.#loaded = this.#load().catch((error: unknown) =>
       options.log.warn({ error }, 'the record of used images could not be read'),
     )
@@ -204,9 +204,8 @@ export class Pruner {
   }
 
   /**
-   * Returns all images with the time of their last use. If this time is unknown, the image counts
-   * as used now. Images from the airgap folder, from which the node imports images without a
-   * registry, are left out.
+   * Returns all images with the time of their last use. An image without a known time counts as
+   * just used. Images that were imported from offline archives (the airgap folder) are left out.
    */
   async #listImages(users: readonly ImageUser[]): Promise<readonly ImageUse[]> {
     const { images } = await this.#client.images.list({ filters: [] }, inNamespace())

@@ -31,7 +31,10 @@ function newImage(): PushedImage {
   return { ...newManifest(manifest), manifest, diffIds: ['sha256:lower', 'sha256:upper'] }
 }
 
-/** A simulated registry that records uploads. `breakAfter` interrupts the first upload of data. */
+/**
+ * A fake registry that records uploads. Set `breakAfter` to interrupt the first upload partway
+ * through its data.
+ */
 class TestRegistry implements Pick<Registry, 'write'> {
   readonly stored = new Map<string, string>()
   readonly requests: string[] = []

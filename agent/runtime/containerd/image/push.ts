@@ -164,7 +164,7 @@ export class Pusher {
     }
   }
 
-  /** Asks the registry how much data of an interrupted upload it has. */
+  /** Asks the registry how many bytes of an interrupted upload it has received. */
   async #find(upload: Upload, fetch: Fetch): Promise<Upload> {
     const request = { method: 'GET', to: upload.location, headers: {}, body: '' } as const
     const response = await this.#registry.write(fetch, request).catch((error: unknown) => {

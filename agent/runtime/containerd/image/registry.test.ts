@@ -128,8 +128,7 @@ test('each request to a slow registry has its own time limit', async () => {
     timers.push({ ms, controller })
     return controller.signal
   })
-  // Simulates a slow registry: when a request arrives, the time limits of all earlier requests have
-  // expired.
+  // Simulates a slow registry: fires the timeouts of all requests except the latest one.
   const expire = (): void => {
     for (const { controller } of timers.slice(0, -1)) controller.abort()
   }

@@ -31,8 +31,8 @@ export type Fetch = {
    */
   readonly limits?: { readonly dialMs: number; readonly stepMs: number }
   /**
-   * Only set for uploads. `from` lists other repositories of the registry, from which the registry
-   * can copy layers.
+   * Set only for uploads. `from` lists other repositories in the same registry from which layers
+   * can be copied instead of uploaded (cross-repository mounts).
    */
   readonly push?: { readonly from: readonly string[] }
 }
@@ -40,8 +40,8 @@ export type Fetch = {
 /** A request that is part of an upload. */
 export type RegistryWrite = Pick<HttpRequest, 'method' | 'headers' | 'body'> & {
   /**
-   * The path of the request below the repository's address, or a complete address that the registry
-   * has sent in an earlier answer.
+   * The target of the request: a path relative to the repository's URL, or an absolute URL that the
+   * registry returned in an earlier response.
    */
   readonly to: string | URL
 }
@@ -54,8 +54,8 @@ export type FetchedManifest = {
 
 export type BlobStream = {
   /**
-   * The position of the first received byte in the whole blob. It is the requested position, or 0
-   * if the registry always sends the whole blob.
+   * The offset in the blob of the first byte received. It is the requested offset, or 0 if the
+   * registry ignores range requests.
    */
   readonly offset: number
   readonly chunks: AsyncGenerator<Uint8Array, void>
@@ -69,7 +69,7 @@ type EndpointRequest = Omit<HttpRequest, 'agent' | 'hostHeaders' | 'dialMs'> & {
   readonly authorization: (url: URL) => string
   readonly limits: Fetch['limits']
 }
-/** A request to one address of a registry. Without a method, it only reads data. */
+/** A request to one endpoint of a registry. If it has no HTTP method, it is a read. */
 type Question = {
   readonly path: string | URL
   readonly headers: Readonly<Record<string, string>>
@@ -84,14 +84,11 @@ type Token = { readonly value: string; readonly untilMs: number }
  */
 const ATTEMPTS_MAX = 4
 const BACKOFF_MS = 500
-/**
- * The HTTP status with which a registry refuses a request because there were too many requests
- * before.
- */
+/** HTTP status "Too Many Requests": the registry's rate limit was exceeded. */
 const TOO_MANY = 429
 /**
- * A failed upload is tried more often than a failed download, because a user waits for it to
- * succeed.
+ * The maximum number of attempts for an upload. It is higher than for downloads, because a user is
+ * waiting for the push to succeed.
  */
 const UPLOAD_ATTEMPTS_MAX = 8
 const RETRY_AFTER_MAX_MS = 20_000
@@ -113,8 +110,8 @@ export class Registry {
   readonly #options: RegistryOptions
   readonly #agents = new TlsAgents()
   /**
-   * The tokens that were received, by registry address, repository and credentials. They are used
-   * again until shortly before they expire.
+   * A cache of bearer tokens, by registry address, repository and credentials. A token is reused
+   * until shortly before it expires.
    */
   readonly #tokens = new Map<string, Token>()
   /**
@@ -181,8 +178,8 @@ export class Registry {
   }
 
   /**
-   * Returns the content of a page of the registry that belongs to no repository, such as the
-   * results of a search (`/v1/search`).
+   * Fetches a registry URL that is not part of a repository, such as the search endpoint
+   * `/v1/search`, and returns the response body.
    */
   async readPage(
     registry: string,
@@ -234,9 +231,8 @@ export class Registry {
   }
 
   /**
-   * Sends the request. If the registry answers that there were too many requests, sends it again
-   * after a pause. Throws SwarmError `unavailable` if the last permitted attempt gets this answer
-   * too.
+   * Sends a request, and retries it after a pause if the registry rate-limits it (status 429).
+   * Throws SwarmError `unavailable` if the last attempt is rate-limited too.
    */
   async #sendPatiently(
     endpoint: Endpoint,
@@ -280,7 +276,8 @@ export class Registry {
       return response
     }
     const first = await ask('')
-    // The registry has answered without a login, so it does not check credentials.
+    // The registry accepts anonymous requests, so the credentials cannot be checked and the login
+    // succeeds.
     if (first.status === 200) return
     if (!isOwnHost(endpoint, first.url))
       throw new SwarmError(
@@ -319,8 +316,8 @@ export class Registry {
         this.#lastEndpoints.set(registry, endpoint.base.href)
         return result
       } catch (error) {
-        // If the registry itself has answered with an error, no other address is tried. In
-        // particular, the request is not repeated without encryption.
+        // If the registry itself (not a mirror) responded with an error, do not try further
+        // addresses. In particular, do not fall back to plain HTTP.
         if (fetch.signal.aborted || (endpoint.isOrigin && !isUnreachable(error))) throw error
         errors.push(error)
       }
@@ -442,8 +439,8 @@ export class Registry {
   }
 
   /**
-   * Gets the token that a registry demands in its reply (`challenge`). `fetch` contains the user's
-   * credentials for the registry.
+   * Obtains the token that a registry demands in its authentication `challenge`. `fetch` contains
+   * the user's credentials for the registry.
    */
   async #meet(
     challenge: Challenge,
@@ -484,8 +481,8 @@ function tokenRequest(challenge: Challenge, asker: URL, fetch: Fetch): EndpointR
     const message = `${reference.registry} wants its token asked for at "${challenge.realm}"`
     throw new SwarmError('permission-denied', `${message}, which is no https address`)
   }
-  // The scope of a token names the repository for which it is valid. A login concerns no
-  // repository, so it has no scope.
+  // A token's scope names the repository and the actions for which it is valid. `docker login`
+  // involves no repository, so its token has no scope.
   const actions = fetch.push === undefined ? 'pull' : 'pull,push'
   const wanted = reference.repository === '' ? '' : `repository:${reference.repository}:${actions}`
   const others = (fetch.push?.from ?? []).map((repository) => `repository:${repository}:pull`)

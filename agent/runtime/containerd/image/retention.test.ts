@@ -6,8 +6,8 @@ import { expect, test } from 'vitest'
 import { type ImageUse, listSpare } from './retention.ts'
 
 /**
- * Returns an image that was used by these services. The numbers are the times of the last use by
- * each service.
+ * Returns the usage record of an image. `services` maps each service that used the image to the
+ * time of its last use.
  */
 function image(name: string, services: Readonly<Record<string, number>>): ImageUse {
   return {

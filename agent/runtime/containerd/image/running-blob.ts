@@ -1,9 +1,9 @@
 /**
- * A blob (a part of an image) that containerd is receiving. Other nodes can read it before it is
- * complete, so a large layer reaches all nodes at about the speed of one download. containerd's API
- * returns only complete blobs. This file therefore reads the data from the folder `ingest` in
- * containerd's store. An open file stays readable when containerd moves it to its final place. If
- * the folder does not exist, readers wait for the complete blob.
+ * Lets other nodes read a blob (such as an image layer) while containerd is still downloading it,
+ * so a large layer reaches all nodes in about the time of one download. containerd's API returns
+ * only complete blobs. This file therefore reads the data directly from the folder `ingest` of
+ * containerd's content store. An open file stays readable when containerd moves it to its final
+ * place. If that folder does not exist, readers wait for the complete blob.
  */
 import { type FileHandle, open, readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -15,10 +15,7 @@ const PIECE_BYTES: number = 512 * 1024
 export class RunningBlob {
   readonly #digest: string
   readonly #sizeBytes: number
-  /**
-   * How many bytes containerd has already received, according to its answers. Other nodes can read
-   * only these bytes.
-   */
+  /** How many bytes of the blob containerd has acknowledged. Other nodes may read only this far. */
   #offset = 0
   #state: 'running' | 'complete' | 'failed' = 'running'
   #changed: PromiseWithResolvers<void> = Promise.withResolvers()
@@ -58,8 +55,8 @@ export class RunningBlob {
     const file = this.#offset > from ? await openIngest(store, this.#digest) : undefined
     if (file === undefined) return undefined
     const chunks = this.#read(file, from, signal)
-    // The generator is started here, up to its first `yield`. If the caller ends a generator that
-    // was never started, the code that closes the file does not run.
+    // Advance the generator to its first `yield`. If the caller closed a generator that had never
+    // started, its cleanup code would not run and the file would stay open.
     await chunks.next()
     return chunks
   }

@@ -1,6 +1,6 @@
 /**
- * The images that are being pulled now. Users can see the progress of a pull, and other nodes can
- * wait for the parts of the image. The list contains an image before containerd has a record of it.
+ * Tracks the image pulls that are in progress, before containerd has a record of the images. This
+ * lets users see the progress of a pull, and lets other nodes wait for the image's blobs.
  */
 import type { LayerProgress } from '../../../../proto/node-image.ts'
 import type { Manifest } from './manifest.ts'

@@ -25,9 +25,9 @@ type Stored = { readonly name: string; readonly digest: string; readonly mediaTy
 
 const LOOK_MS = 100
 /**
- * If another node requests an image that this node does not have, the request waits for this time,
- * in milliseconds, because this node may be about to pull the image. Both nodes have tasks with the
- * image, but the other node may have received its task first.
+ * How long a request from another node waits for an image that this node does not have, in
+ * milliseconds. This node may be about to pull the image, if its task arrives later than the other
+ * node's.
  */
 const BEGIN_MS = 5_000
 
@@ -37,8 +37,8 @@ export class SharedImages implements ImageSharing {
   readonly #store: string
 
   /**
-   * `store` is the folder of containerd's store, from which incomplete downloads are read. If this
-   * host has no such folder, other nodes get a part of an image only when its download is complete.
+   * `store` is the folder of containerd's content store, from which incomplete downloads are read.
+   * If this folder does not exist, other nodes get a blob only after its download is complete.
    */
   constructor(client: ContainerdClient, images: Images, store: string) {
     this.#client = client
@@ -63,9 +63,8 @@ export class SharedImages implements ImageSharing {
         yield found
         return
       }
-      // On this node, the requested name belongs to another image than the requested one. A pull
-      // may have just replaced the image, so the request is refused only if a second search has the
-      // same result.
+      // `other` means that this node has a different image under the requested name. A pull may be
+      // replacing that image right now, so refuse the request only if two lookups in a row say so.
       const isOther = result === 'other' && wasOther
       wasOther = result === 'other'
       if (isOther || (found === undefined && performance.now() - sinceMs >= beginMs))
@@ -98,9 +97,9 @@ export class SharedImages implements ImageSharing {
   }
 
   /**
-   * Finds the requested part of an image. Returns undefined if this node does not have the image at
-   * all. Returns `other` if an image with this name exists but does not contain the part. That
-   * image is older or is for another platform.
+   * Finds the requested blob of an image. Returns undefined if this node does not have the image at
+   * all. Returns `other` if an image with this name exists but lacks the blob, because it is older
+   * or built for another platform.
    */
   async #find(
     request: ImagePartRequest,

@@ -8,8 +8,8 @@ type Run<T> = {
   readonly result: Promise<T>
   readonly controller: AbortController
   /**
-   * The number of callers that wait for the operation's result. When no caller waits any more, the
-   * operation is cancelled.
+   * The number of callers that are waiting for the result. The operation is cancelled when this
+   * drops to zero.
    */
   waiting: number
 }

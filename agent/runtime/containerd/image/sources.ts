@@ -1,14 +1,13 @@
 /**
- * Downloads the parts of an image from other nodes of the swarm, or else from its registry. So if
- * many nodes need an image, the registry has to send it only about once, and a task can start while
- * the registry is down. The digest of each part is checked, so other nodes cannot change an image.
+ * Downloads the blobs of an image from other nodes of the swarm, and falls back to the registry. So
+ * the registry sends an image only about once, however many nodes need it, and tasks can start
+ * while the registry is down. Every digest is verified, so other nodes cannot tamper with an image.
  *
- * The registry is tried first in two cases. If the image is requested by a tag, other nodes only
- * know to which image the tag referred when they pulled it. If there are credentials, only the
- * registry can tell whether they are still valid.
+ * The registry comes first in two cases: for a tag, which may have moved since other nodes pulled
+ * it, and for a pull with credentials, which only the registry can validate.
  *
- * Nodes that do not answer must not delay a task for long. After a few of them, the registry is
- * tried. The remaining nodes are only used if the registry fails too.
+ * Unresponsive nodes must not delay a task for long. After a few slow failures, the registry is
+ * tried, and the remaining nodes are used only if it fails too.
  */
 
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -23,9 +22,13 @@ import type { BlobStream, Fetch, FetchedManifest, Registry } from './registry.ts
 /** A request for parts of an image. If `peers` is set, the parts may also come from other nodes. */
 export type SharedFetch = Fetch & { readonly peers?: PeerReader | undefined }
 
-/** A failed request to another node is slow if it took longer than this, in ms. */
+/**
+ * A request to another node that fails only after this many milliseconds counts as a slow failure.
+ */
 const SLOW_MS = 2_000
-/** After this number of slow failures, the registry is tried before any other node. */
+/**
+ * After this many slow failures of other nodes, the registry is tried before the remaining nodes.
+ */
 const SLOW_MAX = 2
 
 export class ImageSources {
@@ -92,15 +95,16 @@ export class PeerReader {
   readonly #failed = new Set<string>()
   #found: Promise<readonly ImagePeer[]> | undefined
   /**
-   * Whether another node has sent data of this image. It stays true even after all other nodes were
-   * given up as sources, because layers that are still being downloaded may contain wrong data from
-   * them.
+   * Whether any data of this image came from another node. It stays true after the reader stops
+   * using other nodes, because unfinished layers may still contain corrupt data from them.
    */
   #isUsed = false
   #isRefused = false
   /** The number of nodes that have failed only after a long wait. */
   #slowCount = 0
-  /** Whether all nodes are asked, however long this takes, because the registry has failed. */
+  /**
+   * Whether to try every node, however long it takes. This is set after the registry has failed.
+   */
   #isPatient = false
   #hasSkipped = false
 
@@ -116,7 +120,7 @@ export class PeerReader {
     return this.#isUsed
   }
 
-  /** Whether some nodes were not asked, so that the registry could be tried sooner. */
+  /** Whether some nodes were skipped in order to fall back to the registry sooner. */
   get hasSkipped(): boolean {
     return this.#hasSkipped
   }
@@ -145,7 +149,7 @@ export class PeerReader {
         return { ...part, chunks: this.#watch(peer, part.chunks, signal) }
       } catch (error) {
         if (signal.aborted) throw error
-        // Several layers may wait for the same node at the same time. This counts as one failure.
+        // Count a slow node only once, even if the downloads of several layers were waiting for it.
         const isFirst = !this.#failed.has(peer.nodeId)
         if (isFirst && performance.now() - sinceMs > SLOW_MS) this.#slowCount += 1
         this.#fail(peer, error)
@@ -164,9 +168,9 @@ export class PeerReader {
       if (part === undefined) return undefined
       const bytes = await readDocument(part.chunks, 'a manifest').catch((error: unknown) => {
         if (signal.aborted) throw error
-        // The error `resource-exhausted` means that the node has sent more data than a manifest can
-        // have. In this case, other nodes are no longer used for this image. After any other error,
-        // such as a lost connection, the next node is tried.
+        // `resource-exhausted` means that the other node sent an oversized manifest, so stop using
+        // other nodes for this image. After any other error, such as a lost connection, try the
+        // next node.
         if (isCode(error, 'resource-exhausted')) this.distrust()
         return undefined
       })
@@ -188,9 +192,9 @@ export class PeerReader {
   }
 
   /**
-   * Searches for other nodes again after the registry has failed, and also uses nodes that have
-   * failed or were left out before. `isRefused` says that the registry has refused the credentials.
-   * Other nodes then no longer send images that were pulled with credentials.
+   * Restarts the search among other nodes after the registry has failed, including nodes that
+   * failed or were skipped before. `isRefused` means that the registry rejected the credentials. In
+   * that case, other nodes will not supply images that they pulled with credentials.
    */
   reset(isRefused: boolean): void {
     this.#isRefused = isRefused

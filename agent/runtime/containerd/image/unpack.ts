@@ -1,9 +1,9 @@
 /**
- * Unpacks the layers of an image to containerd snapshots, one on top of the other. containerd has
- * no size limit for this, and a small layer can contain much data. This file therefore watches the
- * disk and the unpacked size. If they exceed the limits, it stops and removes the unpacked data. An
- * image only gets snapshots that its own layers produce: the digests of the uncompressed layers are
- * compared with those in the image's config (docs/containers.md).
+ * Unpacks the layers of an image into stacked containerd snapshots. containerd sets no size limit,
+ * and a small layer can expand enormously. So this file watches the free disk space and the
+ * unpacked size. If a limit is exceeded, it stops and removes the unpacked data. It also verifies
+ * each uncompressed layer against the digest in the image's config, so that an image cannot claim
+ * the snapshots of another image (docs/containers.md).
  */
 import { randomUUID } from 'node:crypto'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -43,8 +43,8 @@ type Step = {
 type Usage = { readonly bytes: number; readonly files: number }
 
 /**
- * A layer that is being unpacked: the snapshot that receives its files, and the disk usage of the
- * layers below it.
+ * The state of a layer that is being unpacked: the snapshot that receives its files, and the disk
+ * usage of the layers below it.
  */
 type Work = {
   readonly key: string
@@ -113,8 +113,8 @@ export class Unpacker {
       )
     } catch (error) {
       await this.#client.snapshots.remove({ snapshotter, key }, inNamespace()).catch(ignoreNotFound)
-      // The snapshot can already exist for two reasons. Another image with the same layers was
-      // unpacked first, or this layer was unpacked a second time to check its digest.
+      // Tolerate a snapshot that already exists. Either another image with the same layers was
+      // unpacked first, or this layer was unpacked a second time only to verify its digest.
       if (!isCode(error, 'already-exists') || !(await this.#hold(step.chainId, leaseId)))
         throw error
     }
@@ -161,9 +161,9 @@ export class Unpacker {
   }
 
   /**
-   * Whether the digest of the uncompressed layer was already compared with the one in the image's
-   * config. Without this check, a config that names the layers of another image would give access
-   * to that image's files.
+   * Whether the uncompressed layer was already verified against the digest in the image's config.
+   * Without this check, a forged config could name the layers of another image and so gain access
+   * to its files.
    */
   async #isProven({ layer, diffId }: Step): Promise<boolean> {
     if (layer.digest === diffId) return true
@@ -172,8 +172,8 @@ export class Unpacker {
   }
 
   /**
-   * Lets the lease protect the snapshot from containerd's garbage collector. Returns false if the
-   * snapshot does not exist.
+   * Adds the snapshot to the lease, which protects it from containerd's garbage collector. Returns
+   * false if the snapshot does not exist.
    */
   async #hold(chainId: string, leaseId: string): Promise<boolean> {
     const { snapshotter } = this.#options

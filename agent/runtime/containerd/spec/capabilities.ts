@@ -1,7 +1,7 @@
 /**
- * Computes a container's Linux capabilities. They are Docker's default ones, together with those
- * that the service adds and without those that it drops. The name ALL is treated as in Docker. The
- * prefix `CAP_` is optional in a service's spec.
+ * Computes a container's Linux capabilities: Docker's defaults, plus those that the service adds,
+ * minus those that it drops. The name ALL is treated as in Docker. The prefix `CAP_` is optional in
+ * a service's spec.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { CAPABILITIES, findCapability } from '../../../../proto/capability.ts'

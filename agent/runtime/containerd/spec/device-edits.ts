@@ -1,7 +1,7 @@
 /**
- * The changes to the settings of a container that its devices require. A device from a CDI file can
- * also add mounts, variables, groups and hooks. `devices.ts` and `cdi.ts` determine the changes,
- * and `spec.ts` applies them.
+ * Describes the edits to a container's OCI spec that its devices require. A device from a CDI
+ * (Container Device Interface) file can also add mounts, environment variables, groups and hooks.
+ * `devices.ts` and `cdi.ts` determine the edits, and `spec.ts` applies them.
  */
 import type { OciDevice, OciDeviceRule, OciHooks, OciMount } from './oci.ts'
 
@@ -26,8 +26,8 @@ export function joinEdits(all: readonly DeviceEdits[]): DeviceEdits {
   const hooks = new Map<string, OciHooks[string]>()
   for (const [name, some] of all.flatMap((edits) => Object.entries(edits.hooks)))
     hooks.set(name, [...(hooks.get(name) ?? []), ...some])
-  // If several devices have the same path in the container, the last one is used. The others are
-  // removed here, because runc would use the first one.
+  // If several devices have the same path in the container, keep only the last one. Given
+  // duplicates, runc would use the first.
   const devices = new Map(all.flatMap((edits) => edits.devices).map((each) => [each.path, each]))
   return {
     devices: [...devices.values()],

@@ -1,8 +1,8 @@
 /**
  * Plans a container's mounts: the service's bind mounts, volumes and tmpfs mounts, and an anonymous
- * volume for each volume that the image declares. `volumes.ts` creates the directories for them.
- * runc creates the mounts and finds their places among the container's files. Rules and messages
- * are Docker's.
+ * volume for each volume that the image declares. `volumes.ts` creates their directories. runc
+ * resolves the mount points inside the container and performs the mounts. Rules and messages are
+ * Docker's.
  */
 import { posix } from 'node:path'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -11,9 +11,10 @@ import { VOLUME_NAME } from '../../../../proto/volume-options.ts'
 import type { OciMount } from './oci.ts'
 
 /**
- * Which mounts become read-only if a folder is mounted read-only and contains other mounts. `top`:
- * only the folder itself. `all`: also the mounts inside of it, and a host that does not support
- * this refuses the container. `possible`: also the mounts inside of it if the host supports this.
+ * How a read-only bind mount treats its submounts:
+ * - `top`: submounts stay writable.
+ * - `all`: submounts become read-only, and the container is refused if the host cannot do this.
+ * - `possible`: submounts become read-only if the host supports it.
  */
 export type ReadOnlyDepth = 'possible' | 'top' | 'all'
 

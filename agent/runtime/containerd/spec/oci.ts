@@ -17,8 +17,8 @@ export type OciSpec = {
 }
 
 /**
- * Programs of the host that runc runs at certain moments in the life of a container. The key is the
- * name of the moment, such as `createContainer`.
+ * The OCI hooks: host programs that runc runs at certain stages of a container's life. The key is
+ * the name of the stage, such as `createContainer`.
  */
 export type OciHooks = Readonly<Record<string, readonly OciHook[]>>
 
@@ -147,7 +147,7 @@ export type OciSyscallArg = {
   readonly op: SeccompOperator
 }
 
-/** Returns the description of a container as JSON for runc. */
+/** Encodes a container's OCI spec as JSON for runc. */
 export function encodeSpec(spec: OciSpec): Uint8Array {
   return encodeJson(spec)
 }
@@ -157,8 +157,8 @@ export function encodeProcess(process: OciProcess): Uint8Array {
 }
 
 /**
- * Returns the settings of the container's first process. `spec` is a description that `encodeSpec`
- * has written.
+ * Extracts the settings of the container's main process from an OCI spec that `encodeSpec` has
+ * written.
  */
 export function decodeProcess(spec: Uint8Array): OciProcess {
   return decodeSpec(spec).process
@@ -170,7 +170,7 @@ export function decodeSpec(spec: Uint8Array): OciSpec {
   )
 }
 
-/** Returns the mounts of a container. `spec` is a description that `encodeSpec` has written. */
+/** Extracts the mounts from an OCI spec that `encodeSpec` has written. */
 export function decodeMounts(spec: Uint8Array): readonly OciMount[] {
   const read: Pick<OciSpec, 'mounts'> = JSON.parse(new TextDecoder().decode(spec))
   return read.mounts
@@ -185,9 +185,9 @@ export function encodeLimits(limits: Omit<OciResources, 'devices'>): Uint8Array 
 }
 
 function encodeJson(value: OciSpec | OciProcess): Uint8Array {
-  // `JSON.stringify` writes Infinity as null, and a JavaScript number cannot represent the kernel's
-  // number for "no limit" (2^64-1). The limits are therefore replaced in the finished text. The
-  // pattern matches only resource limits, because quotes within strings are escaped.
+  // Patch unlimited rlimits in the JSON text: `JSON.stringify` writes Infinity as null, and a
+  // JavaScript number cannot represent RLIM_INFINITY (2^64-1). The pattern cannot match inside a
+  // string value, because quotes are escaped there.
   const text = JSON.stringify(value).replace(/"(soft|hard)":null/g, '"$1":18446744073709551615')
   return new TextEncoder().encode(text)
 }

@@ -33,8 +33,8 @@ const RLIMITS: readonly OciRlimit[] = [
 ]
 
 /**
- * Maps descriptions of resource limits in /proc/PID/limits to the names of these limits. Only
- * limits whose name differs from the description are listed.
+ * Maps the row titles in /proc/PID/limits to rlimit names. Only limits whose name differs from the
+ * title are listed.
  */
 const NAMES: Readonly<Record<string, string>> = {
   'cpu time': 'CPU',

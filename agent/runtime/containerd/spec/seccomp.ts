@@ -22,9 +22,9 @@ export type SeccompFacts = {
 const EPERM = 1
 
 /**
- * Maps the processor architecture of a host to the architectures whose programs can run there. For
- * example, a 64-bit host also runs 32-bit programs. If a host's architecture is missing in this
- * table, only programs for exactly that architecture can run there.
+ * Maps a host's CPU architecture to the architectures whose programs it can run. For example, a
+ * 64-bit host also runs 32-bit programs. A host that is not listed runs only its native
+ * architecture.
  */
 const ARCHITECTURES: Readonly<Record<string, readonly string[]>> = {
   x64: ['SCMP_ARCH_X86_64', 'SCMP_ARCH_X86', 'SCMP_ARCH_X32'],

@@ -1,6 +1,6 @@
 /**
- * Tests the description of a container that runc gets: Docker's default settings, the settings of a
- * service, and that no setting comes from containerd's own processes.
+ * Tests the OCI spec that runc gets for a container: Docker's defaults, the settings of a service,
+ * and that nothing is inherited from containerd's own processes.
  */
 import { expect, test } from 'vitest'
 import {

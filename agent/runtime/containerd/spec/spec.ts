@@ -1,9 +1,8 @@
 /**
- * Creates the description of a container (OCI spec) for runc from a task, its image and the host.
- * It explicitly contains every setting that the container would otherwise take over from
- * containerd's own processes or that has a dangerous default: limits, umask, OOM score, masked and
- * read-only paths, devices, capabilities and seccomp (docs/containers.md). The defaults are
- * Docker's, so images behave the same.
+ * Creates the OCI runtime spec for runc from a task, its image and the host. It explicitly sets
+ * everything that the container would otherwise inherit from containerd or that has a dangerous
+ * default: limits, umask, OOM score, masked and read-only paths, devices, capabilities and seccomp
+ * (docs/containers.md). The defaults are Docker's, so images behave the same.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { parseDeviceRule } from '../../../../proto/device-rule.ts'
