@@ -1,8 +1,7 @@
 /**
- * Predicts on which nodes the tasks of changed services would run. This prediction is part of a
- * plan, which shows the effects of a change without making it. For the prediction, the leader's
- * control loops run on a copy of the cluster's state, which is not stored. In this copy, updates
- * happen at once: outdated tasks free their resources immediately, and no service waits for
+ * Predicts on which nodes the tasks of changed services would run, for the dry run (plan) of a
+ * change. The leader's control loops run on a temporary copy of the cluster's state. In this copy,
+ * updates happen at once: outdated tasks free their resources immediately, and no service waits for
  * another.
  */
 import { newSeededRandom } from '../lib/random.ts'
@@ -19,16 +18,15 @@ import type { View } from './store/view.ts'
 /** The names of the control loops that create tasks and choose nodes for them. */
 const LOOPS: readonly string[] = ['replicated', 'global', 'jobs', 'allocator', 'scheduler']
 /**
- * A forecast predicts on which nodes the control loops will place the tasks of changed services. To
- * limit its duration, the loops run at most this many times. For a service with very many tasks,
- * the forecast may therefore be incomplete.
+ * The maximum number of control loop runs when the placement of tasks is predicted. This bounds the
+ * time, so the prediction may be incomplete for a service with very many tasks.
  */
 const RUNS_MAX = 500
 
 /**
- * Computes in advance how the control loops will place the tasks of these services, and returns the
- * resulting state. `view` is the state before that, but already contains the new specs of the
- * services. In the result, tasks of removed services no longer occupy resources.
+ * Simulates how the control loops will place the tasks of these services, and returns the resulting
+ * state. `view` must already contain the new specs of the services. In the result, tasks of removed
+ * services no longer occupy resources.
  */
 export function forecastTasks(view: View, serviceIds: ReadonlySet<string>): View {
   const draft = new Draft(view)

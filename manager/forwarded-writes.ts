@@ -14,8 +14,8 @@ import type { WriteReply, WriteRequest } from '../proto/gen/control.ts'
  */
 const DEADLINE_MS = 20_000
 /**
- * If it is certain that no leader has processed a write, the write is forwarded again after this
- * delay.
+ * The delay before a write is forwarded again. A write is retried only if it is certain that no
+ * leader has processed it.
  */
 const FORWARD_RETRY_MS = 100
 /** The maximum number of writes that wait for a leader. Further writes are refused. */

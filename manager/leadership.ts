@@ -45,8 +45,8 @@ export class Leadership {
     this.#nodeStatus = new NodeStatus({ term, electedMs, log })
     this.#nodeStatus.tick(electedMs)
     this.#loops = new ControlLoops([
-      // A control loop with the property `tables` runs only after changes in these tables. It
-      // therefore does not run after each change of a task, unless `tables` contains the tasks.
+      // A control loop with the property `tables` runs only after changes in the listed tables.
+      // This spares it the frequent changes of tasks.
       {
         name: 'roles',
         reconcile: (round) => this.#reconcileRoles(round),
@@ -67,8 +67,8 @@ export class Leadership {
   }
 
   /**
-   * Updates the time that is used to decide which nodes are alive. If `isReached` is false, the
-   * other managers cannot forward heartbeats to this one. In this case, no node is marked as down.
+   * Updates the clock by which the leader detects silent nodes. `isReached` is false if the other
+   * managers cannot forward heartbeats to this one, and no node is marked as down in that case.
    */
   tick(monotonicMs: number, isReached: boolean): void {
     this.#nodeStatus.hold(!isReached)

@@ -1,6 +1,6 @@
 /**
- * Tests when reads are answered. Some answers of the leader, such as refusals, must wait until a
- * quorum has confirmed that it still leads. The file also tests when these answers are sent.
+ * Tests when linearizable reads are answered. Also tests that answers which write no log entry,
+ * such as refusals, wait until a quorum has confirmed the leadership.
  */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../lib/errors.ts'

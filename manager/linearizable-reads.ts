@@ -17,9 +17,9 @@ import { newNoLeader, newNotLeader } from './refusals.ts'
 const WAITING_MAX = 50_000
 
 /**
- * Something that must wait until a quorum has confirmed that this manager is still the leader. It
- * is the caller of a read, an answer that the leader has already prepared, or the leader's queue of
- * writes (`writer.ts`).
+ * A party that waits until a quorum has confirmed that this manager is still the leader: the caller
+ * of a read, an answer that the leader has already prepared, or the leader's write queue
+ * (`writer.ts`).
  */
 export type Reader =
   | { readonly kind: 'caller'; readonly origin: Origin }
@@ -129,10 +129,10 @@ export class LinearizableReads {
   }
 
   /**
-   * Must be called when this manager loses the leadership. Returns refusals for all answers that
-   * could be sent only after a quorum had confirmed the leadership. Also deletes the requests of
-   * the writer, which is the leader's queue of writes. The next writer uses the same ids again and
-   * must not receive the results of the old requests.
+   * Must be called when this manager loses the leadership. Returns refusals for all prepared
+   * answers that were waiting for a quorum's confirmation. Also drops the confirmation requests of
+   * the leader's write queue, because the next term's queue reuses their ids and must not get old
+   * results.
    */
   stopLeading(): readonly ReadResult[] {
     const refused: ReadResult[] = []

@@ -1,9 +1,9 @@
 /**
- * The inputs and outputs of the state machine Manager. If a caller sends a request, the caller
- * chooses its id, and there is exactly one output with the same id. If the state machine sends a
- * request to another manager, the state machine chooses the id, and the answer is an input with the
- * same id. `manager.ts` makes the decisions. `node/manager/manager-shell.ts` or the simulator
- * carries them out.
+ * The inputs and outputs of the state machine Manager. Requests and answers are matched by id. A
+ * caller chooses the id of its request and gets exactly one output with that id. For a request to
+ * another manager, the state machine chooses the id, and the answer arrives as an input.
+ * `manager.ts` makes the decisions. `node/manager/manager-shell.ts` or the simulator carries them
+ * out.
  */
 import type { SwarmError } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
@@ -21,8 +21,9 @@ import type { View } from './store/view.ts'
 export type ManagerInput =
   | { readonly kind: 'event'; readonly event: MainEvent }
   /**
-   * A write. `isForwarded` is true if another manager has forwarded it. If this manager is not the
-   * leader, the write is returned to that manager, which tries again.
+   * A request to change the cluster's state. `isForwarded` is true if another manager has forwarded
+   * it. If this manager is not the leader, it rejects a forwarded write, and the sender tries
+   * again.
    */
   | {
       readonly kind: 'write'
@@ -62,8 +63,8 @@ export type ManagerInput =
    */
   | { readonly kind: 'digest-asked'; readonly id: number; readonly index: number }
   /**
-   * The answer to `ask-digest`. `digest` is undefined if the other manager did not answer or does
-   * not know its digest.
+   * Another manager's answer to a request for the digest (hash) of its state. `digest` is undefined
+   * if that manager did not answer or does not know its digest.
    */
   | {
       readonly kind: 'digest-done'

@@ -191,10 +191,9 @@ export class Manager {
   }
 
   /**
-   * Returns the outputs to carry out now, or undefined if there are none. The queue of writes and
-   * the dispatcher run here, after all inputs of one round of the main loop, so these inputs share
-   * one proposal to Raft. This is faster, because each proposal requires a message between threads
-   * and a disk sync.
+   * Returns the outputs to carry out now, or undefined if there are none. The write queue and the
+   * dispatcher run here, once per round of the main loop, so that all inputs of the round are
+   * batched into one Raft proposal. Each proposal costs a message between threads and a disk sync.
    */
   ready(): readonly ManagerOutput[] | undefined {
     this.#pump()
@@ -205,8 +204,8 @@ export class Manager {
   }
 
   /**
-   * Does the leader's work (if this manager leads) and the work for the sessions of agents in turn,
-   * until neither of them has anything left to do.
+   * Alternately runs the leader's work (if this manager leads) and the dispatcher, until neither
+   * has anything left to do.
    */
   #pump(): void {
     do this.#runLeadership()
@@ -278,9 +277,9 @@ export class Manager {
   }
 
   /**
-   * Informs the dispatcher whether this manager can forward heartbeats to the leader. This is only
-   * possible if the manager knows the leader's address. If one of the two has joined recently, the
-   * manager may know the leader's Raft id but not its address yet.
+   * Notifies the dispatcher whether heartbeats can be forwarded to the leader, which requires the
+   * leader's address. If the leader or this manager has joined recently, this manager may know only
+   * the leader's Raft id.
    */
   #tellSessionsOfLeader(): void {
     const isKnown = this.#isRaftLeader || this.#findLeader() !== undefined
@@ -563,8 +562,8 @@ export class Manager {
   }
 
   /**
-   * Passes on the heartbeats that another manager has received from its agents, and returns the
-   * answer. If this manager is not the leader, the answer is an error.
+   * Handles a batch of agents' heartbeats that another manager has relayed, and answers it. If this
+   * manager is not the leader, the answer is an error.
    */
   #relay(id: number, request: RelayRequest): void {
     const outcome = this.#leadership?.relay(this.#replica.view(), request) ?? newNotLeader()
@@ -582,7 +581,7 @@ export class Manager {
 }
 
 /**
- * The caller for requests on the local API socket. Everyone who can access this socket has full
+ * The identity of clients on the local API socket. Everyone who can access this socket has full
  * rights.
  */
 export const localCaller: Caller = { ...emptyCaller, role: 'manager' }

@@ -76,8 +76,8 @@ test.each([
 })
 
 test('a new raft id is neither zero nor the id of a member', () => {
-  // The first two random values result in id zero, and the next two in the id of a member. Both
-  // must be rejected. The last two result in a free id.
+  // Each Raft id is made from two random values. The first pair gives the id zero and the second
+  // the id of an existing member, so both must be rejected. The third pair gives a free id.
   const draws = [0, 0, 0, 11, 0, 12]
   const scripted = { ...random, integer: () => draws.shift() ?? 99 }
 

@@ -22,7 +22,7 @@ export type JoinPlan =
    * requires. It is undefined if the group already contains the member with the right addresses.
    */
   | { readonly member: Member; readonly change: MembershipChange | undefined }
-  /** The Raft id in the request does not belong to a member any more. */
+  /** The Raft id in the join request is no longer a member of the group. */
   | { readonly member: undefined; readonly change: undefined }
 
 export function planMemberJoin(
@@ -50,12 +50,12 @@ export function planMemberJoin(
     const isSame = known.raftAddr === raftAddr && known.addr === addr
     return { member, change: isSame ? undefined : { kind: 'update', member } }
   }
-  // The request contains the Raft id of a former member, which is not valid any more. So the node
-  // must join again with an empty directory.
+  // The join request contains the Raft id of a former member. This id is no longer valid, so the
+  // node must join again with an empty data directory.
   if (request.raftId !== 0) return { member: undefined, change: undefined }
-  // A node asks for a new Raft id only if it has lost its data directory. If the node is still
-  // connected as a member, it has its directory, so this is an old request that was delayed. It is
-  // refused, because it would remove the node's current member.
+  // A node asks for a new Raft id only if it has lost its data directory. A node that is still
+  // connected as a member has its directory, so this must be an old, delayed request. It is
+  // refused, because it would remove the node's current membership.
   if (known?.isConnected === true)
     throw new SwarmError(
       'unavailable',

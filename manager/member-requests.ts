@@ -114,8 +114,8 @@ export class MemberRequests {
   }
 
   /**
-   * Answers all requests in progress, because this manager has lost the leadership. The answer says
-   * that the outcome is unknown.
+   * Answers all pending join requests with "outcome unknown", because this manager has lost the
+   * leadership.
    */
   stopLeading(): readonly MemberAnswer[] {
     const joining = [...this.#joining.values()]
@@ -124,9 +124,9 @@ export class MemberRequests {
   }
 
   /**
-   * Returns the members whose removal from the Raft group must be requested now: either all members
-   * in `raftIds` or none. The result is empty if the removal of all of them was already requested a
-   * short time ago.
+   * Rate-limits the requests to remove members from the Raft group. Returns all of `raftIds` if
+   * their removal must be requested now, or an empty list if it was already requested for all of
+   * them a short time ago.
    */
   leave(raftIds: readonly number[], nowMs: number): readonly number[] {
     if (raftIds.length === 0) return []

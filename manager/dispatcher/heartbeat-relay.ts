@@ -141,8 +141,8 @@ export class HeartbeatRelay {
     }
     if (this.#waiting.size === 0 && this.#ended.length === 0 && !isUrgent) return undefined
     if (nowMs - this.#sentMs < RELAY_INTERVAL_MS) return undefined
-    // If no earlier heartbeats are waiting for an answer, the leader's silence is measured from
-    // this request on.
+    // If the batch contains no heartbeats that await an answer, the measurement of how long the
+    // leader has been silent starts again.
     if (this.#waiting.size === 0) this.#silentSinceMs = nowMs
     const id = this.#lastId + 1
     this.#lastId = id

@@ -19,8 +19,8 @@ const TEXT_LENGTH_MAX = 1_024
 const PEM_LENGTH_MAX = 65_536
 const ENTRIES_MAX = 1_024
 /**
- * The smallest and the largest valid packet size, in bytes. Every IPv4 host accepts packets of 576
- * bytes (RFC 791).
+ * The smallest and the largest valid MTU, in bytes. Every IPv4 host must accept packets of 576
+ * bytes.
  */
 const [MTU_MIN, MTU_MAX] = [576, 65_535] as const
 /**
@@ -143,11 +143,10 @@ function checkKeys(nodeId: string, { pathKeys }: NodeDescription, others: Iterab
 }
 
 /**
- * Refuses a standalone container if another node has already reported one with the same id.
- * Otherwise, the container on that node would lose its connections. Nodes that are down do not
- * count. One of them may be an old entry of this node itself, if it has left the swarm and joined
- * again with a new node id. Several containers may have the same name, and they share its
- * connections, as in Docker.
+ * Refuses a standalone container whose id another node has already reported, because that node's
+ * container would lose its connections. Nodes that are down are ignored: one of them may be this
+ * same host before it rejoined with a new node id. Duplicate names are allowed, and such containers
+ * share the traffic for the name, as in Docker.
  */
 function checkAttachments(
   nodeId: string,

@@ -1,24 +1,24 @@
 /**
- * NodeSessions records which sessions of this manager belong to which node. Normally a node has one
- * session. If a process of the node opens a new session, this session immediately replaces the same
- * process's old one, because the connection of the old one must have broken. A session of another
- * process may belong to a restarted node or to a clone. Such a session replaces the old one only
- * when the leader has accepted its registration, so a refused clone does not interrupt the original
- * node. `dispatcher.ts` closes replaced sessions, and `clone-detection.ts` detects clones.
+ * NodeSessions indexes this manager's sessions by node. Normally a node has one session. A new
+ * session of the same agent process replaces the old one immediately, because the old connection
+ * must have broken. A session of another process may come from a restarted node or from a clone. It
+ * replaces the old session only when the leader has accepted its registration, so a refused clone
+ * does not interrupt the original node. `dispatcher.ts` closes replaced sessions, and
+ * `clone-detection.ts` detects clones.
  */
 import type { Session } from './session.ts'
 
 export class NodeSessions {
   /**
-   * The sessions that have sent the message `hello`, by node id and in the order of these messages.
-   * If a node has several sessions, they belong to different agent processes. Only the first of
-   * them may already be registered.
+   * The sessions of each node, in the order in which their `hello` messages arrived. If a node has
+   * several sessions, they belong to different agent processes, and only the first can be
+   * registered.
    */
   #byNode = new Map<string, readonly Session[]>()
 
   /**
-   * Adds a session that has sent `hello`. Returns the older sessions of the same agent process,
-   * which the new session replaces.
+   * Adds a session whose agent has sent its opening message, `hello`. Returns the older sessions of
+   * the same agent process, which the new session replaces.
    */
   greet(session: Session): readonly Session[] {
     const known = this.#listOf(session)

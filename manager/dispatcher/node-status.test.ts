@@ -116,8 +116,8 @@ test('all nodes are checked at intervals, even if the next one is due very soon'
   const firstMs = leader.round(ELECTED_MS) ?? 0
   const clusterMs = 1_000_000_000
 
-  // Regression test for an earlier bug: if the time until the next check was smaller than the
-  // precision of cluster time, the leader checked all nodes in an endless loop.
+  // The time until the next check is smaller than the precision of cluster time. The leader must
+  // not check all nodes in an endless loop because of this.
   const nextMs = leader.round(firstMs - 1e-11, [], clusterMs)
 
   expect(nextMs).toBe(clusterMs + 250)
@@ -153,7 +153,8 @@ test('nodes that become silent together get additional time to return', () => {
   }
 
   const [together, before] = [downAt(12_000), downAt(16_900)]
-  // One of the silent nodes returns. This must not shorten the time limit of the other nodes.
+  // One of the silent nodes sends a heartbeat again. This must not shorten the grace period of the
+  // other silent nodes.
   leader.beat(ELECTED_MS + 16_950, 'i1')
   const [early, late] = [downAt(16_999), downAt(17_000)]
 
@@ -362,8 +363,8 @@ test('the network progress of all nodes is that of the slowest manager', () => {
   const behind = leader.settle(ELECTED_MS + 1_100, 1, 8)
   leader.settle(ELECTED_MS + 1_200, 2, 8)
   const all = leader.settle(ELECTED_MS + 1_300, 1, 9)
-  // Manager 2 has sent no report for a long time, because it has no nodes left or has failed. Its
-  // last report therefore no longer counts.
+  // Manager 2 has not reported its nodes' network progress for a long time, because it has no nodes
+  // left or has failed. So its last report is ignored.
   const alone = leader.settle(ELECTED_MS + 30_000, 1, 12)
 
   expect([early, behind, all, alone]).toEqual([0, 5, 8, 12])

@@ -25,20 +25,20 @@ import {
 /** A ready node is marked as down after this many heartbeat periods without a heartbeat. */
 const MISSED_PERIODS_MAX = 5
 /**
- * Additional time before a node is marked as down, in milliseconds. This time is multiplied by the
- * number of nodes that are silent at the same time. If many nodes are silent together, they have
- * probably lost their manager and need time to reconnect one after another.
+ * The extra grace period before a node is marked as down, in milliseconds per node that is silent
+ * at the same time. If many nodes are silent together, they have probably lost their manager and
+ * need time to reconnect one after another.
  */
 const RETURN_MS_EACH = 5
 
 /**
- * For how many heartbeat periods a manager's report is valid. The report says which network changes
- * the manager's nodes have applied.
+ * The number of heartbeat periods for which the leader relies on a manager's report of the network
+ * changes that its nodes have applied.
  */
 const SETTLED_PERIODS = 2
 /**
- * Within this time after an election, all managers report to the new leader which network changes
- * their nodes have applied. The leader uses the reports only after this time.
+ * After an election, the new leader waits this long before it uses the managers' reports of applied
+ * network changes, so that every manager has had time to report.
  */
 const SETTLED_MS = 1_000
 
@@ -53,10 +53,9 @@ export type NodeStatusOptions = {
 }
 
 /**
- * The minimum time between two checks of all nodes, in milliseconds. Without this limit, thousands
- * of silent nodes would keep the leader busy, because each of them is due at a different time. The
- * leader would then have no time left to receive heartbeats. Changed nodes are always checked
- * immediately.
+ * The minimum time between two scans of all nodes, in milliseconds. Thousands of silent nodes each
+ * time out at a different moment. Without this limit, the scans would leave the leader no time to
+ * receive heartbeats. Changed nodes are always checked immediately.
  */
 const LOOK_MS_MIN = 250
 
@@ -66,8 +65,8 @@ export class NodeStatus {
   readonly #log: Log
   readonly #time: LivedTime
   /**
-   * The current time, in milliseconds. Like all times in this class, it comes from the clock
-   * LivedTime, which does not count the time in which this process was suspended.
+   * The current time, in milliseconds. All times in this class come from LivedTime, a monotonic
+   * clock that stops while this process is suspended.
    */
   #nowMs: number
   #isHeld = false
@@ -90,8 +89,8 @@ export class NodeStatus {
    */
   #nextScanMs: number
   /**
-   * The largest number of silent nodes that a single check has found. It is reset when a check
-   * finds no silent node.
+   * The peak number of nodes that were silent at the same time. It is reset when a scan finds no
+   * silent node.
    */
   #overdueMax = 0
 
@@ -260,8 +259,8 @@ export class NodeStatus {
       return { ...turned, returnUntilMs: 0 }
     }
     if (status.state === 'disconnected') {
-      // At the moment, no heartbeats can reach this manager, so the node may be alive again without
-      // this manager's knowledge. It is not marked as down now, but checked again soon.
+      // Heartbeats cannot reach this leader at the moment, so a silent node may well be alive. The
+      // node is not marked as down yet, but is checked again soon.
       if (this.#isHeld) {
         this.#scanBy(this.#nowMs + LOOK_MS_MIN)
         return undefined
@@ -274,8 +273,8 @@ export class NodeStatus {
     const overdueMs = heard.heardMs + MISSED_PERIODS_MAX * time.periodMs
     const downMs = overdueMs + Math.max(0, this.#overdueMax - 1) * RETURN_MS_EACH
     if (this.#nowMs >= downMs) return down('heartbeat failure')
-    // A node that has been silent for too long is not marked as down at once. All silent nodes must
-    // be counted first. The more there are, the more time each of them gets to return.
+    // A node that has missed its heartbeats is not marked as down at once. All silent nodes are
+    // counted first, because the grace period grows with their number.
     this.#scanBy(this.#nowMs < overdueMs ? overdueMs : downMs)
     return this.#nameClones(node, heard)
   }

@@ -1,8 +1,8 @@
 /**
- * ReadIndexRequests determines the log index that the local store must reach before a new session
- * can start. This ensures that the agent receives the newest state. One request covers all sessions
- * that were waiting when it was sent. Later sessions wait for the next request, because the answer
- * to an earlier request may be too old for them. So at most one request is in flight.
+ * ReadIndexRequests uses Raft's ReadIndex to find the log index that the local store must reach
+ * before a new session can start, so that the agent receives the newest state. One request covers
+ * all sessions that were waiting when it was sent. Later sessions wait for the next request,
+ * because the earlier answer may be stale for them. At most one request is in flight.
  */
 
 /**
@@ -15,11 +15,11 @@ const READ_TIMEOUT_MS = 5_000
 export class ReadIndexRequests<S extends object> {
   #waiting = new Set<S>()
   #inFlight: { readonly id: number; readonly sessions: ReadonlySet<S> } | undefined
-  /** The monotonic time at which the current request was sent, in milliseconds. */
+  /** The monotonic time at which the current ReadIndex request was sent, in milliseconds. */
   #askedMs = 0
   /**
-   * The monotonic time before which no new request is sent, in milliseconds. It is set when a
-   * request has failed.
+   * After a failed ReadIndex request, no new one is sent before this monotonic time, in
+   * milliseconds.
    */
   #restUntilMs = 0
   #lastId = 0

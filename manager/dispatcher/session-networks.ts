@@ -1,9 +1,9 @@
 /**
  * SessionNetworks selects the network data for one node and records which data was sent. A node
- * receives the data of all networks to which its tasks and standalone containers are attached, and
- * always the data of the ingress network. Each node also has an address of its own on the ingress
- * network. Only nodes with a task on the ingress network receive these addresses of the other
- * nodes, because only such tasks send answers to these addresses (see docs/overlay.md).
+ * receives the data of the ingress network, and of all networks to which its tasks and standalone
+ * containers are attached. Each node also has its own address on the ingress network. These
+ * addresses are sent only to nodes with a task on that network, because only such tasks send reply
+ * packets to them (docs/overlay.md).
  */
 import {
   type Endpoint,

@@ -1,8 +1,8 @@
 /**
- * SessionUpdates informs running sessions about changes of the store: their assignments, the object
- * of their own node, and the addresses of the managers. Changes for a node are collected and sent
- * at intervals. If a connection is slow, only the difference between the last sent state and the
- * newest one is kept, so the required memory depends only on the number of the node's tasks.
+ * SessionUpdates sends changes of the store to the connected agents: their assignments, the object
+ * of their own node, and the addresses of the managers. Changes for a node are batched and sent at
+ * intervals. For a slow connection, only the difference between the last sent state and the newest
+ * one is kept, so memory use depends only on the number of the node's tasks.
  */
 import type { Code } from '../../lib/errors.ts'
 import type { Assignments, ManagerAddress, SessionMessage } from '../../proto/gen/dispatcher.ts'
@@ -22,8 +22,8 @@ import { listManagers, type Session, takeNews } from './session.ts'
 const INTERVAL_MS = 100
 const CHANGES_MAX = 100
 /**
- * The maximum total size of the secrets and configs that are being sent to all nodes, in bytes.
- * Further secrets and configs wait until some of them have arrived.
+ * The maximum total size of the secrets and configs in flight to all nodes, in bytes. At this
+ * limit, further ones wait until earlier ones have been delivered.
  */
 const CARRIED_BYTES_MAX = 64 * 2 ** 20
 
@@ -59,9 +59,9 @@ export class SessionUpdates {
   }
 
   /**
-   * Sends the addresses of the managers. An agent gets them as soon as it connects, even if its
-   * session is then refused. It may know only this manager, which may already have left the
-   * cluster. With the addresses, it can find another one.
+   * Sends the addresses of all managers to an agent as soon as it connects, even if its session is
+   * then refused. The agent may know only this manager, which may have left the cluster, and needs
+   * the addresses to find another one.
    */
   sendManagers(session: Pick<Session, 'id'>): void {
     if (this.#managers.length > 0)
@@ -171,9 +171,9 @@ export class SessionUpdates {
 
   #noteNetworks(session: Session, message: Assignments): void {
     const { index } = this.#view
-    // The first message of a session contains network data that the node must still apply. The log
-    // index of this data is recorded, because some tasks may be stopped only after the node has
-    // confirmed that it has applied the data.
+    // The first message of a session contains network data that the node has not applied yet. Its
+    // log index is recorded, because some tasks must not stop until the node has confirmed this
+    // index.
     if (message.full && message.networks.length > 0) this.convergence.noteChange(session, index)
     const isEnding = message.updates.some(
       (task) => task.networks.length > 0 && !isWanted(task.desiredState),
@@ -182,8 +182,8 @@ export class SessionUpdates {
   }
 
   /**
-   * Returns whether the secrets and configs for the session can be sent now. If so, they count
-   * towards the limit `CARRIED_BYTES_MAX` from now on.
+   * Returns whether the session's secrets and configs fit within the limit on bytes in flight. If
+   * so, reserves their size against this limit.
    */
   #mayCarry(session: Session): boolean {
     const bytes = session.assignments.measureDependencies(this.#view)

@@ -1,10 +1,9 @@
 /**
- * SessionWrites sends the writes of agents to the leader: registrations, task statuses and
- * goodbyes. A goodbye is the message with which an agent announces that its node leaves. For each
- * kind of write, there is a queue with a limited number of writes in flight. Only the newest write
- * of each session waits, so the queues cannot become longer than the number of sessions. All writes
- * can safely be repeated, so they are sent again after temporary failures. `handlers.ts` evaluates
- * them on the leader.
+ * SessionWrites sends the writes of agents to the leader: registrations, task statuses and goodbyes
+ * (announcements that a node leaves). Each kind of write has a queue with a limit on the writes in
+ * flight. Only the newest write of each session is queued, so no queue is longer than the number of
+ * sessions. All writes are idempotent and are retried after temporary failures. `handlers.ts`
+ * evaluates them on the leader.
  */
 import { defined } from '../../lib/assert.ts'
 import type { SwarmError } from '../../lib/errors.ts'
@@ -21,8 +20,8 @@ import type { Session } from './session.ts'
 const REGISTRATIONS_MAX = 64
 const REPORTS_MAX = 256
 /**
- * A write to the cluster's state can fail temporarily, for example because there is no leader. No
- * further writes of the same kind are then started for this time, in milliseconds.
+ * The backoff after a write has failed temporarily, for example for lack of a leader, in
+ * milliseconds. No write of the same kind starts during this time.
  */
 const RETRY_MS = 250
 /**
@@ -150,9 +149,8 @@ export class SessionWrites {
   }
 
   /**
-   * Agents send a goodbye when their node leaves, and the leader stores it. This method gives up
-   * all goodbyes that were not stored within the time limit. It returns the sessions in which they
-   * were sent.
+   * Abandons all goodbyes (announcements that a node leaves) that the leader has not stored within
+   * the time limit. Returns their sessions.
    */
   giveUp(nowMs: number): readonly Session[] {
     const late = [...this.#leaves].filter((leave) => leave.untilMs <= nowMs)

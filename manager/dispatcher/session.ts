@@ -17,9 +17,9 @@ import { AssignmentSet } from './assignments.ts'
 import type { NetworkBook } from './network-book.ts'
 
 /**
- * When the cluster replaces its root certificate, all nodes need new certificates. The managers
- * could not sign them all at once, so the renewals are spread over a period. The period has this
- * many milliseconds for each node, which is 20 s for 1,000 nodes.
+ * During a root rotation, the certificate renewals are spread over time, because the managers could
+ * not sign them all at once. The period is this many milliseconds per node, so 20 s for 1,000
+ * nodes.
  */
 const RENEWAL_MS_EACH = 20
 
@@ -48,11 +48,14 @@ export type Session = {
   readonly nodeId: string
   readonly peerAddr: string
   phase: Phase
-  /** The first message of the agent. It is defined from the phase `confirming` on. */
+  /**
+   * The agent's opening message. Undefined until it has arrived, which starts the phase
+   * `confirming`.
+   */
   hello: Hello | undefined
   /**
-   * The newest description of the node that the agent has sent. It is defined from the phase
-   * `confirming` on.
+   * The newest description of the node that the agent has sent. Undefined until the agent's opening
+   * message has arrived.
    */
   description: NodeDescription | undefined
   /**
@@ -70,8 +73,8 @@ export type Session = {
   /** The monotonic time at which assignments were last sent, in milliseconds. */
   assignedMs: number
   /**
-   * The monotonic time, in milliseconds, at which the connection stopped accepting messages.
-   * Undefined while it accepts messages.
+   * The monotonic time, in milliseconds, since which the connection's send buffer has been full.
+   * Undefined while it has space.
    */
   blockedMs: number | undefined
   /** The batch of task statuses that is being written or will be written next. */

@@ -1,7 +1,7 @@
 /**
- * Defines who may do what (docs/access.md). A permission is a verb on a kind of object, and a role
- * is a list of permissions. A token has a role, and can be limited to stacks or labels (its scope).
- * `grants.ts` decides what the services of a caller may use.
+ * Defines the access control model (docs/access.md). A permission is a verb on a kind of object,
+ * and a role is a list of permissions. A token has a role, and can be limited to stacks or labels
+ * (its scope). `grants.ts` decides which privileges the services of a caller may use.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Identity, Token } from '../../proto/gen/access.ts'
@@ -11,7 +11,9 @@ import { STACK_LABEL } from './stacks.ts'
 
 export type { Identity } from '../../proto/gen/access.ts'
 
-/** The kinds of objects with their verbs. Tasks and jobs count as services. */
+/**
+ * The verbs that permissions can name for each kind of object. Tasks and jobs count as services.
+ */
 export const VERBS = {
   service: ['read', 'create', 'update', 'delete', 'logs'],
   stack: ['read', 'update', 'delete'],
@@ -36,7 +38,10 @@ export type ApiCaller = Identity & {
   /** The name of the caller's token, or `local` if the caller needs none. */
   readonly name: string
   readonly role: string
-  /** An administrator may do everything. The following fields do not limit it. */
+  /**
+   * Whether the caller is an administrator, who may do everything regardless of permissions, scope
+   * and grants.
+   */
   readonly isAdmin: boolean
   readonly allowed: ReadonlySet<string>
   readonly stacks: readonly string[]
@@ -64,23 +69,31 @@ export const BUILT_IN_ROLES: ReadonlyMap<string, readonly string[]> = new Map([
 ])
 
 /**
- * These permissions count only together with the grant `privileged`. A standalone container or a
- * build can use its whole host, and a changed image can replace the program of any service.
+ * Permissions that take effect only if the caller also has the grant `privileged`. A standalone
+ * container or a build can access its whole host, and a changed image can replace the program of
+ * any service.
  */
 const NEEDS_PRIVILEGED = /^(?:container:create|image:update)$/
-/** These permissions concern objects that belong to no stack, so a caller with a scope lacks them. */
+/**
+ * Permissions for objects that belong to no stack. A caller that is limited to stacks or labels
+ * never gets them.
+ */
 const NEEDS_NO_SCOPE =
   /^(?:volume:|image:|audit:|container:(?:create|delete)$|(?:node|cluster):(?!read$))/
 
 const NO_LABELS: Labels = new Map()
 
-/** The caller on the local socket and on the listener with mutual TLS. */
+/**
+ * The administrator identity of clients on the local socket and on the listener with mutual TLS.
+ */
 export const ADMIN: ApiCaller = {
   ...{ tokenId: '', narrowedTo: '', name: 'local', role: 'admin', isAdmin: true },
   ...{ allowed: new Set(PERMISSIONS), stacks: [], labels: NO_LABELS, grants: [] },
 }
 
-/** The caller of a public route who has not authenticated. Its token does not exist. */
+/**
+ * The anonymous caller of a public route. It has no permissions, and its token ID matches no token.
+ */
 export const NOBODY: ApiCaller = {
   ...ADMIN,
   ...{ tokenId: 'none', name: '', role: '', isAdmin: false, allowed: new Set() },
@@ -95,7 +108,10 @@ export function findPermissions(view: View, role: string): readonly string[] | u
   return BUILT_IN_ROLES.get(role) ?? [...view.roles.by('name', nameKey(role))][0]?.permissions
 }
 
-/** Returns an identity with only those rights of the caller that the built-in role has too. */
+/**
+ * Returns a restricted copy of the identity, which keeps only those rights that the given built-in
+ * role has too.
+ */
 export function narrow({ tokenId, narrowedTo }: Identity, role: string): Identity {
   if (role === '' || role === 'admin') return { tokenId, narrowedTo }
   if (!isBuiltInRole(role))
@@ -127,7 +143,10 @@ export function getCaller(view: View, identity: Identity, wallMs: number): ApiCa
   return withRights(caller, findPermissions(view, role) ?? [])
 }
 
-/** Returns the rights of the administrator without a token, limited to a built-in role. */
+/**
+ * Returns the rights of the local administrator, who has no token. If `narrowedTo` names a built-in
+ * role, the rights are limited to that role.
+ */
 export function getLocalCaller(narrowedTo: string): ApiCaller {
   return narrowedTo === '' ? ADMIN : withRights({ ...ADMIN, narrowedTo }, PERMISSIONS)
 }
@@ -153,7 +172,10 @@ export function isExpired({ expiresMs }: Token, wallMs: number): boolean {
   return expiresMs !== 0 && expiresMs <= wallMs
 }
 
-/** The error does not say whether the token exists, because the caller has not proved anything. */
+/**
+ * Returns the error for an invalid token. It does not reveal whether the token exists, because the
+ * caller is not authenticated.
+ */
 export function newInvalidToken(): SwarmError {
   return new SwarmError(
     'unauthenticated',
@@ -182,7 +204,10 @@ export function may(caller: ApiCaller, permission: Permission, labels?: Labels):
   return caller.allowed.has(permission) && (labels === undefined || isInScope(caller, labels))
 }
 
-/** Throws SwarmError `permission-denied` unless `may` returns true. */
+/**
+ * Throws SwarmError `permission-denied` if the caller lacks the permission, or if an object with
+ * these labels is outside the caller's scope.
+ */
 export function checkMay(caller: ApiCaller, permission: Permission, labels?: Labels): void {
   if (may(caller, permission, labels)) return
   if (caller.allowed.has(permission))
@@ -196,7 +221,7 @@ export function checkAdmin(caller: ApiCaller, action: string): void {
   if (!caller.isAdmin) throw newDenial(caller, `may not ${action}: this needs the role admin`)
 }
 
-/** Throws SwarmError `permission-denied` if the caller has a scope. */
+/** Throws SwarmError `permission-denied` if the caller is limited to certain stacks or labels. */
 export function checkUnscoped(caller: ApiCaller, action: string): void {
   if (isScoped(caller))
     throw newDenial(caller, `may not ${action}, because it is limited to stacks or labels`)
@@ -209,7 +234,10 @@ export function formatScope({ stacks, labels }: ApiCaller): string {
   return `the label ${choices.join(' or ')}`
 }
 
-/** Returns an error whose message continues the name of the caller with `predicate`. */
+/**
+ * Returns a `permission-denied` error whose message is the caller's name followed by `predicate`,
+ * such as "may not change stack shop".
+ */
 export function newDenial({ tokenId, name, role }: ApiCaller, predicate: string): SwarmError {
   const who = tokenId === '' ? 'this session' : `token ${name}`
   return new SwarmError('permission-denied', `${who} (role ${role}) ${predicate}`)

@@ -37,8 +37,9 @@ export function findClosedPorts(
 }
 
 /**
- * Returns the ports in mode `host` because of which a task of the service is missing. Nodes do not
- * describe such ports. Instead, the task fails with an error that begins with the port.
+ * Returns the service's host-mode ports that keep one of its tasks from running because they could
+ * not be opened. Nodes do not report such ports in their descriptions, so they are read from the
+ * errors of failed tasks.
  */
 export function findFailedHostPorts(view: View, service: Service): readonly PortClosedOn[] {
   const ports = listPorts(service).filter(({ publishMode }) => publishMode === 'host')

@@ -72,8 +72,8 @@ test.each([
   ['node.id!=other', true],
   ['NODE.Hostname==HOST-1', true],
   ['node.hostname==host-*', false],
-  // A constraint on the role checks the role in the node's certificate. After a promotion or
-  // demotion, this role changes a moment later than the requested one.
+  // A role constraint is matched against the role in the node's certificate. After a promotion or
+  // demotion, this role lags a moment behind the role in the node's spec.
   ['node.role==worker', true],
   ['node.role==manager', false],
   ['node.platform.os==Linux', true],

@@ -1,8 +1,7 @@
 /**
- * Demands are the requirements of a task that a node meets or does not meet regardless of its other
- * tasks. They concern constraints, platforms, and the drivers and packet sizes of the task's
- * networks. The scheduler uses them to choose a node. An update also checks them before it stops a
- * task in order to make room for the task's successor.
+ * Demands are the requirements of a task that do not depend on a node's other tasks: constraints,
+ * platforms, and the drivers and MTUs of the task's networks. The scheduler uses them to choose a
+ * node. An update also checks them before it stops a task to make room for the task's successor.
  */
 import { isEncrypted } from '../../proto/encryption.ts'
 import type { Network, Node } from '../../proto/gen/objects.ts'
@@ -14,7 +13,7 @@ import { getNetworkMtu, hasNetworkDriver, matchesPlatform } from './node.ts'
 export type NetworkDemand = {
   readonly driver: string
   readonly isEncrypted: boolean
-  /** The packet size that the node must support, in bytes. 0 means any size. */
+  /** The MTU that the node must support, in bytes. 0 means any MTU. */
   readonly mtu: number
 }
 

@@ -20,30 +20,29 @@ import { isJobTask } from './task.ts'
  */
 export const SHORT_OUTAGE_MS: number = 45 * SECOND_MS
 /**
- * With the option `Keep`, the original task of a service continues if its node returns within this
- * time. If the user has set a longer time after which tasks on a lost node are replaced, that time
- * counts instead.
+ * How long a node may be down and still get its original task back, if the service has the
+ * disconnect option `Keep`. If the service waits longer than this before it replaces lost tasks,
+ * that longer time applies.
  */
 const KEEP_MAX_MS = DAY_MS
 
 /** The default time between SIGTERM and SIGKILL when a container is stopped. */
 export const STOP_GRACE_MS: number = 10 * SECOND_MS
 /**
- * How much longer the stop of a container may take than the time between SIGTERM and SIGKILL. A
- * busy agent may begin late to stop the container, and the container may end slowly.
+ * The safety margin that is added to the stop grace period (from SIGTERM to SIGKILL). A busy agent
+ * may start to stop a container late, and the container may be slow to exit.
  */
 const STOP_MARGIN_MS = 10 * SECOND_MS
 /**
- * Safety factors for inaccurate clocks. They cover an agent's clock that is 10% too slow together
+ * The safety factor for clock drift, 11/9. It covers an agent's clock that is 10% too slow together
  * with a leader's clock that is 10% too fast.
  */
 const RATE = { of: 11, in: 9 } as const
 
 /**
- * If a node loses contact to the managers, its agent can stop a container with this spec after some
- * time. This function returns the time after which the container is guaranteed to have stopped, in
- * milliseconds since the node was marked as down. Returns 0 if the agent does not stop the
- * container.
+ * Returns how long after its node was marked as down a container with this spec is guaranteed to
+ * have stopped, in milliseconds. This applies if the spec tells the agent to stop the container
+ * after losing contact with the managers. Otherwise, returns 0.
  */
 export function getFenceMs(spec: TaskSpec | undefined): number {
   const stopAfterMs = spec?.disconnect?.stopAfterMs ?? 0

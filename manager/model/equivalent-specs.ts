@@ -21,7 +21,10 @@ import {
 } from '../../proto/gen/specs.ts'
 import { emptyResources } from '../../proto/gen/types.ts'
 
-/** For some fields of a message, a function that returns the same string for equivalent values. */
+/**
+ * Normalising functions for some fields of a spec. Each function maps equivalent values of its
+ * field to the same result.
+ */
 type Meanings<T> = { readonly [K in keyof T]?: (value: T[K]) => unknown }
 
 const unless =
@@ -93,8 +96,8 @@ function withoutDigest(image: string): string {
 }
 
 /**
- * Returns the requested spec. If a value in it means the same as the value in the previous spec,
- * the previous value is used. So both specs are equal if nothing has really changed.
+ * Returns the requested spec, but with the previous spec's value wherever the two values are
+ * equivalent. So the result equals the previous spec if nothing has really changed.
  */
 export function keepEquivalent(before: ServiceSpec, asked: ServiceSpec): ServiceSpec {
   const spec = keepFields(before, asked, SERVICE)

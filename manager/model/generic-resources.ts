@@ -12,8 +12,8 @@ type Taken = {
   /** The number of used resources of one kind that have no name. */
   readonly count: number
   /**
-   * The number of tasks that have each named resource. Two tasks have the same one while an old task
-   * hands it over to its successor.
+   * The number of tasks that hold each named resource. It is 2 while an old task hands the resource
+   * over to its successor.
    */
   readonly names: ReadonlyMap<string, number>
 }

@@ -1,7 +1,7 @@
 /**
- * A grant lets the containers of a caller use something that leads out of the container or out of
- * the caller's scope, such as a path of the host (docs/access.md). This file finds the grants that
- * a container needs. A grant has the form `NAME` or `NAME=VALUE`.
+ * A grant allows a caller's containers to use something outside their isolation or outside the
+ * caller's scope, such as a path of the host (docs/access.md). This file finds the grants that a
+ * container needs. A grant has the form `NAME` or `NAME=VALUE`.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Mount, NetworkSpec, TaskSpec } from '../../proto/gen/specs.ts'
@@ -16,9 +16,15 @@ const PLAIN_GRANTS = [
   ...['privileged', 'unconfined', 'host-namespaces', 'host-network', 'api-socket'],
   ...['remote-volumes', 'log-server'],
 ]
-/** Without a value, these grants allow every value. */
+/**
+ * Grants that can be limited to a value, as in `host-path=/data`. Without a value, they allow every
+ * value.
+ */
 const VALUE_GRANTS = ['host-path', 'device', 'capability', 'secret', 'config', 'network', 'volume']
-/** The value of these grants may end with `*`. Paths may not, because they can contain symlinks. */
+/**
+ * Grants whose value is a name and may end with the wildcard `*`. Paths may not use the wildcard,
+ * because they can contain symlinks.
+ */
 const NAME_GRANTS = /^(?:secret|config|network|volume)=/
 
 const API_SOCKETS = ['/var/run/docker.sock', '/run/docker.sock', '/run/tsswarm/docker.sock']
@@ -66,7 +72,10 @@ export function checkGrants(caller: ApiCaller, needed: readonly string[], action
   throw newDenial(caller, `may not ${action}: this needs a token with ${flags}`)
 }
 
-/** Returns the grants that the caller needs to decide what runs in a container with this spec. */
+/**
+ * Returns the grants that a caller needs in order to run its own code in a container with this
+ * spec.
+ */
 export function listNeededGrants(
   view: View,
   caller: ApiCaller,
@@ -89,7 +98,8 @@ function listHostGrants({ container, logDriver }: TaskSpec): readonly string[] {
     ...(container.privileged ? ['privileged'] : []),
     ...(isUnconfined ? ['unconfined'] : []),
     ...(container.pidHost || container.ipcHost ? ['host-namespaces'] : []),
-    // The node connects to the log server as root, and reads the files that the options name.
+    // Log drivers that send to a server need a grant, because the node connects to the server as
+    // root and reads the files that the driver's options name.
     ...(isServerDriver(logDriver?.name ?? '') ? ['log-server'] : []),
     ...container.capabilityAdd.map((name) => `capability=${name}`),
     ...container.devices.map(({ pathOnHost }) => `device=${pathOnHost}`),
@@ -101,12 +111,16 @@ function listMountGrants(mount: Mount): readonly string[] {
   if (mount.type !== 'bind') return listVolumeGrants(mount.volumeOptions)
   if (API_SOCKETS.includes(mount.source)) return ['api-socket']
   const isReadOnly = mount.readOnly && !mount.readOnlyNonRecursive
-  // A writable mount of a path that ends with the suffix must not match a read-only grant.
+  // A path that contains a template or ends with `:ro` needs the unrestricted grant `host-path`.
+  // Otherwise, a writable mount of such a path could match a read-only grant.
   if (mount.source.includes(TEMPLATE) || mount.source.endsWith(READ_ONLY)) return ['host-path']
   return [`host-path=${mount.source}${isReadOnly ? READ_ONLY : ''}`]
 }
 
-/** Returns the grants for a volume with these driver options, which are arguments of mount(8). */
+/**
+ * Returns the grants that a volume with these driver options needs. The options are arguments of
+ * mount(8).
+ */
 export function listVolumeGrants(options: ReadonlyMap<string, string>): readonly string[] {
   if (options.size === 0) return []
   const { type = '', device = '', o = '' } = Object.fromEntries(options)
@@ -114,12 +128,16 @@ export function listVolumeGrants(options: ReadonlyMap<string, string>): readonly
   const flags = o.split(',')
   if (flags.every((flag) => ['bind', 'rbind', 'ro', 'rw'].includes(flag)) && o.includes('bind'))
     return [`host-path=${device}`]
-  // With `bind` or `move`, mount(8) ignores the type and takes the device as a path of the host.
+  // With options such as `bind` or `move`, mount(8) ignores the file system type and treats the
+  // device as a path of the host. Such a volume does not count as remote.
   const isRemote = REMOTE_TYPES.includes(type) && !/bind|move|remount|loop|x-/i.test(o)
   return isRemote ? ['remote-volumes'] : ['host-path']
 }
 
-/** Returns the grants for a network that is connected to the networks or ports of the hosts. */
+/**
+ * Returns the grants that a network needs. Every network except an ordinary overlay needs
+ * `host-network`, because it reaches the networks or ports of the hosts.
+ */
 export function listNetworkGrants(spec: NetworkSpec | undefined): readonly string[] {
   return spec?.driver === 'overlay' && !spec.ingress ? [] : ['host-network']
 }
@@ -133,7 +151,10 @@ function listAttachmentGrants(view: View, caller: ApiCaller, target: string): re
   return isOwn ? [] : [byName]
 }
 
-/** Returns the grants for the secrets, configs and volumes that are outside the caller's scope. */
+/**
+ * Returns the grants that a task needs for its secrets, configs and volumes that are outside the
+ * caller's scope.
+ */
 function listForeignGrants(view: View, caller: ApiCaller, task: TaskSpec): readonly string[] {
   const files = (['secret', 'config'] as const).flatMap((kind) =>
     listReferences({ task }, kind).flatMap(({ id, name }) => {
@@ -149,9 +170,9 @@ function listForeignGrants(view: View, caller: ApiCaller, task: TaskSpec): reado
 }
 
 /**
- * Returns whether a name belongs to one of the caller's stacks. Docker's clients name the objects
- * of a stack `STACK_NAME`. Volumes are not stored by the managers, so only their names tell their
- * stack.
+ * Returns whether a name belongs to one of the caller's stacks. Docker's clients prefix the names
+ * of a stack's objects with `<stack>_`. For volumes, which the managers do not store, this prefix
+ * is the only sign of their stack.
  */
 export function isOwnName(view: View, caller: ApiCaller, name: string): boolean {
   return (
@@ -161,8 +182,8 @@ export function isOwnName(view: View, caller: ApiCaller, name: string): boolean 
 }
 
 /**
- * Returns another stack to which the name may belong. If the stacks `shop` and `shop_eu` exist,
- * `shop_eu_data` belongs to the second one.
+ * Returns a stack outside the caller's scope to which the name may belong. If the stacks `shop` and
+ * `shop_eu` both exist, `shop_eu_data` belongs to `shop_eu`.
  */
 export function findForeignStack(view: View, caller: ApiCaller, name: string): string | undefined {
   const own = caller.stacks.filter((stack) => name.startsWith(`${stack}_`))

@@ -58,8 +58,8 @@ test('of nodes that need an image at once, one asks the registry and each serves
 
   expect(first).toHaveLength(1)
   expect(Math.max(...readers.values())).toBe(2)
-  // Each node reads from another node, and this chain always ends at the node that reads from the
-  // registry. So no nodes wait for each other in a cycle.
+  // Each node fetches the image from another node, and every such chain ends at the node that pulls
+  // from the registry. So nodes never wait for each other in a cycle.
   for (const id of ids) if (id !== first[0]) expect(peersOf(view, id).at(-1)).toBe(first[0])
 })
 

@@ -1,10 +1,9 @@
 /**
- * Decides from which other nodes a node gets an image, and which nodes may read an image. All nodes
- * that need the same image are put into an order, which every manager computes alike. The nodes
- * that already have the image come first. This order forms a tree: each node reads from its parent
- * and sends the image to at most two children. If no node has the image, the first one downloads it
- * from the registry. A node only reads from nodes that come before it in the order, so nodes never
- * wait for each other in a cycle.
+ * Decides from which other nodes a node fetches an image, and which nodes may fetch it. All nodes
+ * that need the same image are sorted in an order that is the same on every manager, with those
+ * that already have the image first. This order forms a tree: each node fetches from its parent and
+ * serves at most two children. If no node has the image, the first one pulls it from the registry.
+ * A parent always comes before its children, so nodes never wait for each other in a cycle.
  */
 import { crc32c } from '../../lib/crc32c.ts'
 import { formatReference, type ImageReference, parseReference } from '../../lib/image-reference.ts'
@@ -16,12 +15,12 @@ import { imageKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { getState } from './task.ts'
 
-/** The number of nodes that may read from one node at the same time. */
+/** The number of nodes that may fetch an image from one node at the same time. */
 const READERS_OF_NODE = 2
 const PEERS_MAX = 8
 /**
- * The maximum number of alternatives that are returned in addition to the chosen node, in case this
- * node fails. They are other nodes that have the image.
+ * The maximum number of fallback nodes that also have the image. They are returned in case the
+ * preferred source fails.
  */
 const SPARE_MAX = 3
 

@@ -10,8 +10,8 @@ import { isStandaloneId } from '../../proto/standalone-id.ts'
 const SERVICE_NAME_LENGTH_MAX = 63
 const SECRET_NAME_LENGTH_MAX = 64
 
-// These regular expressions contain no nested repetition, because some names could otherwise make
-// the check very slow.
+// The regular expressions for names are written to avoid catastrophic backtracking, which would
+// make the check very slow for some names.
 const SERVICE_NAME = /^[a-zA-Z0-9](?:[-_]*[a-zA-Z0-9])*$/
 const NETWORK_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]*$/
 const PREDEFINED_NETWORKS = ['bridge', 'host', 'none']

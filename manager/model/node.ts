@@ -24,9 +24,9 @@ export function hasNetworkDriver({ description }: Node, driver: string): boolean
 }
 
 /**
- * Returns the largest packet that a task on this node can send on an overlay network, in bytes. It
- * is smaller than the MTU of the node's link, because each packet also contains the VXLAN headers.
- * Encrypted networks need even more headers, because they use VXLAN over IPv6 within WireGuard.
+ * Returns the MTU of an overlay network on this node, in bytes. It is the MTU of the node's link
+ * minus the VXLAN headers. Encrypted networks lose more, because they use VXLAN over IPv6 within
+ * WireGuard.
  */
 export function getNetworkMtu(node: Node, isEncrypted: boolean): number {
   const bits = findAddress(getDataPathAddr(node))?.bits ?? 32

@@ -17,7 +17,7 @@ test.each([
   [of(1, 1), of(1, 1), true],
   [of(2, 1), of(1, 1), false],
   [of(1, 2), of(1, 1), false],
-  // A request for 0 always fits, even if the tasks already use more than the capacity.
+  // A request for 0 of a resource always fits, even if the node is already overcommitted.
   [of(0, 1), of(-1, 1), true],
   [of(0, 0), of(-1, -1), true],
 ])('%j into %j fits: %s', (wanted, available, expected) => {

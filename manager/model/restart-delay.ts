@@ -34,8 +34,8 @@ export function hasGrownFully(task: Task): boolean {
 }
 
 /**
- * Returns the number of consecutive restarts that led to this task. If the task ran at least as
- * long as the maximum delay, it was healthy, so the count starts again from zero.
+ * Returns the number of consecutive restarts that led to this task. A task that ran at least as
+ * long as the maximum restart delay counts as healthy, and resets the count to zero.
  */
 function countInRow(task: Task): number {
   const maxMs = task.spec?.restart?.maxDelayMs ?? 0

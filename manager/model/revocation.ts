@@ -6,8 +6,7 @@
 import type { Cluster, Node } from '../../proto/gen/objects.ts'
 
 /**
- * The cluster keeps a list of removed nodes, whose certificates are refused. A node stays in this
- * list for this time after its certificate has expired.
+ * How long a removed node stays in the cluster's revocation list after its certificate has expired.
  */
 export const REVOKED_KEEP_MS: number = 7 * 24 * 3_600_000
 

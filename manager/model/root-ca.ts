@@ -1,9 +1,8 @@
 /**
- * Functions for the cluster's root certificate. During a rotation there is also a second root
- * certificate, which will replace the first one. Nodes then trust both root certificates, and the
- * next one signs their new certificates. The next root certificate is also signed by the current
- * one. So nodes accept each other even if some of them do not know the next root certificate yet.
- * `manager/ca/root-rotation.ts` completes the rotation.
+ * Functions for the cluster's root certificate. During a rotation there is also a new root, which
+ * will replace the current one. Nodes then trust both, and the new root signs their new
+ * certificates. The new root is cross-signed by the current one, so nodes accept each other even if
+ * some do not know the new root yet. `manager/ca/root-rotation.ts` completes the rotation.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { ClusterUpdate } from '../../proto/gen/control.ts'

@@ -1,9 +1,8 @@
 /**
- * Finds networks of the swarm whose addresses overlap with those of another network to which the
- * nodes have routes, such as the network of an office. If an address is in both networks, tasks on
- * the swarm's network cannot reach a machine outside the swarm with this address. The allocator
- * avoids such overlaps as long as the address pools have other free subnets. Nodes report only
- * their IPv4 routes.
+ * Finds swarm networks whose subnets overlap with external networks to which the nodes have routes,
+ * such as an office LAN. Tasks on such a swarm network cannot reach external machines in the
+ * overlapping range. The allocator avoids overlaps as long as the address pools have other free
+ * subnets. Nodes report only their IPv4 routes.
  */
 import { findSubnet, overlaps } from '../../lib/cidr.ts'
 import type { Network, Node } from '../../proto/gen/objects.ts'

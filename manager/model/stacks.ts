@@ -40,8 +40,8 @@ export function getLastNumber(view: View, name: string): number {
 }
 
 /**
- * Returns the stored objects of a stack that was removed. They remain in the store to preserve the
- * number of the stack's last revision.
+ * Returns the tombstones of a removed stack. They remain in the store to preserve the number of the
+ * stack's last revision.
  */
 export function listEnded(view: View, name: string): readonly Stack[] {
   return listStored(view, name).filter(isEnded)
@@ -103,7 +103,10 @@ export function withoutCredentials(spec: ServiceSpec): ServiceSpec {
   return { ...spec, task: { ...task, container: { ...task.container, registryAuth: '' } } }
 }
 
-/** Returns the spec without the label that says from which files its image was built. */
+/**
+ * Returns the spec without the label that identifies the source files from which its image was
+ * built.
+ */
 export function withoutBuild(spec: ServiceSpec): ServiceSpec {
   const { annotations } = spec
   if (annotations === undefined) return spec

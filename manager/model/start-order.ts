@@ -29,8 +29,8 @@ export function isHeldBack(service: Service, { specVersion }: Pick<Task, 'specVe
 
 /**
  * Returns the service with the spec that a successor of this task must get. While a service waits
- * for other services, tasks with its new spec may not start. So if the task has the previous spec,
- * its successor gets the previous spec too, and can start at once. In all other cases, the service
+ * for its dependencies, tasks with its new spec may not start. So the successor of a task with the
+ * previous spec gets the previous spec too, and can start at once. In all other cases, the service
  * is returned unchanged.
  */
 export function versionFor(service: Service, task: Task): Service {
@@ -75,9 +75,9 @@ export function replacesTasks(before: Service, after: Service): boolean {
 }
 
 /**
- * Returns the fields with the spec to which a rollback returns after the next change of the service.
- * This is the present spec. But if its tasks have never been allowed to start, because the service
- * still waits for others, it is the spec of the tasks that run instead.
+ * Returns the values for `previousSpec` and its version when the service is changed. Normally the
+ * current spec becomes the previous one. If the current spec is still waiting for dependencies and
+ * has never started, the spec of the running tasks is kept instead.
  */
 export function formerOf(service: Service): Pick<Service, 'previousSpec' | 'previousSpecVersion'> {
   const { spec, specVersion, previousSpec, previousSpecVersion, startedSpecVersion } = service

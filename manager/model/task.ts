@@ -197,8 +197,8 @@ export type NodeAssignment = {
 }
 
 /**
- * Returns a waiting task after its assignment to a node. The fields are copied individually because
- * this is faster, and this function is called for every task.
+ * Returns a copy of a pending task that is assigned to a node. The fields are copied one by one for
+ * speed, because this function is called for every task.
  */
 export function withAssignment(
   task: Task,
@@ -234,10 +234,10 @@ export function isUnseen(task: Task): boolean {
 }
 
 /**
- * Returns whether the task ended unobserved (`isUnseen`), and its predecessor did not. Such a task
- * is replaced without a delay, and is no failure of an update. If the predecessor ended in the same
- * way, the task itself may be the reason why the daemon stops. `before` contains the earlier tasks
- * of the slot.
+ * Returns whether the task failed because of its daemon, host or container runtime, while its
+ * predecessor did not. Such a task is replaced without a delay and does not count as a failure of
+ * an update. Two such failures in a row are not excused, because the task itself may be what stops
+ * the daemon. `before` contains the earlier tasks of the slot.
  */
 export function wasUnseen(task: Task, before: readonly Task[]): boolean {
   if (!isUnseen(task)) return false

@@ -1,10 +1,9 @@
 /**
- * Computes how many slots of a service may be stopped deliberately at this moment. The service's
+ * Computes how many slots of a service may be stopped deliberately right now. The service's
  * `DisruptionBudget`, an extension to Docker Swarm, limits this number. Updates, drains and
  * `enforcer.ts` check it before they end a running task. Slots whose tasks have failed on their own
- * also use up the budget. All callers get the same result, because it depends only on the service
- * and its tasks in the view. A task that a caller has just ended still counts as running in this
- * view, so the caller must subtract it from the result.
+ * also use up the budget. The result depends only on the view, which does not show the tasks that
+ * the caller has just decided to end. So the caller must subtract these itself.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isTaskDirty } from '../model/dirty.ts'
@@ -19,10 +18,10 @@ import { mayStart } from './global.ts'
 import { findFinished, isMissing, listSlots, listWanted } from './slots.ts'
 
 /**
- * Returns how many more slots may lose their last running task. Returns Infinity if the service has
- * no disruption budget. Slots without a running task use up the budget. A slot whose task has
- * finished for good is not counted, unless an update will start a new task in it or an earlier task
- * may return with its node.
+ * Returns how many more slots may lose their last running task, or Infinity if the service has no
+ * disruption budget. Slots without a running task use up the budget. Slots that have finished for
+ * good do not, unless an update will start a new task in them or an earlier task may come back with
+ * its node.
  */
 export function countDisruptionsLeft(
   { view, now }: Pick<Round, 'view' | 'now'>,

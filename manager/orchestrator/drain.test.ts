@@ -125,8 +125,8 @@ describe.each([
     const story = begin({ ...ONE_AWAY, task }, 3)
     for (const id of ['n1', 'n2', 'n3']) story.set(id, 'drain')
 
-    // Each ended task must get a successor. Otherwise its slot would count as finished, and the
-    // disruption budget would not protect it.
+    // Each task that the drain ends must get a successor, even with the restart condition `none`.
+    // Otherwise its slot would count as finished, and the disruption budget would not protect it.
     expect(story.states().filter((state) => state === 'running').length).toBe(2)
     expect(new Set(story.wanted().map(({ slot }) => slot)).size).toBe(3)
   })

@@ -79,10 +79,7 @@ function listTouched({ view, changed }: Round, unsettled: ReadonlySet<string>): 
 type Drain = {
   readonly round: Round
   readonly service: Service
-  /**
-   * The number of running tasks that may still be ended before the service reaches its disruption
-   * budget, which limits the number of slots without a running task.
-   */
+  /** The remaining disruption budget: how many more running tasks of the service may be ended. */
   left: number
 }
 
@@ -174,10 +171,10 @@ function moveOn(
 }
 
 /**
- * Returns whether the running task must end before its successor can start. This is the case if the
- * successor is prepared, but both tasks must not run at the same time. It is also the case if no
- * node has had room for the successor for a long time. However, some tasks may then stay on their
- * drained node until the drain deadline, and the result for them is false.
+ * Returns whether the running task must end before its successor can start. It must if the
+ * successor is prepared but the two may not run at the same time. It also must if no node has had
+ * room for the successor for a long time, unless the task is allowed to stay until the drain
+ * deadline.
  */
 function isToMakeRoom({ round, service }: Drain, task: Task, successor: Task): boolean {
   const { view, now } = round

@@ -36,10 +36,10 @@ export function isWaitedFor(view: View, service: Service, task: Task): boolean {
 
 /**
  * Returns whether the new task `after` may run while the old task `before` of the same slot is
- * still running. This is allowed if the service's updates are start-first. It is also allowed if
- * the program only moves to another node and two instances of it cannot damage shared data. It is
- * never allowed for two tasks on the host network of the same node, or for tasks that their agents
- * stop when they lose contact to the managers.
+ * still running. It may if the service's updates are start-first, or if the task only moves to
+ * another node and two copies cannot damage shared data. It never may if both use the host network
+ * of the same node, or if they are fenced (stopped by an agent that loses contact with the
+ * managers).
  */
 export function mayRunBeside(
   view: View,
@@ -52,9 +52,9 @@ export function mayRunBeside(
 }
 
 /**
- * Returns whether the service has a single task that may write to a volume or to a folder of the
- * host. This storage can be shared by several nodes. Then a second task could damage the data of a
- * program that expects to be the only one.
+ * Returns whether the service has a single task that may write to a volume or a bind mount. Several
+ * nodes can share such storage, so a second task could damage the data of a program that expects to
+ * be the only writer.
  */
 function hasOwnData({ spec }: Service): boolean {
   const { mode } = spec ?? {}

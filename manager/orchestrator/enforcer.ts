@@ -31,8 +31,8 @@ import { endTasks, listSlotTasks, updateTask } from './slots.ts'
 
 export function newEnforcer(): Reconcile {
   /**
-   * Some tasks must end, but have to wait for the disruption budget of their service. For each
-   * service, by its id, this map contains the ids of the nodes with such tasks.
+   * The nodes with tasks that must end but are blocked by a disruption budget, by the id of the
+   * service.
    */
   const waiting = new Map<string, Set<string>>()
   const budgets = new Budgets()
@@ -51,9 +51,8 @@ export function newEnforcer(): Reconcile {
 type Waiting = Map<string, Set<string>>
 
 /**
- * Returns the ids of the nodes to check. These are the nodes that have changed. A node is also
- * checked if one of its tasks has to wait for the disruption budget of a service, and this service
- * or one of its tasks has changed.
+ * Returns the ids of the nodes to check: those that have changed, and those with a task that is
+ * blocked by the disruption budget of a service, if this service or one of its tasks has changed.
  */
 function listTouched({ view, changed }: Round, waiting: Waiting): Iterable<string> {
   if (changed.all) return [...view.nodes.list()].map((node) => node.id)
@@ -75,8 +74,8 @@ class Budgets {
   #round: Round | undefined
   readonly #left: Map<string, number> = new Map()
   /**
-   * The ids of the tasks that the enforcer has decided to end in this run. The cluster's state, as
-   * this run sees it, does not show these decisions yet.
+   * The ids of the tasks that the enforcer has decided to end in this run. The view of the store
+   * does not show these decisions yet.
    */
   readonly #taken: Set<string> = new Set()
 

@@ -41,8 +41,8 @@ export function newGlobalReconciler(): Reconcile {
 }
 
 /**
- * Returns the keys of the services that have changed, and of the slots whose node has changed or
- * whose task has ended.
+ * Returns the keys to check: changed services, and slots whose node has changed or whose task has
+ * ended.
  */
 function listTouched({ view, changed }: Round): Iterable<string> {
   const keys = new Set(changed.all ? listGlobalIds(view) : changed.ids.services)

@@ -175,7 +175,10 @@ function host(gib: number, gpus: readonly string[] = ['a']): Node {
   return node({ id: 'n1', description: { resources: { memoryBytes: gib * GIB, generic } } })
 }
 
-/** Returns a cluster in which all tasks of these services run. Tests report every later state. */
+/**
+ * Returns a simulated cluster in which all tasks of these services are running. From then on, a
+ * task's state changes only when the test reports it.
+ */
 function newWorld(
   specs: Readonly<Record<string, Part<ServiceSpec>>>,
   nodes: readonly Node[] = [host(8)],

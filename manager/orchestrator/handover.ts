@@ -1,9 +1,9 @@
 /**
- * Hands the room of an old task over to its successor, if no node has room for both (`overlap.ts`).
- * The successor is assigned to the node of the old task, which prepares it while the old task is
- * still running. Its field `takesRoomOf` names the old task, and it starts only after that task has
- * ended. So the two tasks never use a port or a resource at the same time. The scheduler counts the
- * reservations of both, so that no third task gets the room in between.
+ * Hands the ports and resources of an old task over to its successor if no node has room for both
+ * (`overlap.ts`). The successor is assigned to the old task's node and is prepared there while the
+ * old task still runs. Its field `takesRoomOf` names the old task, and it starts only after that
+ * task has ended. So the two never use a port or resource at the same time. The scheduler counts
+ * the reservations of both, so that no third task takes them in between.
  */
 import { defined } from '../../lib/assert.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -19,22 +19,29 @@ import { endTasks, isUnplaced, updateTask } from './slots.ts'
 import type { SlotWork } from './update-slot.ts'
 
 /**
- * The cluster version that introduced `Task.takesRoomOf`. An older leader would start the successor
- * too early.
+ * The cluster version that introduced `Task.takesRoomOf`, which makes a successor wait for the
+ * ports and resources of an old task. An older leader would start the successor too early.
  */
 const HANDOVER_SINCE = 3
 const MESSAGE = 'assigned to the node of the old task, which has to end first'
 
-/** Returns whether the new task of the slot has no node yet, and needs the room of the old task. */
+/**
+ * Returns whether the slot's new task has no node yet and can only be placed by taking over the old
+ * task's ports or resources.
+ */
 export function needsHandover({ kind, keep }: SlotWork): boolean {
   return kind === 'prepared' && keep !== undefined && isUnplaced(keep)
 }
 
-/** Decides the handovers of one run of the update reconciler. */
+/**
+ * Decides, for one run of the update reconciler, which new tasks take over the ports and resources
+ * of old tasks.
+ */
 export class Handovers {
   /**
-   * The nodes that got a task in this run. The view does not show these tasks yet, so a second task
-   * could count on the same free resources. It has to wait for the next run.
+   * The nodes that were assigned a task in this run. The view does not show these assignments yet,
+   * so a second task for the same node waits for the next run. Otherwise both could claim the same
+   * free resources.
    */
   readonly #nodeIds: Set<string> = new Set()
 
@@ -43,9 +50,9 @@ export class Handovers {
   }
 
   /**
-   * Returns the changes that assign the slot's new task to the node of its old task. Returns
-   * undefined if this must be tried again in the next run. As long as some managers are too old for
-   * a handover, the old task ends instead, and the scheduler then places the new one.
+   * Returns the changes that assign the slot's new task to the node of its old task, or undefined
+   * if this must be retried in the next run. If some managers are too old to support this, the old
+   * task is ended instead, and the scheduler then places the new one.
    */
   handOver({ view, now, wallMs }: Round, { keep, old }: SlotWork): readonly Change[] | undefined {
     const after = { ...defined(keep, 'the slot has a new task'), madeByUpdate: true }

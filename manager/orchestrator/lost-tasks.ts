@@ -39,13 +39,13 @@ export function getGiveUpMs(view: View, task: Task): number {
 }
 
 /**
- * A fenced task is stopped by its own agent some time after the node has lost contact with the
- * managers. This function returns the cluster time until which the container of such a task may
- * still be running. It returns 0 if the task is not fenced or its container is known to have ended,
- * and undefined if the time is not known yet.
+ * Returns the cluster time until which the container of a fenced task may still be running. A
+ * fenced task is stopped by its own agent some time after the node has lost contact with the
+ * managers. Returns 0 if the task is not fenced or is known to have ended, and undefined if the
+ * time is not known yet.
  *
- * A removed node sends no more reports. In this case, the time is counted from the moment at which
- * the task was marked as orphaned, because the node had lost contact by then.
+ * For a removed node, the time is counted from when the task was marked as orphaned, because the
+ * node had lost contact by then.
  */
 export function getFencedUntilMs(view: View, task: Task): number | undefined {
   if (!isFenced(task) || task.nodeId === '') return 0

@@ -122,8 +122,8 @@ class Play {
   /** The desired state that each task had after the previous step, by task id. */
   #desired = new Map<string, string>()
   /**
-   * Two numbers for each service after the previous step: the number of slots that were down
-   * because of the update, and the number of slots with two running tasks.
+   * The counts for each service after the previous step: `#inFlight` counts the slots that were
+   * down because of the update, and `#doubled` those with two running tasks.
    */
   #inFlight = new Map<string, number>()
   #doubled = new Map<string, number>()
@@ -202,8 +202,8 @@ class Play {
           expect(wanted.length).toBeLessThanOrEqual(1)
       }
       expect(['paused', 'completed', undefined]).toContain(service.updateStatus?.state)
-      // If the new task of a slot could not be prepared, the old task keeps running. Such slots are
-      // left out here, because they may still have tasks that are out of date.
+      // Slots whose new task could not be prepared are not checked, because their outdated task is
+      // meant to keep running.
       const failedIds = service.updateStatus?.failedTaskIds ?? []
       const isLeft = ({ tasks }: Slot): boolean => tasks.some(({ id }) => failedIds.includes(id))
       const updated = filled.filter((slot) => !isLeft(slot))
@@ -292,9 +292,8 @@ class Play {
       (slot) => this.#isBeingReplaced(service, slot) && !isServing(slot),
     ).length
     const doubled = slots.filter((slot) => this.#isDoubled(service, slot)).length
-    // More slots than the parallelism permits may be replaced at the same time in two cases. If no
-    // node had room for several new tasks, all of them may get room at once. And an old task may
-    // end by itself while its successor is prepared.
+    // An update may exceed its parallelism in two cases: several new tasks that had no room may all
+    // be placed at once, or an old task may exit on its own while its successor is being prepared.
     const unplaced = slots.filter(({ tasks }) => tasks.some(isUnplaced)).length
     const beside = slots.filter(
       (slot) => this.#isBeingReplaced(service, slot) && isServing(slot),
@@ -410,7 +409,7 @@ function isServing(slot: Slot): boolean {
 }
 
 /**
- * Returns whether the orchestrator has stopped this slot. This is so if one of the slot's tasks was
+ * Returns whether the orchestrator has deliberately stopped this slot: one of its tasks was
  * running, none is running in the later state `after`, and the node could have continued to run the
  * task.
  */

@@ -1,9 +1,9 @@
 /**
- * Determines whether the old task of a slot must end before its successor can start. Usually there
- * is room for both tasks. If no node has room, the scheduler leaves the new task pending. The new
- * task then takes the room of the old one (`handover.ts`), if their node could run it instead. The
- * old task may occupy a published port, resources, or the last place that the service may use on
- * this node. The result is computed from the node's tasks, so every leader gets the same one.
+ * Determines whether the old task of a slot must end before its successor can start. Usually a node
+ * has room for both. If none has, the new task stays pending, and replaces the old task on its node
+ * if it would fit there (`handover.ts`). The old task may be in the way because of a published
+ * port, reserved resources, or the limit on replicas per node. The result is computed from the
+ * node's tasks, so every leader gets the same one.
  */
 import { emptyNetwork, type Node, type Task } from '../../proto/gen/objects.ts'
 import { emptyResources, type Resources } from '../../proto/gen/types.ts'
@@ -40,13 +40,16 @@ export function needsRoomOf(view: View, before: Task, after: Task): boolean {
   if (after.nodeId !== '' && after.nodeId !== node.id) return false
   if (!isOpenTo(view, node, after) || waitsForRoom(view, before)) return false
   const others = listOthers(view, before)
-  // An old task hands its room over to only one task at a time.
+  // Only one new task at a time may take over the ports and resources of an old task.
   if (others.some(({ takesRoomOf }) => takesRoomOf === before.id)) return false
   const all = [...others, before]
   return hasRoom(view, { node, others }, after) && !hasRoom(view, { node, others: all }, after)
 }
 
-/** Returns whether the task must not start yet, because an old task still occupies its room. */
+/**
+ * Returns whether the task must not start yet, because the old task whose ports and resources it
+ * takes over has not ended.
+ */
 export function waitsForRoom(view: View, { takesRoomOf }: Task): boolean {
   const before = takesRoomOf === '' ? undefined : view.tasks.get(takesRoomOf)
   return before !== undefined && isHolding(before)
@@ -58,8 +61,8 @@ export function listOthers(view: View, { id, nodeId }: Task): readonly Task[] {
 }
 
 /**
- * Returns the resources that the task needs in addition to the tasks in `others`. If it takes the
- * room of one of them, the two never run together, so it needs only what exceeds that room.
+ * Returns the resources that the task needs in addition to those of the tasks in `others`. If it
+ * takes over the resources of one of them, the two never run together, so only the excess counts.
  */
 export function getNeeds(task: Task, others: readonly Task[]): Resources {
   const before = findPredecessor(task, others)
@@ -150,8 +153,8 @@ function mayBeBeside(view: View, others: readonly Task[], task: Task): boolean {
 }
 
 /**
- * Returns whether the service has at most one task that is assigned to a node. If there is one, it
- * is the old task, which would end to make room for the new one.
+ * Returns whether at most one task of the service is assigned to a node. That task is then the old
+ * one, which would end to make room for the new one.
  */
 function isAlone(view: View, task: Task): boolean {
   const placed = [...view.tasks.by('service', task.serviceId)].filter(

@@ -22,8 +22,8 @@ import { findDone, getMaxAttempts, isAttempt } from './restart-policy.ts'
 import { listSlotTasks, listWanted, updateTask } from './slots.ts'
 
 /**
- * If a task was told to end but its node is down, the task is marked as orphaned when this time has
- * passed since it was told to end.
+ * A task on a node that is down is marked as orphaned this long after the managers ordered it to
+ * end.
  */
 export const ORPHAN_MS: number = DAY_MS
 /**
@@ -47,9 +47,9 @@ export function newReaper(): Reconcile {
 }
 
 /**
- * Returns the ids of all tasks that must be checked again because the task, its node, its service
- * or the history limit has changed. Changes of the service are relevant because the tasks that an
- * update has created are not deleted while the update is running.
+ * Returns the ids of the tasks to check because the task, its node, its service or the history
+ * limit has changed. The service matters because tasks that an update has created are kept until
+ * the update ends.
  */
 function listTouched({ view, changed }: Round): Iterable<string> {
   if (changed.all || changed.ids.clusters.size > 0) return listIds(view.tasks.list())
@@ -138,8 +138,8 @@ function trimSlot({ view, now }: Round, key: string): Look {
   // The number of restart attempts is determined from the ended tasks of the slot. So tasks that
   // count as an attempt are deleted last.
   const isKeptLonger = (task: Task): boolean => getMaxAttempts(task) > 0 && isAttempt(task, tasks)
-  // Tasks that must stay are left out first, so that only tasks that can be deleted are selected
-  // below.
+  // Tasks that must be kept are filtered out first, so that the oldest are chosen only among those
+  // that can be deleted.
   const candidates = dead.filter(
     (task) =>
       !(isFree && task === tasks.at(-1)) &&
@@ -166,8 +166,8 @@ function isMadeByUpdateUnderWay(task: Task, service: Service | undefined): boole
 }
 
 /**
- * Returns whether an older task of the slot continues because this newer task failed. If the failed
- * task were deleted, the update would try to replace the old task again.
+ * Returns whether this failed task is the reason why an older task of the slot keeps running. If
+ * the failed task were deleted, the update would try to replace the older task again.
  */
 function isReasonToStay(task: Task, tasks: readonly Task[], service: Service | undefined): boolean {
   return (

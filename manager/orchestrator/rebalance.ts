@@ -20,13 +20,13 @@ import { type Look, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts
 import { listSlots, listWanted, type Slot, updateTask } from './slots.ts'
 import { earlier } from './timers.ts'
 
-/** A node gets tasks from other nodes only after it has been ready for this time. */
+/** Tasks are moved to a node only after it has been ready for this long. */
 const STEADY_MS = 30_000
 /** The minimum time between the start of a task and the next move of a task of the same service. */
 const PAUSE_MS = 5_000
 /**
- * The time limit for moving a task. Within this time, the new task must have started on the other
- * node, and its image must have been downloaded there if necessary.
+ * The time limit for moving a task to another node. It includes pulling the image and starting the
+ * new task there.
  */
 const MOVE_MS = 300_000
 /** The time between a failed move and the next attempt. */
@@ -122,9 +122,9 @@ function isSettled(view: View, service: Service, slots: readonly Slot[]): boolea
 }
 
 /**
- * Returns the cluster time from which another task of the service may be moved. This is a short
- * time after the last start of a task, and a long time after a failed move. A move has failed if
- * the new task has ended and the old task of the slot continues.
+ * Returns the earliest cluster time at which another task of the service may be moved. There is a
+ * short pause after each start of a task, and a long one after a failed move. A move has failed if
+ * the new task has ended while the old task continues.
  */
 function getQuietMs(slots: readonly Slot[]): number {
   let quietMs = 0
@@ -146,9 +146,9 @@ function getSteadyMs({ node }: Place): number {
 type Place = { readonly node: Node; readonly tasks: readonly Task[] }
 
 /**
- * Returns the group to which a node belongs on one level of the distribution. On the last level,
- * each node is a group of its own. On the levels above, a group consists of all nodes with the same
- * value of a label, such as a zone.
+ * Maps a node to its group on one level of the spread, such as its zone. On the lowest level, each
+ * node is its own group. On higher levels, a group consists of all nodes with the same value of a
+ * label.
  */
 type Level = (node: Node) => string
 

@@ -1,12 +1,11 @@
 /**
- * The common part of all orchestrators. An orchestrator first determines which objects may be
- * affected by changes of the store. Each of these objects is identified by a key, which is the id
- * of a service, slot, node or task. The orchestrator then checks the object of one key after
- * another, and can request another check at a later time.
+ * The common part of all orchestrators. An orchestrator first lists the objects that changes of the
+ * store may affect, as keys: ids of services, slots, nodes or tasks. It then checks these objects
+ * one by one, and can schedule another check for a later time.
  *
- * This file limits the number of keys and changes in each round, so that rounds stay short. The
- * remaining keys wait for the next round, which has the same cluster time. Waiting keys need not be
- * stored, because a new leader starts with a round that checks everything.
+ * This file limits the number of keys and changes per round, so that rounds stay short. The
+ * remaining keys wait for the next round, which has the same cluster time. They need not be
+ * persisted, because a new leader begins by checking everything.
  */
 import { type Change, changedId } from '../store/change.ts'
 import type { Outcome, Reconcile, Round } from '../store/round.ts'
@@ -81,10 +80,9 @@ export function newReconciler(plan: Plan): Reconcile {
       }
       const { changes, nextMs, more } = plan.lookAt(round, key)
       const ids = changes.map(changedId)
-      // All checks in one run see the same state, without the changes of the earlier checks in this
-      // run. If two checks change the same object, the second one would overwrite the change of the
-      // first. The changes of the second check are therefore dropped, and it is repeated in the
-      // next run.
+      // All checks in one run see the same state, so a second change to the same object would
+      // overwrite the first. The second check's changes are therefore dropped, and it is repeated
+      // in the next run.
       if (ids.some((id) => changed.has(id))) {
         waiting.add(key)
         return []

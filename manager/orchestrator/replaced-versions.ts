@@ -13,8 +13,8 @@ import type { View } from '../store/view.ts'
 import { type Look, NOTHING, newReconciler } from './reconciler.ts'
 
 /**
- * An old version of a secret or config is kept while a task that has not started still needs it.
- * Whether this is the case is checked at this interval, and not after each change of a task.
+ * The interval for polling whether a task that has not started still needs an old version of a
+ * secret or config. Polling avoids a check after every change of a task.
  */
 const AGAIN_MS = 10 * SECOND_MS
 

@@ -45,9 +45,9 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   const ids = new Set(changed.ids.services)
   for (const taskId of changed.ids.tasks) {
     const task = view.tasks.get(taskId)
-    // A changed task is only of interest if its slot may need a new task. This is not the case if
-    // the task should still run. It is also not the case if the task has the desired state
-    // `remove`, because its slot was then removed deliberately.
+    // A changed task matters only if its slot may need a new task. So tasks that should still run
+    // are skipped, and so are tasks with the desired state `remove`, whose slots were removed
+    // deliberately.
     if (task === undefined || isWanted(task.desiredState) || task.desiredState === 'remove')
       continue
     const key = slotKey(task)

@@ -1,6 +1,6 @@
 /**
- * Tests whether the restart policy permits a new task after another one has ended. For the same
- * ended tasks, the answer must not change later.
+ * Tests whether the restart policy permits a new task after another one has ended. The decision
+ * must depend only on the ended tasks, and not on when it is made.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'

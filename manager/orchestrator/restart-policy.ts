@@ -75,9 +75,9 @@ function endedByItself(task: Task): boolean {
 }
 
 /**
- * Counts the restarts in the policy's time window, which ends when this task ended. Only restarts
- * with the same spec are counted. The delays before restarts do not count as part of the window.
- * Otherwise a window that is shorter than the delay would never contain any restart.
+ * Counts the restarts with the same spec in the restart policy's window, which ends when this task
+ * ended. Restart delays do not count towards the window. Otherwise a window that is shorter than
+ * the delay would never contain a restart.
  */
 function countAttempts(task: Task, slot: readonly Task[], now: number): number {
   const windowMs = task.spec?.restart?.windowMs ?? 0
