@@ -1,9 +1,9 @@
 /**
- * `npm run release` creates `release/tsswarm-VERSION-linux-ARCH.tar.gz`, which runs on a host
- * without further software. It contains the pinned version of Node.js, the sources without types,
- * the libraries without development files, the man pages and the installer. The order, owner and
- * times of its files are fixed, so the same commit gives the same bytes. To get a release for
- * another processor, run the command on a machine with that processor.
+ * `npm run release` creates `release/tsswarm-VERSION-linux-ARCH.tar.gz`, a self-contained archive.
+ * It contains the pinned version of Node.js, the sources without types, the libraries without
+ * development files, the man pages and the installer. The build is reproducible: the order, owner
+ * and times of the files are fixed. To get a release for another CPU architecture, run the command
+ * on such a machine.
  */
 import { spawnSync } from 'node:child_process'
 import {
@@ -99,8 +99,8 @@ function fieldOf(value: unknown, key: string): object | boolean | undefined {
 }
 
 /**
- * Copies a library to the release archive, but not the libraries in its own `node_modules`. They
- * are copied separately, because the lock file lists each of them.
+ * Copies a library into the release without its nested `node_modules`. The nested libraries are
+ * copied separately, because the lock file lists each of them.
  */
 function copyLibrary(path: string, target: string): void {
   for (const entry of readdirSync(join(ROOT, path), { recursive: true, encoding: 'utf8' })) {

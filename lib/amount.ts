@@ -26,12 +26,15 @@ export function findNanoCpus(text: string): number | undefined {
   return CPUS.test(text) ? Number(text) * 1e9 : undefined
 }
 
-/** The nanoseconds of each unit in Go's notation of durations. */
+/** The length in nanoseconds of each unit that Go's durations can have. */
 export const DURATION_UNITS: Readonly<Record<string, number>> = {
   ...{ ns: 1, us: 1e3, µs: 1e3, μs: 1e3, ms: 1e6 },
   ...{ s: 1e9, m: 60e9, h: 3600e9 },
 }
-/** Go's units, and days for durations that only tsswarm has. */
+/**
+ * Go's duration units plus `d` for days. Days are accepted only in settings that Docker does not
+ * have.
+ */
 export const DAY_UNITS: typeof DURATION_UNITS = { ...DURATION_UNITS, d: 86_400e9 }
 /**
  * The number of digits is limited, because matching a very long string of digits could otherwise
@@ -78,12 +81,12 @@ export function formatMilliseconds(milliseconds: number): string {
   return formatDuration(milliseconds * 1e6)
 }
 
-/** Formats memory like Docker, with four digits and a unit of powers of 1024: `7.637GiB`. */
+/** Formats a memory size like Docker, with four significant digits and binary units: `7.637GiB`. */
 export function formatBytes(bytes: number): string {
   return formatAmount(bytes, 1024, ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'])
 }
 
-/** Formats disk space like Docker, with four digits and a unit of powers of 1000: `4.096kB`. */
+/** Formats disk space like Docker, with four significant digits and decimal units: `4.096kB`. */
 export function formatSpace(bytes: number): string {
   return formatAmount(bytes, 1000, ['B', 'kB', 'MB', 'GB', 'TB', 'PB'])
 }

@@ -1,7 +1,7 @@
 /**
- * Tokens for the API have the form `TSWTKN-1-<fingerprint>-<id>-<secret>` (docs/access.md). With
- * the fingerprint of the cluster's API CA, a client checks the server before it sends the token.
- * The id lets the server find the stored hash of the secret.
+ * API tokens have the form `TSWTKN-1-<fingerprint>-<id>-<secret>` (docs/access.md). The fingerprint
+ * identifies the cluster's API CA, so that a client can verify the server before it sends the
+ * token. The id lets the server find the stored hash of the secret.
  */
 
 export const TOKEN_PREFIX = 'TSWTKN-'

@@ -1,7 +1,7 @@
 /**
- * Assertions. A failed assertion is a bug, never a user's mistake. Assertions are also checked in
- * production. In Raft, the log and the store, a failure stops the node. In a control loop of the
- * leader, only the object that caused the failure is skipped.
+ * Assertions, which stay enabled in production. A failed assertion is a bug, never a user's
+ * mistake. In Raft, the log and the store, a failed assertion stops the node. In a control loop of
+ * the leader, it only causes the affected object to be skipped.
  */
 
 export class AssertionError extends Error {
@@ -29,8 +29,8 @@ export function assert(
 }
 
 /**
- * Marks code that cannot be reached, at the end of a switch over all cases. It is called as
- * `unreachable(x)` with `x satisfies never`.
+ * Marks the default branch of an exhaustive `switch`. The compiler reports an error if a case is
+ * missing.
  */
 export function unreachable(value: never): never {
   throw new AssertionError(`unreachable: ${JSON.stringify(value)}`)

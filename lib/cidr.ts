@@ -1,9 +1,8 @@
 /**
- * IPv4 and IPv6 addresses and subnets as numbers. This file parses and formats addresses and
- * compares them with subnets. IPv6 addresses follow RFC 4291 section 2.2. IPv4 addresses consist of
- * four decimal numbers without leading zeros. An IPv4 address that is mapped into IPv6
- * (::ffff:a.b.c.d) counts as IPv4, as in Go's net package, whose results users of Docker Swarm
- * know. Zones (%eth0) are refused.
+ * Parses and formats IPv4 and IPv6 addresses and subnets, and compares them as numbers. IPv6
+ * addresses follow RFC 4291 section 2.2. IPv4 addresses consist of four decimal numbers without
+ * leading zeros. An IPv4-mapped address (::ffff:a.b.c.d) counts as IPv4, as in Go's net package and
+ * therefore in Docker. Zones (%eth0) are refused.
  */
 
 export type Address = {
@@ -57,7 +56,7 @@ export function isInSubnet(address: Address, subnet: Subnet): boolean {
 }
 
 /**
- * Whether a single host can have this address. This excludes 0.0.0.0, ::, multicast and broadcast
+ * Whether the address is a unicast address, which excludes 0.0.0.0, ::, multicast and broadcast
  * addresses (RFC 1112, RFC 4291).
  */
 function isUnicast({ bits, value }: Address): boolean {
@@ -65,7 +64,9 @@ function isUnicast({ bits, value }: Address): boolean {
   return bits === 32 ? value >> 28n < 0xen : value >> 120n !== 0xffn
 }
 
-/** Returns an address in its canonical form, or undefined if no host can have this address. */
+/**
+ * Returns the canonical form of an IP address, or undefined if the text is not a unicast address.
+ */
 export function findHostAddress(text: string): string | undefined {
   const address = findAddress(text)
   return address !== undefined && isUnicast(address) ? formatAddress(address) : undefined
@@ -127,7 +128,8 @@ function findV6Value(text: string): bigint | undefined {
   const tail = halves.length === 2 ? findGroups(halves[1] ?? '', true) : []
   if (head === undefined || tail === undefined) return undefined
   const missing = 8 - head.length - tail.length
-  // "::" stands for one or more groups of zeros. Without "::", no group may be missing.
+  // "::" must stand for at least one group of zeros. An address without "::" must have all eight
+  // groups.
   if (halves.length === 2 ? missing < 1 : missing !== 0) return undefined
   const groups = [...head, ...new Array<bigint>(missing).fill(0n), ...tail]
   return groups.reduce((value, group) => (value << 16n) | group, 0n)

@@ -1,5 +1,5 @@
 /**
- * Compares results with the known results in the RFCs and of NIST, and checks that altered bytes
+ * Compares the results with the test vectors of the RFCs and of NIST, and checks that tampered data
  * cannot be decrypted.
  */
 import { expect, test } from 'vitest'

@@ -44,7 +44,8 @@ export function hkdfSha256(key: Uint8Array, options: HkdfOptions): Uint8Array {
 }
 
 /**
- * A key that was prepared for many uses. With it, `seal` and `open` take only a third of the time.
+ * A pre-imported encryption key for repeated use. With it, `seal` and `open` are three times as
+ * fast as with raw key bytes.
  */
 export type SealKey = KeyObject
 
@@ -104,8 +105,8 @@ export function open(
 }
 
 /**
- * Whether both arrays contain the same bytes. The time for the comparison depends only on their
- * lengths, so it reveals nothing about their contents.
+ * Compares two byte arrays in constant time, so that the timing reveals nothing about their
+ * contents.
  */
 export function equalBytes(left: Uint8Array, right: Uint8Array): boolean {
   return left.length === right.length && timingSafeEqual(left, right)

@@ -1,14 +1,14 @@
 /**
- * Tests that the keys with which users detach from a terminal are recognised even if they arrive in
- * several pieces, and that no other input is lost.
+ * Tests that the detach key sequence of a terminal is recognised even if it arrives in several
+ * chunks, and that no other input is lost.
  */
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { DetachKeys } from './detach-keys.ts'
 
 /**
- * Sends pieces of input one after another. Returns the input that was passed on to the process, and
- * whether the keys for detaching were recognised.
+ * Types the chunks of input one after another. Returns the input that was forwarded to the process,
+ * and whether the detach sequence was recognised.
  */
 function typeAll(keys: string, pieces: readonly string[]): readonly [string, boolean] {
   const detach = new DetachKeys(keys)
@@ -49,9 +49,8 @@ describe('DetachKeys', () => {
         const [passed, isDetached] = typeAll('a,a,b', pieces)
 
         expect(isDetached).toBe(at >= 0)
-        // If the input does not contain the keys for detaching, the process must get all of it. At
-        // most the last two characters may still be missing, because they could be the start of
-        // these keys.
+        // Without the detach sequence, all input must be forwarded, except for up to two buffered
+        // characters that could be the start of the sequence.
         expect(at < 0 ? all.startsWith(passed) && all.length - passed.length < 3 : passed).toBe(
           at < 0 ? true : all.slice(0, at),
         )

@@ -1,8 +1,7 @@
 /**
- * Recognises the keys with which a user detaches from the terminal of a container (normally
- * `ctrl-p,ctrl-q`). They may arrive in several pieces. The process in the container does not get
- * these keys. Input that could be the start of them is held back until the next key shows whether
- * it is.
+ * Recognises the key sequence that detaches a user from a container's terminal (normally
+ * `ctrl-p,ctrl-q`). The sequence may arrive in several chunks, and is not forwarded to the
+ * container. Input that could be its start is buffered until the next key decides the matter.
  */
 import { SwarmError } from './errors.ts'
 
@@ -12,21 +11,20 @@ const CONTROLS = '@abcdefghijklmnopqrstuvwxyz[\\]^_'
 
 export class DetachKeys {
   readonly #keys: readonly number[]
-  /** Input that is held back because it could be the start of the keys for detaching. */
+  /** Buffered input that could be the start of the detach key sequence. */
   #held: readonly number[] = []
 
   /**
-   * `text` contains the keys for detaching in Docker's notation, such as `ctrl-p,ctrl-q`. If it is
-   * empty, the default keys are used. Throws SwarmError 'invalid-argument' if the string is
-   * malformed.
+   * `text` is the detach key sequence in Docker's notation, such as `ctrl-p,ctrl-q`. If it is
+   * empty, the default is used. Throws SwarmError 'invalid-argument' if it is malformed.
    */
   constructor(text: string) {
     this.#keys = (text === '' ? DEFAULT : text).split(',').map((key) => parseKey(key, text))
   }
 
   /**
-   * Returns the input that the process must get. `isDetached` is true if the user has typed the
-   * keys for detaching. Any input after these keys is discarded.
+   * Returns the input to forward to the container's process. `isDetached` is true if the user has
+   * typed the detach sequence. Any input after that sequence is discarded.
    */
   pass(typed: Uint8Array): { readonly data: Uint8Array; readonly isDetached: boolean } {
     const passed: number[] = []

@@ -1,9 +1,9 @@
 /**
  * The interface Disk: synchronous access to files below one directory. It is synchronous because
- * the consensus thread waits for its fsync anyway. `node/io/disk.ts` implements it, and
- * `test/sim/disk.ts` simulates it. After a crash, only bytes that were written before `sync` and
- * names that were changed before `syncDirectory` are certain to exist. A failed sync is never
- * retried, because the page cache may already have dropped the bytes that it could not write.
+ * the consensus thread has to wait for fsync anyway. `node/io/disk.ts` implements it, and
+ * `test/sim/disk.ts` simulates it. Written data is durable only after `sync`, and changed file
+ * names only after `syncDirectory`. A failed sync is never retried, because the page cache may
+ * already have dropped the data that it could not write.
  */
 import { type Code, SwarmError } from './errors.ts'
 

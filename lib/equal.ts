@@ -1,6 +1,6 @@
 /**
- * Compares the contents of plain data as `proto/gen` creates it: objects, arrays, maps, byte arrays
- * and simple values. An undefined field equals a missing one. The order of a map's entries does not
+ * Deep equality for plain data as `proto/gen` creates it: objects, arrays, maps, byte arrays and
+ * primitives. An undefined field equals a missing one. The order of a map's entries does not
  * matter, because maps are sorted when they are encoded.
  */
 

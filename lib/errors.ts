@@ -30,7 +30,7 @@ export type Code = (typeof CODES)[number]
 
 export type ErrorOptions = {
   readonly cause?: unknown
-  /** Whether the same call may be repeated without the risk that its work is done twice. */
+  /** Whether the failed call can be retried without the risk that it takes effect twice. */
   readonly retriable?: boolean
   /**
    * Values that help to understand the error, such as names, ids and indexes. They are used in logs

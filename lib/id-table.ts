@@ -1,9 +1,9 @@
 /**
- * IdTable: a hash table of values by id. It is made for hundreds of thousands of values that are
- * added at once. A Map must read each string to hash and compare it, and must read all strings
- * again whenever it grows, which causes many cache misses. This table keeps the hashes in one array
- * of numbers, and reads an id only if its hash is equal. The table does not store the ids, but gets
- * them from the values. It uses open addressing with linear probing.
+ * IdTable: a hash table of values by id, for inserting hundreds of thousands of values at once. A
+ * Map is slow at that, because it reads every key string again whenever it grows, which causes many
+ * cache misses. This table keeps the hashes in one array of numbers, and reads an id only if the
+ * hash matches. It does not store the ids, but gets them from the values. It uses open addressing
+ * with linear probing.
  */
 const CAPACITY_MIN = 16
 /**
@@ -13,8 +13,8 @@ const CAPACITY_MIN = 16
 const PLACES_MIN = 2
 const PLACES_MAX = 16
 /**
- * The number of characters at the end of an id that are hashed. They are random for ids from
- * `id.ts`. Other strings work too, but their hashes may be equal more often.
+ * Only this many characters at the end of an id are hashed. That is enough for the random ids from
+ * `id.ts`. Other strings work too, but may collide more often.
  */
 const HASHED_CHARACTERS = 8
 /** The number that marks a free slot in the list of hashes. */
@@ -65,9 +65,9 @@ export class IdTable<V> {
     for (let at = (gap + 1) & last; ; at = (at + 1) & last) {
       const hash = hashes[at] ?? FREE
       if (hash === FREE) break
-      // The removal leaves a free slot, the gap, and later values are moved into it. A value stays
-      // if its home slot lies after the gap, because searches start at the home slot and would not
-      // find it in the gap.
+      // After a deletion, the following values are shifted back into the freed slot (the gap). A
+      // value whose home slot lies after the gap must stay, because a lookup starts at the home
+      // slot and only probes forward.
       if (((at - hash) & last) < ((at - gap) & last)) continue
       hashes[gap] = hash
       this.#values[gap] = this.#values[at]
@@ -112,8 +112,8 @@ function newPlaces<V>(count: number): (V | undefined)[] {
 }
 
 /**
- * Returns the FNV-1a hash of an id. Its bits are mixed once more, because only the last bits
- * determine the slot. The result is never FREE.
+ * Returns the FNV-1a hash of an id. A final mixing step spreads the bits, because only the low bits
+ * select the slot. The result is never `FREE`, the marker of an empty slot.
  */
 function hashOf(id: string): number {
   let hash = 0x811c9dc5

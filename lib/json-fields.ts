@@ -1,7 +1,7 @@
 /**
- * Reads fields of JSON objects whose content is not known to be valid. Each method returns a field
- * with the requested type, or throws an error that names the field. The keeper uses this class
- * instead of a schema library, which would take too much memory (`docs/keeper.md`).
+ * Reads typed fields from unvalidated JSON objects. Each method returns a field with the requested
+ * type, or throws an error that names the field. The keeper (the node's small helper process) uses
+ * this class, because a schema library would take too much memory (`docs/keeper.md`).
  */
 import { SwarmError } from './errors.ts'
 import { isObject } from './json.ts'

@@ -1,15 +1,15 @@
 /**
- * Strict reading of JSON that users wrote by hand. Each value is kept together with its path, so
- * that errors can name it (`syscalls[3].action: must be …`). Unknown members are refused, because
- * they would otherwise be ignored without a message. Null and missing members count as empty.
+ * Strictly reads JSON that users wrote by hand. Each value is kept together with its path, so that
+ * errors can name it (`syscalls[3].action: must be …`). Unknown members are refused instead of
+ * being silently ignored. Null and missing members count as empty.
  */
 import { SwarmError } from './errors.ts'
 
 export type JsonPlace = { readonly json: unknown; readonly path: string }
 
 /**
- * Returns a function with which the caller gets a member of the object by its name. Throws if the
- * object has a member whose name is not in `known`.
+ * Returns a getter for the members of a JSON object. Throws if the object has a member whose name
+ * is not in `known`.
  */
 export function membersOf(place: JsonPlace, known: readonly string[]): (name: string) => JsonPlace {
   const json = place.json ?? {}
@@ -43,7 +43,7 @@ export function findCount(place: JsonPlace): number | undefined {
   throw refuse(place, 'must be a whole number from 0 to 2^53')
 }
 
-/** Returns the text at this place of the JSON. Throws an error if it is not one of `words`. */
+/** Returns the JSON value as a string. Throws an error if it is not one of `words`. */
 export function wordOf<const V extends string>(place: JsonPlace, words: readonly V[]): V {
   const text = textOf(place)
   const word = words.find((each) => each === text)

@@ -1,7 +1,7 @@
 /**
- * Parses JSON that people write by hand. `JSON.parse` decides what is valid, but its errors often
- * lack the position and the reason. If it refuses the JSON, this file scans the tokens to find the
- * line, the column and the reason.
+ * Parses hand-written JSON with helpful errors. `JSON.parse` decides what is valid, but its errors
+ * often lack the position and the reason. After such an error, this file scans the tokens itself to
+ * find the line, the column and the reason.
  */
 import { SwarmError } from './errors.ts'
 

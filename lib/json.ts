@@ -1,9 +1,9 @@
 /**
- * Reads JSON in which any member may be missing, for example from the API or a registry. The
- * functions read a member by its path. They return an empty value if the member is missing or has
- * another type. Objects are never converted, because an update must send back fields that this
- * version does not know. `json-fields.ts` strictly reads files that our own programs write, and
- * `json-place.ts` reads files that users write.
+ * Leniently reads JSON in which any member may be missing, for example from the API or a registry.
+ * The functions read a member by its path, and return an empty value if it is missing or has
+ * another type. The JSON is never converted to typed objects, because an update must send back the
+ * fields that this version does not know. For strict reading, see `json-fields.ts` (files of our
+ * own programs) and `json-place.ts` (files of users).
  */
 import { SwarmError } from './errors.ts'
 
@@ -88,10 +88,7 @@ export function objectAt(json: Json, ...path: readonly string[]): JsonObject {
   return isObject(value) ? value : {}
 }
 
-/**
- * Returns those members of an object that have a string as their value, for example labels. `path`
- * leads to the object.
- */
+/** Returns the string-valued members of the object at `path`, such as its labels. */
 export function labelsAt(json: Json, ...path: readonly string[]): ReadonlyMap<string, string> {
   const entries = Object.entries(objectAt(json, ...path))
   return new Map(

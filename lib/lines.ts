@@ -11,8 +11,8 @@ export const NEWLINE = 0x0a
 export type Line = { readonly data: Uint8Array; readonly partial: boolean }
 
 /**
- * Returns the lines of a string. If the last line has no newline, it counts as partial. The lines
- * share their memory with the string.
+ * Splits a buffer into lines. A last line without a newline is marked as partial. The lines are
+ * views of the buffer, not copies.
  */
 export function splitLines(text: Uint8Array): readonly Line[] {
   const lines: Line[] = []

@@ -1,13 +1,13 @@
 /**
- * Lived time is monotonic time without the periods in which this process was suspended, for example
- * by a live migration or a snapshot of the machine. Time limits for messages of other nodes use it.
- * Messages that arrived during a suspension are still in buffers, and the process reads the clock
- * before it reads them. With normal time, it would regard the other nodes as silent.
+ * "Lived time" is monotonic time minus the periods in which this process was suspended, for example
+ * by a live migration or a snapshot of the machine. It is used for timeouts on messages from other
+ * nodes. After a suspension, the process reads the clock before it reads the messages that have
+ * queued up. With the normal clock, it would wrongly conclude that the other nodes have timed out.
  */
 
 /**
- * If more than this many milliseconds have passed between two readings of the clock, the process
- * was probably suspended. Only this many milliseconds are then counted.
+ * A longer gap between two readings of the clock means that the process was probably suspended. The
+ * gap is then capped at this many milliseconds.
  */
 export const GAP_MAX_MS = 1_000
 
@@ -16,8 +16,8 @@ export class LivedTime {
   #lookedMs: number
 
   /**
-   * `nowMs` is the current monotonic time. Lived time starts with this value, and then leaves out
-   * the periods in which the process was suspended.
+   * Starts the clock at `nowMs`, the current monotonic time. From then on, it skips the periods in
+   * which the process is suspended.
    */
   constructor(nowMs: number) {
     this.#livedMs = nowMs
@@ -25,8 +25,8 @@ export class LivedTime {
   }
 
   /**
-   * Returns the monotonic time in milliseconds without the periods in which this process was
-   * suspended. `nowMs` is the monotonic time including these periods.
+   * Converts the monotonic time `nowMs` to a time that excludes the periods in which this process
+   * was suspended.
    */
   at(nowMs: number): number {
     this.#livedMs += Math.min(nowMs - this.#lookedMs, GAP_MAX_MS)

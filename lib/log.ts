@@ -1,7 +1,7 @@
 /**
  * The interface Log: the part of the logging library pino that the project uses. Messages are
  * constant strings, and all variable data is in fields. Secrets, tokens and keys must never be
- * logged. As a last resort, `node/io/log.ts` removes them.
+ * logged. As a safety net, `node/io/log.ts` redacts them.
  */
 
 export type LogFields = Readonly<Record<string, unknown>>

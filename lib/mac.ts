@@ -4,14 +4,17 @@
  */
 
 /**
- * Returns the MAC address that belongs to an IPv4 address. It is the same on every node. Returns
- * undefined if the string is not an IPv4 address.
+ * Derives a MAC address from an IPv4 address, with the same result on every node. Returns undefined
+ * if the string is not an IPv4 address.
  */
 export function macOf(address: string): string | undefined {
   return withPrefix('02:42', address)
 }
 
-/** Like `macOf`, but for a container's network link to its host, which users see as `bridge`. */
+/**
+ * Derives the MAC address for a container's interface on the network `bridge` from its IPv4
+ * address. It has a different prefix than the addresses of `macOf`.
+ */
 export function bridgeMacOf(address: string): string | undefined {
   return withPrefix('02:54', address)
 }

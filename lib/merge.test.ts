@@ -1,6 +1,5 @@
 /**
- * Tests that a three-way merge keeps the changes of both sides, and names a value that both sides
- * have changed.
+ * Tests that a three-way merge keeps the changes of both sides, and reports the path of a conflict.
  */
 import { expect, test } from 'vitest'
 import { merge } from './merge.ts'

@@ -20,16 +20,16 @@ type Sides = { readonly base: unknown; readonly mine: unknown; readonly theirs: 
 class Conflict extends Error {}
 
 /**
- * Returns `base` with the changes of both `mine` and `theirs`. If both have changed a value
- * differently, the path of this value is returned instead.
+ * Returns `base` with the changes of both `mine` and `theirs`. On a conflict, it returns the path
+ * of the conflicting value instead.
  */
 export function merge<T>(
   sides: { readonly base: T; readonly mine: T; readonly theirs: T },
   keyOf: KeyOf,
 ): Merged<T> {
   try {
-    // Each value in the result comes from the same place in `base`, `mine` or `theirs`. So the
-    // result has the same type as these objects.
+    // The cast is safe, because each value in the result comes from the same path in `base`, `mine`
+    // or `theirs`.
     return { value: mergeValue(sides, '', keyOf) as T }
   } catch (error) {
     if (error instanceof Conflict) return { conflict: error.message }
@@ -82,9 +82,9 @@ function mergeMaps(
 type PlainObject = Readonly<Record<string, unknown>>
 
 /**
- * Merges two versions of an object member by member. `base` is the version from which both were
- * created, or undefined if the object is new in both. In the second case, a member that only one
- * version contains is no conflict.
+ * Merges two versions of an object member by member. `base` is their common ancestor, or undefined
+ * if both sides have added the object. In that case, a member that only one side has is not a
+ * conflict.
  */
 function mergeRecords(
   {

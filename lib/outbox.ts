@@ -1,7 +1,7 @@
 /**
- * Outbox: collects the effects that a state machine requests, and returns them in batches. The code
- * that carries them out (the shell) gets a batch from `ready()` and confirms it with `advance()`.
- * Only then does it get the next batch, so effects are carried out in order.
+ * Outbox: a queue for the effects (actions such as sending a message) that a state machine
+ * requests. The I/O code takes a batch with `ready()`, carries it out, and acknowledges it with
+ * `advance()`. It gets the next batch only after that, so effects are carried out in order.
  */
 import { assert } from './assert.ts'
 

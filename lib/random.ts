@@ -1,9 +1,9 @@
 /**
- * The interface Random, and a generator with a seed for the simulator. In production, random
- * numbers come from the kernel's secure generator (`node/io/random.ts`). They are used for ids,
- * tokens and random delays. The generator with a seed is xoshiro128**, and its seed is expanded
- * with splitmix32. `split(name)` returns an independent generator. So if one part of a simulation
- * draws more numbers, the numbers of the other parts do not change.
+ * The interface Random, and a seeded generator for the simulator. Random numbers are used for ids,
+ * tokens and jitter. In production they come from the kernel's secure generator
+ * (`node/io/random.ts`). The seeded generator is xoshiro128**, and its seed is expanded with
+ * splitmix32. `split(name)` returns an independent generator, so that extra draws in one part of a
+ * simulation do not change the numbers in other parts.
  */
 
 export interface Random {

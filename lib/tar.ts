@@ -1,7 +1,7 @@
 /**
  * Reads and writes tar archives as streams with the library `modern-tar`, and converts its errors
- * to SwarmErrors. Names of entries are not checked or changed. Callers that unpack an archive must
- * check that no name leads out of the target folder.
+ * to SwarmErrors. Names of entries are not checked or changed, so callers that unpack an archive
+ * must guard against path traversal themselves.
  */
 import { createTarDecoder, createTarPacker, type TarHeader } from 'modern-tar'
 import { SwarmError } from './errors.ts'
@@ -38,8 +38,8 @@ export type TarPart = {
 
 export type TarWriter = {
   /**
-   * Adds an entry to the archive. Resolves when the reader has received it. `data` must have
-   * exactly the length that the entry declares.
+   * Adds an entry to the archive, and resolves when the archive's consumer has read it. The length
+   * of `data` must equal the entry's declared size.
    */
   readonly add: (entry: TarEntry, data?: Pieces) => Promise<void>
 }
@@ -111,8 +111,8 @@ async function* readData(
 }
 
 /**
- * Returns the archive to which `write` adds entries. If the reader is slow, `write` has to wait for
- * it.
+ * Returns a tar archive as a stream. The callback `write` adds the entries, and has to wait if the
+ * consumer is slow.
  */
 export async function* writeTar(
   write: (writer: TarWriter) => Promise<void>,
@@ -123,8 +123,8 @@ export async function* writeTar(
   }
   const writing = write({ add })
     .then(() => controller.finalize())
-    // If `write` fails, the reader of the archive gets the error. If the reader has already stopped
-    // reading, nobody gets it.
+    // An error in the callback `write` is passed to the archive's consumer. It is dropped if the
+    // consumer has already stopped reading.
     .catch((error: unknown) => controller.error(error))
   try {
     yield* readable

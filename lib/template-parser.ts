@@ -54,8 +54,8 @@ export function parseTemplate(source: string): readonly TemplateNode[] {
 type Parsed = {
   readonly nodes: readonly TemplateNode[]
   /**
-   * The action `end` or `else` that follows `nodes` in the template. Undefined if the template ends
-   * without such an action.
+   * The `{{end}}` or `{{else}}` at which parsing stopped. Undefined if it reached the end of the
+   * template.
    */
   readonly end: Action | undefined
 }

@@ -30,20 +30,22 @@ export type TemplateValue =
   | TemplateObject
   | ReadonlyMap<string, string>
 /**
- * An object with a fixed set of fields. A template that uses an unknown field can be refused. Maps,
- * such as labels, permit any key instead.
+ * An object with a fixed set of fields. In strict mode, a template that uses an unknown field is
+ * refused. Maps, such as labels, allow any key.
  */
 export type TemplateObject = { readonly [name: string]: TemplateValue }
 export type Method = (...args: readonly TemplateValue[]) => TemplateValue
 
 export type Template = (value: TemplateValue) => string
 
-/** The maximum width to which a string can be padded. No terminal and no name is wider. */
+/**
+ * The maximum width to which a template can pad a string. It is larger than any terminal or name
+ * needs.
+ */
 const WIDTH_MAX = 1_000
 /**
- * The evaluation of a template has a budget, which is a number of characters. The text of each list
- * item is subtracted from it. This number is subtracted in addition, because a list item needs more
- * memory than its text.
+ * The extra cost of each list item, in characters, that is charged against a template's evaluation
+ * budget. An item needs more memory than its text alone.
  */
 const ITEM_COST = 10
 
@@ -63,8 +65,8 @@ type Scope = {
 
 type Functions = Readonly<Record<string, Builtin>>
 /**
- * A function that templates can call. If its result can be larger than its arguments, the function
- * must first subtract the cost from the remaining budget of the evaluation (`work`).
+ * A function that templates can call. If its result can be larger than its arguments, it must first
+ * charge the cost to `work`, the budget that limits the evaluation's time and memory.
  */
 type Builtin = (args: readonly TemplateValue[], work: Work) => TemplateValue
 
@@ -88,8 +90,8 @@ export type TemplateOptions = {
 }
 
 /**
- * Returns a function that evaluates the template. This function and the compilation throw a
- * SwarmError `invalid-argument` with the position if there is an error.
+ * Compiles a template and returns a function that evaluates it. Errors in either step are thrown as
+ * a SwarmError `invalid-argument` with the position in the template.
  */
 export function compileTemplate(
   source: string,

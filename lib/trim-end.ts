@@ -1,10 +1,10 @@
 /**
- * Removes certain characters from the end of a string in linear time. The regular expression
- * `/\/+$/` does the same for slashes, but tries every slash of the string as a start. This takes
- * minutes for a million slashes.
+ * Removes given characters from the end of a string in linear time. A regular expression such as
+ * `/\/+$/` takes quadratic time, because it tries every slash as the start of a match. That would
+ * be minutes for a million slashes.
  */
 
-/** Returns the text without the characters at its end that `letters` contains. */
+/** Removes all trailing characters that occur in `letters`. */
 export function trimEndOf(text: string, letters: string): string {
   let end = text.length
   while (end > 0 && letters.includes(text.charAt(end - 1))) end -= 1

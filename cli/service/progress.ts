@@ -2,8 +2,8 @@
  * Computes the progress display for a service from polls of the API: a line for the whole service,
  * and one per task if there are at most twenty. The wait ends when all tasks have run on available
  * nodes for the monitor period, or when the update has completed or paused. The messages are those
- * of `docker service create`. Unlike in Docker, an exited task counts as done if the restart policy
- * does not restart it.
+ * of `docker service create`. Unlike in Docker, a task that has exited successfully counts as done,
+ * unless the restart policy restarts it forever.
  */
 import { at, type Json, numberAt, textAt } from '../../lib/json.ts'
 import { ellipsis } from '../text/table.ts'

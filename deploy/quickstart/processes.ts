@@ -114,8 +114,8 @@ function listProcesses(): readonly Process[] {
     .filter((name) => /^\d+$/.test(name))
     .map((name) => {
       const stat = readText(`/proc/${name}/stat`)
-      // The kernel's file `stat` contains `pid (name) state parent …`. The name may contain any
-      // character, so only the fields after its closing bracket are parsed.
+      // /proc/PID/stat has the format `pid (name) state parent …`. The name may contain any
+      // character, so only the fields after its closing parenthesis are parsed.
       const parent = Number(stat.slice(stat.lastIndexOf(')') + 2).split(' ')[1] ?? 0)
       const command = readText(`/proc/${name}/cmdline`).replaceAll('\0', ' ')
       return { pid: Number(name), parent, command }
@@ -148,6 +148,6 @@ function run(command: string, ...args: readonly string[]): void {
   try {
     execFileSync(command, args, { stdio: 'ignore' })
   } catch {
-    // The command fails if the object that it should remove no longer exists. This is not an error.
+    // Errors are ignored, because a cleanup command also fails if there is nothing left to remove.
   }
 }

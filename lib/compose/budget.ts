@@ -1,14 +1,13 @@
 /**
- * A limit for the work that a Compose project may cause. Small files can describe huge projects: by
- * anchors that contain anchors, variables that contain variables, or files that include each other
- * many times. Each step that copies data subtracts the size of the copy from the budget. When the
- * budget is used up, the project is refused.
+ * Limits the work that loading a Compose project may cause. Small files can expand to huge projects
+ * through nested YAML anchors, nested variables or repeated includes. Each step that copies data
+ * subtracts the size of the copy from a budget. When the budget is used up, the project is refused.
  */
 import { SwarmError } from '../errors.ts'
 
 /**
- * The approximate number of characters that may be produced for one project. It limits memory and
- * time.
+ * The approximate number of characters to which one Compose project may expand. This limits the
+ * memory and time for loading it.
  */
 const BUDGET = 24_000_000
 
@@ -16,8 +15,8 @@ const BUDGET = 24_000_000
 export const FILE_BYTES_MAX: number = 2 * 1024 * 1024
 
 /**
- * The budget limits how many characters a Compose project may produce. Each value in a file counts
- * as this many characters.
+ * The cost of one YAML value, in characters. It is charged against the budget that limits how far a
+ * Compose project may expand.
  */
 const NODE_COST = 40
 

@@ -77,8 +77,8 @@ export function addDefaults(node: Node, budget: Budget): Node {
 function transform(node: Node, path: Path, rules: PathTable<Transform>, budget: Budget): Node {
   const inner = transformInner(node, path, rules, budget)
   const transformed = rules.find(path)?.(inner, path, budget) ?? inner
-  // The marks `!reset` and `!override` are kept, because they are needed when this file is merged
-  // with earlier files.
+  // The YAML tags `!reset` and `!override` are kept, because they are needed when this file is
+  // merged with earlier files.
   return inner.mark === undefined ? transformed : { ...transformed, mark: inner.mark }
 }
 
@@ -109,8 +109,8 @@ function namesOrNothing(node: Node): Node {
 }
 
 /**
- * Converts the value to a list of DNS servers. If a server was given as a variable without a value,
- * it is left out.
+ * Converts the value to a list of DNS servers. Empty entries, which result from unset variables,
+ * are left out.
  */
 function toServers(node: Node): Node {
   const list = toList(node)

@@ -1,7 +1,7 @@
 /**
- * Compares this folder's results with Docker Compose: each case contains Compose files and the
- * model or the error that Docker Compose produces. The cases are not part of the repository. If
- * they are missing, they are skipped.
+ * Compares the Compose loader with Docker Compose. Each test case contains Compose files and the
+ * model or error that Docker Compose produces for them. The cases are not in the repository, and
+ * the tests are skipped if the cases are missing.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'

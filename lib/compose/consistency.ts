@@ -1,6 +1,6 @@
 /**
- * Checks the references between the objects of a Compose project, and limits that are set in two
- * places. Services whose profile is not active are not checked.
+ * Checks that the references between the objects of a Compose project are valid, and that resource
+ * limits which are set in two places agree. Services whose profile is not active are not checked.
  */
 
 import { findCycle } from './dependency-cycle.ts'
@@ -139,9 +139,9 @@ const LIMITS: readonly (readonly [string, ...string[]])[] = [
 ]
 
 /**
- * Compares limits such as `pids_limit` with the same limit in `deploy.resources`. They must be
- * equal. As in Docker Compose, a limit is also refused if `deploy.resources` exists but does not
- * contain the same limit.
+ * Checks that a limit such as `pids_limit` equals its counterpart in `deploy.resources`. As in
+ * Docker Compose, it is also an error if the matching section of `deploy.resources` exists but
+ * lacks the counterpart.
  */
 function checkLimits(name: string, service: Json, { refuse }: Checked): void {
   for (const [key, section = '', limit = ''] of LIMITS) {

@@ -9,8 +9,8 @@ export function findCycle(
 ): readonly string[] | undefined {
   const finished = new Set<string>()
   for (const start of [...graph.keys()].sort()) {
-    // The chain of dependencies from the first service to the current one. For each service on it,
-    // `left` contains the dependencies that were not followed yet.
+    // The stack of the depth-first search. For each service on it, `left` contains the dependencies
+    // that are still to be visited.
     const way: { readonly name: string; readonly left: string[] }[] = []
     const enter = (name: string): void => {
       way.push({ name, left: [...(graph.get(name) ?? [])].sort().reverse() })

@@ -28,12 +28,9 @@ const ESCAPED: Readonly<Record<string, string>> = {
 export type DotenvSource = {
   /** The name of the file that is parsed. Error messages contain it. */
   readonly file: string
-  /**
-   * Finds the value of a variable in the environment. This value has priority over the one in the
-   * `.env` file.
-   */
+  /** Looks up a variable in the environment, which takes precedence over the `.env` file. */
   readonly lookup: Lookup
-  /** Variables of files that were read before this one. This file can refer to them. */
+  /** The variables from previously read env files. Values in the current file can refer to them. */
   readonly earlier: ReadonlyMap<string, string>
   readonly budget: Substitution['budget']
 }

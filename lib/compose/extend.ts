@@ -1,6 +1,6 @@
 /**
- * Merges each service with the service that it extends (`extends`). That service may be in the same
- * file or in another one, and may extend a further service.
+ * Resolves `extends` by merging each service with its base service. The base may be in the same
+ * file or in another one, and may itself extend a service.
  */
 import { applyMarks, mergeNodes } from './merge.ts'
 import {
@@ -26,8 +26,8 @@ export type Extending = {
 }
 
 /**
- * A Compose file with services that other services extend. `done` contains the services that were
- * already merged.
+ * A Compose file that contains base services for `extends`. `done` caches the services whose own
+ * `extends` is already resolved.
  */
 type Source = {
   readonly path: string

@@ -1,6 +1,7 @@
 /**
- * Adds the objects of included Compose files to the file that includes them. An included file has
- * its own folder and its own variables. The including file can change the objects that it includes.
+ * Resolves `include` by adding the objects of the included Compose files to the including file. An
+ * included file has its own base folder and its own variables. The including file can override the
+ * included objects.
  */
 import { parseDotenv } from './dotenv.ts'
 import { folderOf, joinPath, showPath } from './host-path.ts'
@@ -88,8 +89,8 @@ function locate(
 }
 
 /**
- * Reads files that define variables (`.env` files). A value in such a file can refer to other
- * variables. If such a variable is also in `environment`, the value from there is used.
+ * Reads `.env` files. When a value refers to another variable, `environment` takes precedence over
+ * the definitions in the files.
  */
 export function readVariables(
   paths: readonly string[],

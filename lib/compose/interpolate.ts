@@ -1,7 +1,7 @@
 /**
- * Replaces the variables in all values of a Compose file. Variables in keys are not replaced. If
- * the Compose Specification requires a number or a boolean in a place, the text is converted after
- * the replacement. So a variable with the value `true` has the same effect as `true` in the file.
+ * Interpolates variables in all values of a Compose file, but not in keys. Where the Compose
+ * Specification requires a number or a boolean, the resulting text is converted to that type. A
+ * variable with the value `true` therefore has the same effect as `true` in the file.
  */
 import { SwarmError } from '../errors.ts'
 import { type Node, newValue, type Path, refuseNode, type ValueNode } from './node.ts'

@@ -29,7 +29,7 @@ import { validateObjects } from './validate.ts'
 
 export type Files = {
   readonly paths: readonly string[]
-  /** Relative paths in the Compose files start at this folder. */
+  /** The base folder for relative paths in the Compose files. */
   readonly folder: string
   readonly environment: Environment
   /**
@@ -48,7 +48,8 @@ export function loadFiles(files: Files, loading: Loading): MapNode {
   for (const path of files.paths) project = addFile(project, path, files, loading)
   const complete = addDefaults(project, loading.budget)
   validateObjects(complete)
-  // Only the long form of a mount shows whether its source is a relative path.
+  // A self-contained Compose file must not use relative paths. The check is repeated here, because
+  // only the long form of a mount shows whether its source is such a path.
   if (loading.isSelfContained) checkSelfContained(complete)
   const absolute = resolvePaths(complete, { folder: files.folder, home: loading.home })
   return expectMap(resolveEnvironment(absolute, files.environment))
@@ -74,8 +75,8 @@ function addFile(before: MapNode, path: string, files: Files, loading: Loading):
 }
 
 /**
- * Reads the services in another Compose file to which `extends` refers. They may be incomplete, so
- * they are checked only after they were merged with the services that extend them.
+ * Reads the base services for `extends` from another Compose file. They may be incomplete, so they
+ * are validated only after the merge with the extending service.
  */
 function loadServices(path: string, environment: Environment, loading: Loading): Node | undefined {
   let project: Node | undefined
@@ -93,9 +94,9 @@ function loadServices(path: string, environment: Environment, loading: Loading):
 }
 
 /**
- * Converts short forms of values in a Compose project to long forms, and then removes repeated
- * entries. Only the long forms show that two entries are the same. The key `version` is removed,
- * because Docker ignores it.
+ * Converts the short forms in a Compose project to long forms, and then removes duplicate entries,
+ * which can only be recognised in the long form. The key `version` is removed, because Docker
+ * ignores it.
  */
 function toCanonical(project: Node, budget: Budget): Node {
   const long = removeRepeated(toLongForms(project, budget))

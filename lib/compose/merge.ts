@@ -1,7 +1,7 @@
 /**
  * Merges a Compose file into the files before it, and a service into the service that it extends.
- * Maps are merged by key, and lists are joined. Some keys have their own rules. With the marks
- * `!reset` and `!override`, the later file removes or replaces the earlier value.
+ * Maps are merged by key, and lists are concatenated. Some keys have their own rules. With the YAML
+ * tags `!reset` and `!override`, the later file removes or replaces the earlier value.
  */
 import {
   entriesOf,
@@ -53,8 +53,8 @@ const MERGERS = newPathTable<Merger>({
 })
 
 /**
- * Merges the later value into the earlier one. The result keeps the later value's marks (`!reset`,
- * `!override`), because they also apply to files that are merged afterwards.
+ * Merges a value from a later Compose file into the earlier value. The result keeps the later
+ * value's YAML tag (`!reset` or `!override`), because the tag also applies in subsequent merges.
  */
 export function mergeNodes(earlier: Node | undefined, later: Node, path: Path = []): Node {
   if (earlier === undefined || later.mark !== undefined) return later
@@ -68,7 +68,7 @@ export function mergeNodes(earlier: Node | undefined, later: Node, path: Path = 
   throw refuseNode(later, path, `must be a ${earlier.kind}, like in ${earlier.place.file}`)
 }
 
-/** Removes all values with the mark `!reset`, and the marks of all other values. */
+/** Removes all values with the YAML tag `!reset`, and strips the tags from all other values. */
 export function applyMarks(node: Node): Node {
   if (node.kind === 'list') return { ...node, mark: undefined, items: node.items.map(applyMarks) }
   if (node.kind === 'value') return node.mark === undefined ? node : { ...node, mark: undefined }
@@ -178,8 +178,8 @@ export function namesToMap(
 }
 
 /**
- * Merges the logging options only if both files use the same driver, because options belong to a
- * driver.
+ * Merges two `logging` sections. If they name different drivers, the later section replaces the
+ * earlier one, because options are specific to a driver.
  */
 function mergeLogging(earlier: Node, later: Node, path: Path): Node {
   if (isNothing(later)) return earlier

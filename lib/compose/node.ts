@@ -8,8 +8,8 @@ import { SwarmError } from '../errors.ts'
 export type Place = { readonly file: string; readonly line: number }
 
 /**
- * A mark in the later one of two merged files. `reset` removes the value of the earlier files.
- * `override` replaces it completely, even if such values are normally merged.
+ * The YAML tag `!reset` or `!override`, which controls how a value is merged with earlier Compose
+ * files. `reset` removes the earlier value. `override` replaces it instead of merging with it.
  */
 export type Mark = 'reset' | 'override'
 
@@ -28,7 +28,7 @@ export type ValueNode = Common & {
   readonly value: string | number | boolean | undefined
   /** The value as text, as Go would print it. It contains all digits of a large number. */
   readonly text: string
-  /** Whether a number was written as a fraction, such as `1.0`. */
+  /** Whether the number was written in floating-point notation, such as `1.0`. */
   readonly isFraction?: boolean
 }
 
@@ -96,8 +96,8 @@ export function withEntry(map: MapNode, name: string, node: Node | undefined): M
 }
 
 /**
- * Returns the file and line of the value at this path. If there is no such value, returns those of
- * the last value that exists on the path.
+ * Returns the file and line of the value at this path. If the value does not exist, returns those
+ * of its nearest existing ancestor.
  */
 export function placeOf(root: Node, path: Path): Place {
   let node: Node = root

@@ -1,6 +1,6 @@
 /**
- * Completes a merged Compose project. It adds the default network, the names of objects,
- * dependencies that follow from other keys, and the images of hooks.
+ * Fills in the implicit parts of a merged Compose project: the default network, the names of
+ * objects, dependencies that other keys imply, and the images of hooks.
  */
 
 import { cleanPath } from './host-path.ts'
@@ -73,8 +73,8 @@ function normalizeBuild(build: MapNode, environment: Environment): MapNode {
 }
 
 /**
- * Adds the values of variables for which the file contains only the name. The values come from the
- * environment.
+ * Fills in the values of variables that the Compose file lists only by name. The values come from
+ * the environment.
  */
 function addValues(variables: Node, environment: Environment): Node {
   if (variables.kind === 'map')
@@ -117,8 +117,8 @@ function addDefaultNetwork(project: MapNode): MapNode {
 }
 
 /**
- * If a service uses the namespaces, volumes or names of other services, it gets a dependency on
- * these services.
+ * Adds implicit `depends_on` entries for the other services that this service links to, or whose
+ * namespaces or volumes it shares.
  */
 function addDependencies(service: MapNode): MapNode {
   const dependencies = new Map(entriesOf(findNode(service, 'depends_on')))
@@ -149,10 +149,7 @@ function addDependencies(service: MapNode): MapNode {
   return withEntry(service, 'depends_on', newMap(dependencies, service.place))
 }
 
-/**
- * Adds an image to hooks that run before the service's start. They use the service's image unless
- * they name another one.
- */
+/** Gives each `pre_start` hook the image of its service, unless the hook names its own image. */
 function addHookImages(service: MapNode): MapNode {
   const hooks = findNode(service, 'pre_start')
   const image = findNode(service, 'image')

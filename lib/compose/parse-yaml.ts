@@ -1,6 +1,6 @@
 /**
  * Parses the text of a Compose file into trees, one for each YAML document. It resolves anchors and
- * merge keys (`<<`), and keeps the marks `!reset` and `!override`. The `yaml` library splits the
+ * merge keys (`<<`), and keeps the tags `!reset` and `!override`. The `yaml` library splits the
  * text into nodes. This file decides their types and checks the keys.
  */
 import {
@@ -25,9 +25,8 @@ import { parseScalar } from './scalar.ts'
 const NODES_MAX = 250_000
 
 /**
- * The maximum number of separators in a file: the characters `,`, `[`, `{` and line breaks. They
- * are counted before the file is parsed, to limit the number of its values. Parsing takes about 10
- * µs for each value.
+ * The maximum number of `,`, `[`, `{` and line breaks in a file. Counting them is a cheap way to
+ * limit the number of values before parsing, which takes about 10 µs per value.
  */
 const SEPARATORS_MAX = 100_000
 
@@ -121,8 +120,8 @@ function readList(source: YAMLSeq, place: Place, reading: Reading): Sized {
   for (const item of source.items) {
     const found = read(item, place, reading)
     size = addSize(size, found.size, place)
-    // A list item with the mark `!reset` is left out, because there is no item of an earlier file
-    // that it could remove.
+    // A list item with the tag `!reset` is dropped, because it cannot refer to a particular item of
+    // an earlier file.
     if (found.node.mark !== 'reset') items.push(found.node)
   }
   return { node: { kind: 'list', items, place }, size }

@@ -1,6 +1,7 @@
 /**
- * Tests Compose projects for which there is no case from Docker Compose: errors with file and line,
- * files as editors save them, and files that would need too much time or memory.
+ * Tests the parts of the Compose loader that cannot be compared with Docker Compose: errors with
+ * file and line, the encodings that editors produce, and files that would need too much time or
+ * memory.
  */
 import { describe, expect, test } from 'vitest'
 import { FILE_BYTES_MAX } from './budget.ts'

@@ -43,7 +43,10 @@ export type ProjectRequest = {
   readonly variableFiles: readonly string[]
   readonly profiles: readonly string[]
   readonly name: string | undefined
-  /** Whether `name` is the name of a stack. It may then contain capital letters, as in Docker. */
+  /**
+   * Whether `name` is the name of a stack. Unlike the name of a Compose project, it may contain
+   * capital letters, as in Docker.
+   */
   readonly isStack?: boolean
   /** The environment variables of the process. They have priority over variables in files. */
   readonly environment: Environment
@@ -52,8 +55,8 @@ export type ProjectRequest = {
 export type Project = {
   readonly name: string
   /**
-   * The project's folder. Relative paths that are not part of the model, for example those in
-   * `security_opt`, start here.
+   * The project's folder. It is the base for relative paths that the loader does not resolve
+   * itself, such as those in `security_opt`.
    */
   readonly folder: string
   /** The canonical model, like the output of `docker compose config --format json`. */
@@ -99,8 +102,8 @@ export type TextRequest = {
 }
 
 /**
- * Loads a project from the text of one Compose file, which errors call `compose.yaml`. No variables
- * are set, and keys that refer to files are refused.
+ * Loads a project from the text of one Compose file. Error messages call this file `compose.yaml`.
+ * No variables are set, and keys that refer to other files are refused.
  */
 export function loadText({ name, text, budget }: TextRequest): Project {
   const path = '/compose.yaml'
@@ -141,8 +144,9 @@ type Located = {
 }
 
 /**
- * Finds the Compose files. Their names can come from variables in the environment or in `.env`. The
- * file `.env` is next to the Compose files.
+ * Finds the project's Compose files, folder and variables. Unless the caller names the files,
+ * variables in the environment or in `.env` can name them. `.env` is read from the folder of the
+ * Compose files.
  */
 function locateProject(request: ProjectRequest, loading: Loading): Located {
   const toPath = (path: string): string =>

@@ -26,15 +26,18 @@ export type Loading = {
   /** In messages, paths are shown relative to this folder. */
   readonly shownFrom: string
   readonly home: string | undefined
-  /** Whether the project is a single text, which must not refer to files or to a folder. */
+  /**
+   * Whether the project is given as a single text, for example by a browser. Such a project must
+   * not refer to other files or to relative paths.
+   */
   readonly isSelfContained: boolean
   readonly parsed: Map<string, readonly Node[]>
 }
 
 /**
- * A project may load only a limited number of characters. Each load of a file is charged this fixed
- * amount in addition to its length. Otherwise, small files that include each other could be loaded
- * far too often.
+ * The fixed cost, in characters, that each load of a file is charged against the project's size
+ * budget, in addition to the file's length. Without it, tiny files could include each other a huge
+ * number of times.
  */
 const LOAD_COST = 5000
 

@@ -7,9 +7,9 @@ import { findNode, findText, itemsOf, type Node, newValue, withEntry } from './n
 export type Environment = ReadonlyMap<string, string>
 
 /**
- * If the value of a secret or config comes from an environment variable, the loaded Compose project
- * contains the value under this key. The value is not printed. Docker Compose uses the same key, so
- * a Compose file may contain it.
+ * The key under which the loaded project stores the value of a secret or config that comes from an
+ * environment variable. This value is never printed. Docker Compose uses the same key, so a Compose
+ * file may contain it.
  */
 export const VALUE_KEY = 'x-#value'
 

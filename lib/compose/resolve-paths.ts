@@ -83,8 +83,8 @@ function resolveMount(node: Node, folders: Folders, path: Path): Node {
 }
 
 /**
- * Makes the path of a volume's device absolute. If a volume of the local driver has the option `o:
- * bind`, its device is a folder on the host.
+ * Makes the `device` option of a volume absolute if it is a host folder, which is the case for the
+ * local driver with `o: bind`.
  */
 function resolveDevice(node: Node, folders: Folders): Node {
   const settings = findNode(node, 'driver_opts')

@@ -35,7 +35,8 @@ export function parseScalar(source: string): Scalar {
     return { value, text: value === undefined ? '' : String(value) }
   }
   const first = source.charCodeAt(0)
-  // A number can only start with a digit, a sign or a dot. Any other text is not a number.
+  // A fast path for plain text: a number must start with a digit, a sign or a dot, whose character
+  // codes are all between 43 and 57.
   if (first > 57 || first < 43) return { value: source, text: source }
   const plain = source.replaceAll('_', '')
   const whole = findWhole(plain)
@@ -67,7 +68,7 @@ function findSpecial(source: string): number | undefined {
   return source.startsWith('-') ? Number.NEGATIVE_INFINITY : Number.POSITIVE_INFINITY
 }
 
-/** Formats a fraction as Go prints it: `2.5`, `1e+06`, `+Inf`. */
+/** Formats a floating-point number as Go prints it: `2.5`, `1e+06`, `+Inf`. */
 export function formatFraction(value: number): string {
   if (Number.isNaN(value)) return 'NaN'
   if (!Number.isFinite(value)) return value > 0 ? '+Inf' : '-Inf'

@@ -58,9 +58,7 @@ const hookInContainer = {
   environment: pairs({ keepsEmpty: true }),
 }
 
-/**
- * A hook that runs before the service's start has its own container, so it has additional settings.
- */
+/** A `pre_start` hook runs in its own container, so it has more settings than other hooks. */
 const hook = { ...hookInContainer, image: text(), per_replica: flag() }
 
 const deviceRequest = {

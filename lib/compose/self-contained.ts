@@ -34,10 +34,16 @@ const CHECKS = newPathTable<Check>({
     isText(findNode(options, 'o'), 'bind') ? checkPath(findNode(options, 'device')) : undefined,
 })
 
-/** The longest pattern in `CHECKS` has this many parts. */
+/**
+ * The number of path segments in the longest pattern of `CHECKS`. Deeper values need not be
+ * visited.
+ */
 const DEPTH_MAX = 4
 
-/** Throws an error with the line of the first value that needs a folder or an environment. */
+/**
+ * Throws if the Compose file refers to another file, a relative path or the environment. The error
+ * names the line of the first such value.
+ */
 export function checkSelfContained(node: Node, path: Path = []): void {
   const reason = CHECKS.find(path)?.(node)
   if (reason !== undefined) throw refuseNode(node, path, reason)

@@ -1,7 +1,7 @@
 /**
- * Building blocks for the schema of Compose files. A shape describes one kind of value. It checks
- * the value in its short and long forms. It also prints the long form like `docker compose config`,
- * which leaves out values that are empty or the default.
+ * Building blocks for the schema of Compose files. A `Shape` is the schema of one kind of value. It
+ * validates the value in its short and long forms. It also prints the long form like `docker
+ * compose config`, which omits empty and default values.
  */
 
 import { formatDuration } from '../amount.ts'
@@ -25,10 +25,7 @@ export type Shape = {
    * out.
    */
   readonly print: (node: Node, path: Path) => Json | undefined
-  /**
-   * The value that the canonical model of the project gets if the Compose file does not contain the
-   * key.
-   */
+  /** The default value that is printed if the Compose file lacks the key. */
   readonly absent?: Json
 }
 
@@ -70,7 +67,7 @@ type TextRules = {
   readonly pattern?: RegExp
 }
 
-/** A string. An empty string is not printed. */
+/** Returns the schema of a string. An empty string is omitted from the printed model. */
 export function text({ types = ['string'], oneOf, pattern }: TextRules = {}): Shape {
   return {
     check: (node, path) => {
@@ -88,7 +85,7 @@ export function text({ types = ['string'], oneOf, pattern }: TextRules = {}): Sh
 type FlagRules = {
   readonly types?: readonly ValueType[]
   /**
-   * The value that is left out of the printed model, because it is the default. If it is undefined,
+   * The default of a boolean key, which is omitted from the printed model. If this is undefined,
    * both `true` and `false` are printed.
    */
   readonly silent?: boolean
@@ -113,11 +110,11 @@ type NumberRules = {
   readonly types?: readonly ValueType[]
   readonly min?: number
   readonly max?: number
-  /** Whether the number 0 is printed. Otherwise it is left out. */
+  /** Whether the value 0 appears in the printed model. By default it is omitted. */
   readonly keepsZero?: boolean
   /**
-   * Whether the number has only the precision of a 32-bit floating-point number, as in Docker
-   * Compose.
+   * Whether the number is rounded to the precision of a 32-bit float, because Docker Compose stores
+   * it as one.
    */
   readonly isShort?: boolean
 }
@@ -168,8 +165,8 @@ function shorten(value: number): number {
 }
 
 /**
- * An amount of memory or disk space. It is printed as text with the number of bytes. The value -1
- * can mean that there is no limit.
+ * Returns the schema of a memory or disk size. The size is printed as a string with the number of
+ * bytes. -1 can mean "no limit".
  */
 export function size(rules: Pick<NumberRules, 'types' | 'min'> = {}): Shape {
   return {
@@ -199,7 +196,7 @@ export function duration({ keepsZero = false }: Pick<NumberRules, 'keepsZero'> =
   }
 }
 
-/** A list value. An empty list is not printed. */
+/** Returns the schema of a list. An empty list is omitted from the printed model. */
 export function list(
   item: Shape,
   { isUnique = false }: { readonly isUnique?: boolean } = {},
@@ -237,8 +234,8 @@ export const textOrTexts: Shape = {
 }
 
 /**
- * Returns a shape that accepts several kinds of values (text, list or map), each with its own
- * shape. Whatever kind the user has written, the value is printed in its long form.
+ * Returns the schema of a value that can be written in several forms (text, list or map), each with
+ * its own schema. The value is always printed in its long form.
  */
 export function either(shapes: Partial<Readonly<Record<Node['kind'], Shape>>>): Shape {
   const kinds = { value: 'string', list: 'list', map: 'map' } as const
@@ -260,8 +257,8 @@ export function either(shapes: Partial<Readonly<Record<Node['kind'], Shape>>>): 
 }
 
 /**
- * Changes the rules for a value (its shape) so that the value may also be empty. An empty value is
- * left out of the printed model, or is printed as `null` in maps that keep empty entries.
+ * Returns a schema that also accepts an empty value. Such a value is omitted from the printed
+ * model, or is printed as `null` in maps that keep empty entries.
  */
 export function optional(shape: Shape): Shape {
   return {
@@ -281,7 +278,7 @@ type MapRules = {
   readonly keepsEmpty?: boolean
 }
 
-/** A map in which users choose the names of the keys. */
+/** Returns the schema of a map with user-defined keys. */
 export function mapOf(entry: Shape, { names = NAME, keepsEmpty = false }: MapRules = {}): Shape {
   return {
     check: (node, path) => {
@@ -314,13 +311,13 @@ function toObject(entries: readonly (readonly [string, Json | undefined])[]): Js
 
 type ObjectRules = {
   readonly required?: readonly string[]
-  /** Whether keys that start with `x-` are refused. */
+  /** Whether extension keys, which start with `x-`, are refused. */
   readonly isClosed?: boolean
 }
 
 /**
- * A map with a fixed set of keys. Additional keys that start with `x-` are allowed, but not
- * printed.
+ * Returns the schema of a map with a fixed set of keys. Extension keys that start with `x-` are
+ * allowed, but not printed.
  */
 export function object(
   keys: Readonly<Record<string, Shape>>,
@@ -354,8 +351,8 @@ export function object(
 }
 
 /**
- * Returns a copy of a shape, which describes one kind of value in a Compose file. The copy has one
- * difference: if the file does not contain the key, the key is printed with the value `absent`.
+ * Adds a default to the schema of a key: if the Compose file lacks the key, it is printed with the
+ * value `absent`.
  */
 export function always(shape: Shape, absent: Json = {}): Shape {
   return { ...shape, absent }
@@ -378,7 +375,10 @@ type PairRules = {
   readonly types?: readonly ValueType[]
 }
 
-/** Names with values, such as labels. They are written as a map, or as a list of `name=value`. */
+/**
+ * Returns the schema of name-value pairs, such as labels. They are written as a map, or as a list
+ * of `name=value`.
+ */
 export function pairs({ keepsEmpty = false, types = PAIR_VALUES }: PairRules = {}): Shape {
   const empty = keepsEmpty ? null : ''
   return {
@@ -413,8 +413,8 @@ export function pairs({ keepsEmpty = false, types = PAIR_VALUES }: PairRules = {
 }
 
 /**
- * Options of drivers. They are a map whose values are strings or numbers, which are printed as
- * text.
+ * Returns the schema of driver options: a map whose values are strings or numbers. All values are
+ * printed as strings.
  */
 export function options(types: readonly ValueType[] = ['string', 'number']): Shape {
   const values: Shape = {

@@ -5,8 +5,8 @@ import { type Node, newMap, newValue, type Path, refuseNode, type ValueNode } fr
 
 const PORT_MAX = 65_535
 /**
- * The number of nodes that a port in the long form adds to the tree of the parsed Compose file: one
- * for the map, and up to five for its values.
+ * The number of tree nodes that one port has in the long form: one for the map, and up to five for
+ * its values. It is charged against the project's size budget.
  */
 const NODES_OF_PORT = 6
 const PROTOCOLS = new Set(['tcp', 'udp', 'sctp'])
@@ -89,8 +89,8 @@ function parseRange(text: string): Range | undefined {
 }
 
 /**
- * Returns the published port for one port of the container. If several published ports are given
- * for a single port of the container, the result is a range from which one port is chosen.
+ * Returns the host port for one container port. If a range of host ports is given for a single
+ * container port, the whole range is returned, and one of its ports is chosen later.
  */
 function formatPublished(published: Range | undefined, index: number, count: number): string {
   if (published === undefined) return ''

@@ -1,6 +1,5 @@
 /**
- * Shapes (schema rules) for single keys that have their own notations, such as file modes and
- * ulimits.
+ * The schemas of Compose keys that have a notation of their own, such as file modes and ulimits.
  */
 import { findText, isNothing, type Json, type Node, type Path, refuseNode } from './node.ts'
 import { either, integer, list, mapOf, object, pairs, type Shape, text, texts } from './shape.ts'
@@ -78,7 +77,7 @@ export const keysForBuild: Shape = {
   },
 }
 
-/** Options of a service's provider. An option may have several values. */
+/** The options in a Compose service's `provider` section. An option may have several values. */
 export const providerOptions: Shape = {
   check: mapOf(
     {

@@ -21,8 +21,8 @@ const NAME = /[A-Za-z_][A-Za-z0-9_]*/y
 const OPERATOR = /:?[-+?]/y
 
 /**
- * The maximum depth of defaults that contain defaults. It limits the time, because an inner default
- * is parsed once for each level around it.
+ * The maximum nesting depth of defaults such as `${A:-${B:-x}}`. It limits the parsing time,
+ * because an inner default is parsed again for each enclosing level.
  */
 const DEPTH_MAX = 50
 
@@ -77,8 +77,8 @@ function findEnd(template: string, open: number, substitution: Substitution): nu
     else if (character === '}') depth -= 1
     if (depth === 0) return at
   }
-  // A default may contain a brace without its counterpart. In this case, the last closing brace in
-  // the text counts as the end.
+  // The braces are unbalanced, which is allowed inside a default value. The last closing brace in
+  // the text then ends the variable.
   const last = template.lastIndexOf('}')
   if (last < open) throw refuseTemplate(template, substitution)
   return last

@@ -1,14 +1,12 @@
 /**
- * Removes repeated entries of lists, such as a port that two Compose files publish. The later entry
- * takes the position of the earlier one.
+ * Removes duplicate list entries, such as a port that two Compose files both publish. The later
+ * entry replaces the earlier one and takes its position.
  */
 import { findNode, findText, type Node, type Path, refuseNode } from './node.ts'
 import { newPathTable } from './path-table.ts'
 import { parseVolume } from './short-volume.ts'
 
-/**
- * Returns the string that identifies a list entry. Entries with the same string count as repeated.
- */
+/** Returns the key that identifies a list entry. Entries with the same key are duplicates. */
 type KeyOf = (item: Node, path: Path) => string
 
 const KEYS = newPathTable<KeyOf>({

@@ -1,7 +1,7 @@
 /**
- * Checks rules between the keys of one object in a Compose file, such as keys that exclude each
- * other. Types and names of keys are checked by the schema, and references between objects by
- * `consistency.ts`.
+ * Checks the rules that relate several keys of one object in a Compose file, such as mutually
+ * exclusive keys. The schema checks the names and types of keys, and `consistency.ts` checks the
+ * references between objects.
  */
 import { findAddress } from '../cidr.ts'
 import { entriesOf, findNode, findText, isNothing, itemsOf, type Node, refuseNode } from './node.ts'

@@ -1,7 +1,7 @@
 /**
- * Decides which files of a build context a `.dockerignore` file excludes, by Docker's rules: the last
- * pattern that matches a file or one of its folders counts, and `!` in front of a pattern includes
- * files again.
+ * Decides which files of a build context a `.dockerignore` file excludes. As in Docker, the last
+ * pattern that matches a file or one of its parent folders wins, and a pattern that starts with `!`
+ * includes files again.
  */
 import { SwarmError } from '../errors.ts'
 
@@ -15,7 +15,10 @@ type Pattern = {
 export type IgnoreRules = {
   /** Whether the file or folder with this path in the context is excluded. */
   readonly excludes: (path: string) => boolean
-  /** Whether an excluded folder may contain files that are included again. */
+  /**
+   * Whether a `!` pattern could include files inside this excluded folder again. If not, the whole
+   * folder can be skipped.
+   */
   readonly mayInclude: (folder: string) => boolean
 }
 

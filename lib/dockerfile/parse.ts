@@ -9,7 +9,7 @@ import { SwarmError } from '../errors.ts'
 export type Instruction = {
   /** The name in upper case, such as `RUN`. */
   readonly name: string
-  /** The flags before the arguments, such as `--from=build`. They have no quotes any more. */
+  /** The flags before the arguments, such as `--from=build`, with their quotes removed. */
   readonly flags: readonly Flag[]
   /** The text after the flags. Continued lines are joined. */
   readonly text: string
@@ -72,7 +72,9 @@ export function parseDockerfile(given: string): Dockerfile {
   return { instructions, escapeChar }
 }
 
-/** Parses a single instruction without here-documents, such as a trigger of ONBUILD. */
+/**
+ * Parses a single instruction without here-documents, such as the instruction inside an ONBUILD.
+ */
 export function parseInstruction(given: string, line: number, escapeChar: string): Instruction {
   const source = given.trim()
   const [, word = '', rest = ''] = /^(\S+)\s*(.*)$/s.exec(source) ?? []
@@ -109,7 +111,10 @@ export function parseArray(text: string): readonly string[] | undefined {
   }
 }
 
-/** Directives such as `# escape=…` are only valid before all other lines. */
+/**
+ * Returns the escape character, which the directive `# escape=…` can set. Directives are only valid
+ * at the very top of the Dockerfile.
+ */
 function findEscape(lines: readonly string[]): string {
   for (const line of lines) {
     const [, name = '', value = ''] = DIRECTIVE.exec(line.trim()) ?? []
@@ -134,7 +139,7 @@ function joinLines(
   start: number,
   escapeChar: string,
 ): { readonly text: string; readonly next: number } {
-  // Two escape characters at the end of a line stand for an ordinary character.
+  // An escape character at the end of a line continues the line, unless it is doubled.
   const end = escapeChar === '\\' ? /(?<!\\)\\[ \t]*$/ : /(?<!`)`[ \t]*$/
   const first = (lines[start] ?? '').trim()
   if (first === '' || first.startsWith('#')) return { text: '', next: start + 1 }
@@ -179,7 +184,10 @@ function readDocuments(
   return { documents, end }
 }
 
-/** Splits off words that begin with `--`. Quotes and escaped characters are resolved. */
+/**
+ * Splits the leading flags (`--…`) from the arguments of an instruction. Quotes and escapes in the
+ * flags are resolved.
+ */
 function splitFlags(
   given: string,
   escapeChar: string,

@@ -11,7 +11,7 @@ import { type Expansion, expandWord, expandWords, splitWords } from './words.ts'
 
 export type Applied = {
   readonly config: JsonObject
-  /** The instruction with its final values, as the history of the image shows it. */
+  /** The text for the image's history: the instruction with its variables replaced. */
   readonly note: string
 }
 
@@ -53,7 +53,10 @@ export function shellOf(config: JsonObject): readonly string[] {
   return shell.length === 0 ? DEFAULT_SHELL : shell
 }
 
-/** Parses a command. A JSON array is used as it is, and the shell runs any other text. */
+/**
+ * Parses a Dockerfile command. A JSON array (exec form) is used unchanged. Any other text (shell
+ * form) is run by the image's shell.
+ */
 export function parseCommand(config: JsonObject, text: string): readonly string[] {
   return parseArray(text) ?? (text === '' ? [] : [...shellOf(config), text])
 }

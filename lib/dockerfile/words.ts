@@ -24,8 +24,8 @@ export function expandWords(text: string, expansion: Expansion): readonly string
 }
 
 /**
- * Replaces variables in a here-document. Quotes have no special meaning there. A backslash protects
- * the next character from being replaced and is removed, as in BuildKit.
+ * Replaces variables in a here-document, where quotes have no special meaning. As in BuildKit, a
+ * backslash escapes the next character and is removed.
  */
 export function expandText(text: string, expansion: Expansion): string {
   const parts = text.match(/\\.|[^\\]+|\\/gs) ?? []

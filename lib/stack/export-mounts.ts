@@ -22,8 +22,8 @@ const RECURSIVE: readonly (readonly [string, string])[] = [
 ]
 
 /**
- * Returns the values for the keys `volumes` and `tmpfs` of a Compose service. A tmpfs with the
- * option `exec` is only possible in the short format.
+ * Returns the values for the keys `volumes` and `tmpfs` of a Compose service. A tmpfs mount with
+ * the option `exec` goes under `tmpfs`, because only that short syntax can express the option.
  */
 export function exportMounts(
   mounts: readonly Json[],
@@ -68,8 +68,8 @@ function exportMount(mount: Json, names: Names, volumes: VolumeSections): Json {
 }
 
 /**
- * Volumes without the label of a stack were not created for a stack, so the exported file only
- * refers to them.
+ * Returns a volume's entry for the exported Compose file. A volume without a stack label was
+ * created separately, so it is marked as `external`.
  */
 function exportVolume(name: string, options: Json): JsonObject {
   const { [STACK_LABEL]: stack, ...labels } = objectAt(options, 'Labels')

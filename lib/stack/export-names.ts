@@ -8,8 +8,8 @@ export type Names = {
   /** The names of all services of the stack in the cluster. */
   readonly services: ReadonlySet<string>
   /**
-   * Returns the key in the Compose file for the name of a network, secret, config or volume in the
-   * cluster.
+   * Maps the cluster-wide name of a network, secret, config or volume to its key in the exported
+   * Compose file.
    */
   readonly keyOf: (name: string) => string
 }

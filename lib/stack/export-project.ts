@@ -1,6 +1,6 @@
 /**
- * Writes a Compose file for the objects of a running stack, whoever deployed it. It is the opposite
- * of `map-project.ts`.
+ * Writes a Compose file for the objects of a running stack, no matter which client deployed it.
+ * This is the inverse of `map-project.ts`.
  */
 import { formatModel } from '../compose/format-model.ts'
 import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } from '../json.ts'
@@ -17,8 +17,8 @@ export function exportProject(stack: string, objects: Json): string {
 }
 
 /**
- * Takes the changes that a deployment of an exported file would make. Each change is a setting that
- * the file does not contain. Returns a message for each object with such settings.
+ * Returns a message for each object with settings that the exported Compose file lacks. `changes`
+ * lists what deploying that file would change, and each such change reveals a missing setting.
  */
 export function listOmissions(changes: readonly Json[]): readonly string[] {
   return changes
@@ -47,7 +47,9 @@ function toModel(stack: string, objects: Json): JsonObject {
     listAt(spec, 'TaskTemplate', 'ContainerSpec', 'Mounts').map((mount) => textAt(mount, 'Source')),
   )
   const all = new Set([...networks, ...sources, ...used('Secret'), ...used('Config')])
-  // If a stack `shop` uses both `shop_data` and an external `data`, only the latter gets the short key.
+  // The key in the Compose file is the object's name without the stack prefix, unless that name is
+  // taken. For example, `shop_data` keeps its full name if the stack `shop` also uses an external
+  // `data`.
   const keyOf = (name: string): string => {
     const key = stripStack(name, stack)
     return all.has(key) ? name : key
@@ -108,8 +110,8 @@ function exportNetwork(network: Json): JsonObject {
 }
 
 /**
- * Converts a config. If its data is not text, this returns undefined, and the exported file only
- * refers to the config.
+ * Converts a config to the Compose format. Returns undefined if its data is binary. The exported
+ * file then only refers to the config.
  */
 function exportConfig(config: Json): JsonObject | undefined {
   const data = Buffer.from(textAt(config, 'Data'), 'base64')

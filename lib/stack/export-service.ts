@@ -1,7 +1,7 @@
 /**
- * Converts the API's spec of a service back to the keys of a Compose service. It is the opposite of
- * `map-service.ts`. Settings that Compose cannot express are left out; a plan for the exported file
- * shows them.
+ * Converts the API's spec of a service back to a Compose service. This is the inverse of
+ * `map-service.ts`. Settings that Compose cannot express are left out. Running `stack plan` on the
+ * exported file reveals them.
  */
 import {
   at,
@@ -105,8 +105,8 @@ export function exportService(spec: Json, names: Names, volumes: VolumeSections)
 }
 
 /**
- * Returns the image as its Compose file named it, without the digest that the deployment added.
- * With the digest, a user who edits the tag would still get the old image.
+ * Returns the image name from the original Compose file, without the digest that the deployment
+ * added. If the digest were exported, a user who edits the tag would still get the old image.
  */
 function exportImage(spec: Json): string {
   const image = textAt(spec, ...CONTAINER, 'Image')
@@ -120,7 +120,10 @@ function withoutOwn(labels: Json): JsonObject {
   return rest
 }
 
-/** Converts `NAME=value` to a map. A name without a value removes the image's variable. */
+/**
+ * Converts a list of `NAME=value` to a map. A name without a value unsets a variable that the image
+ * defines.
+ */
 function exportEnvironment(env: readonly string[]): JsonObject {
   return Object.fromEntries(
     env.map((entry) => {
@@ -210,7 +213,10 @@ function exportSwap(resources: Json): Json {
   return Number(swap) < 0 ? -1 : numberAt(resources, 'Limits', 'MemoryBytes') + Number(swap)
 }
 
-/** A Compose file with a dependency on a service that it does not contain would be invalid. */
+/**
+ * Converts the service's dependencies to `depends_on`. Dependencies on services outside the stack
+ * are left out, because they would make the Compose file invalid.
+ */
 function exportDependencies(spec: Json, { stack, services }: Names): JsonObject {
   return Object.fromEntries(
     listAt(spec, 'Dependencies')
@@ -261,8 +267,8 @@ function exportMode(mode: Json): JsonObject {
   const job = at(mode, 'ReplicatedJob')
   if (job !== undefined)
     return { mode: 'replicated-job', replicas: numberAt(job, 'TotalCompletions') }
-  // The mode `replicated` is always written to the file. Without it, a service would be deployed as
-  // a job if other services wait for its completion.
+  // The mode `replicated` is written explicitly. A service without a mode would be deployed as a
+  // job if other services wait for its completion.
   return { mode: 'replicated', replicas: numberAt(mode, 'Replicated', 'Replicas') }
 }
 

@@ -1,6 +1,7 @@
 /**
- * Adds the file and line of a service to an error of the manager. The manager checks some values
- * that the Compose library accepts, such as constraints, but it knows only the specs.
+ * Adds the Compose file and line to an error that the manager reports about a service. The manager
+ * rejects some values that the Compose loader accepts, such as invalid constraints, but it sees
+ * only the specs and cannot name the line itself.
  */
 import type { Project } from '../compose/project.ts'
 import { SwarmError } from '../errors.ts'
@@ -14,12 +15,14 @@ export type Origin = {
 }
 
 /**
- * The manager names a service by its position in the request, or by its name. The command line puts
- * its own words in front of this.
+ * Matches the start of a manager's error message, which names a service by its index in the request
+ * or by its name. The optional prefix "Error response from daemon" is added by the CLI.
  */
 const SUBJECT = /^(?:Error response from daemon: )?(?:Services\[(\d+)\]\.Spec\.|service ([\w-]+): )/
 
-/** Returns the error with the line of the service that it concerns. Other errors stay unchanged. */
+/**
+ * Adds the Compose file and line to an error about a service. Other errors are returned unchanged.
+ */
 export function locateError(error: unknown, { project, stack, services }: Origin): unknown {
   if (!(error instanceof SwarmError)) return error
   const [subject, position, given] = SUBJECT.exec(error.message) ?? []

@@ -1,7 +1,7 @@
 /**
- * Converts the `build` sections of a Compose project to a list of the images that must be built.
- * Every key works, causes a note, or is refused with its line. `cli/stack/build-images.ts` builds
- * the images.
+ * Converts the `build` sections of a Compose project to a list of images to build. Each key of such
+ * a section is either supported, ignored with a note, or refused with an error that names its line.
+ * `cli/stack/build-images.ts` builds the images.
  */
 import { isAbsolute } from '../compose/host-path.ts'
 import { isEqual } from '../equal.ts'
@@ -13,7 +13,7 @@ import { note, type StackContext } from './mapping.ts'
 export type Build = {
   /** The name of the image, as the Compose file writes it. */
   readonly image: string
-  /** The absolute path of the folder with the files for the build. */
+  /** The absolute path of the build context. */
   readonly folder: string
   /** The path of the Dockerfile. A relative path starts at `folder`. */
   readonly dockerfile: string
@@ -21,14 +21,16 @@ export type Build = {
   readonly inline: string | undefined
   /** The parameters of the request `POST /build`. */
   readonly query: readonly (readonly [string, string])[]
-  /** The names of the image that begin with a registry. The image is pushed under these names. */
+  /**
+   * Those names of the image that include a registry host. The image is pushed under each of them.
+   */
   readonly pushed: readonly string[]
   /** Whether the image is built even if its files and settings have not changed. */
   readonly isAlways: boolean
 }
 
 export type ServiceBuild = Build & {
-  /** Returns an error with the line of this key of the `build` section. */
+  /** Returns an error that points to the line of the given key in the service's `build` section. */
   readonly refuse: (key: string, reason: string) => SwarmError
 }
 
@@ -39,7 +41,10 @@ const REFUSED = [
 ]
 const WITHOUT_EFFECT = ['cache_from', 'cache_to']
 
-/** Returns the image of a service. Without `image`, it has the same name as with Docker Compose. */
+/**
+ * Returns the image name of a service. If the service has no `image` key, the name is
+ * `<stack>-<service>`, as with Docker Compose.
+ */
 export function imageOf(stack: string, name: string, service: Json): string {
   return textAt(service, 'image') || `${stack}-${name}`.toLowerCase()
 }
@@ -68,7 +73,10 @@ export function listBuilds(context: StackContext): readonly ServiceBuild[] {
   }))
 }
 
-/** Returns the name with its registry and tag, so that `shop` and `shop:latest` are equal. */
+/**
+ * Normalises an image name by adding the default registry and tag, so that `shop` and `shop:latest`
+ * are equal.
+ */
 export function fullNameOf(image: string): string {
   return formatReference(parseReference(image))
 }

@@ -20,14 +20,17 @@ const RESOURCES = ['TaskTemplate', 'Resources']
 const PLACEMENT = ['TaskTemplate', 'Placement']
 
 /**
- * Whether the service must be deployed as a job although the Compose file names no mode for it.
- * This is the case if another service waits until this one has completed.
+ * Whether the service is implicitly a job: the Compose file gives it no mode, and another service
+ * waits for it to complete.
  */
 export function isJobByUse({ awaited, service, name }: ServiceContext): boolean {
   return at(service, 'deploy', 'mode') === undefined && awaited.has(name)
 }
 
-/** Returns the names of the services for whose completion other services wait. */
+/**
+ * Returns the names of the services that other services depend on with
+ * `service_completed_successfully`.
+ */
 export function listAwaited(model: Json): ReadonlySet<string> {
   const dependencies = Object.values(objectAt(model, 'services')).flatMap((service) =>
     Object.entries(objectAt(service, 'depends_on')),

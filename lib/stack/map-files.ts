@@ -6,8 +6,9 @@ const MODE = 0o444
 const KINDS = { secrets: 'Secret', configs: 'Config' } as const
 
 /**
- * Returns the rule that converts a service's secrets or configs. The references contain only names.
- * The manager adds the IDs, because the same request may create the secrets and configs.
+ * Returns the function that converts a service's `secrets` or `configs`. The resulting references
+ * contain only names. The manager fills in the IDs, because the objects may only be created by the
+ * same request.
  */
 export function mapReferences(section: 'secrets' | 'configs'): Rule {
   const kind = KINDS[section]

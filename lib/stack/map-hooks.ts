@@ -1,13 +1,13 @@
 /**
  * Converts `pre_start` hooks. Each hook becomes a job that runs once with the settings of its
- * service. The service waits until its last hook has completed, so the old version continues if a
- * hook fails. The job runs again when its settings change, for example the image.
+ * service. The service waits until its last hook has completed, so its old version keeps running if
+ * a hook fails. The job runs again when its settings change, for example the image.
  */
 import { at, compact, type Json, type JsonObject, listAt, objectAt, setAt } from '../json.ts'
 import { mapService } from './map-service.ts'
 import type { ServiceContext } from './mapping.ts'
 
-/** The keys that a hook takes over from its service, unless the hook sets them itself. */
+/** The keys that a hook inherits from its service, unless the hook sets them itself. */
 const SHARED: readonly string[] = [
   ...['cap_add', 'cap_drop', 'configs', 'depends_on', 'devices', 'dns', 'dns_opt', 'dns_search'],
   ...[
@@ -45,7 +45,8 @@ function toService(service: Json, hook: Json): JsonObject {
   const { per_replica: _perReplica, environment, ...own } = objectAt(hook)
   const placement = at(service, 'deploy', 'placement')
   const networks = Object.entries(objectAt(service, 'networks')).map(([key, details]) => {
-    // These belong to the running service. Otherwise the job would get some of its connections.
+    // The hook's job does not inherit the service's aliases and fixed addresses, because it would
+    // then receive connections that are meant for the service.
     const { aliases, ipv4_address, ipv6_address, ...rest } = objectAt(details)
     return [key, rest] as const
   })
@@ -67,8 +68,8 @@ function toService(service: Json, hook: Json): JsonObject {
 }
 
 /**
- * Returns the spec with the additional rule that the service waits until `job` has completed.
- * Without `job`, returns the spec unchanged.
+ * Adds a dependency to the spec, so that the service waits until `job` has completed. Without
+ * `job`, the spec is returned unchanged.
  */
 function after(spec: Json, stack: string, job: string | undefined): Json {
   if (job === undefined) return spec

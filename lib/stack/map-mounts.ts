@@ -114,7 +114,7 @@ function namedVolume(volume: Json, path: readonly string[], context: ServiceCont
   }
 }
 
-/** Mount options that every tmpfs has. They need no setting. */
+/** The mount options that every tmpfs has by default, so they need no field in the spec. */
 const USUAL = ['rw', 'nosuid', 'nodev', 'noexec']
 
 /** Converts a tmpfs mount in the format of `docker run --tmpfs`: `PATH[:OPTIONS]`. */

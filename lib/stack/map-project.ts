@@ -19,10 +19,7 @@ export type StackObjects = {
   readonly Services: readonly Json[]
 }
 
-/**
- * Network drivers that work only on a single host. On a cluster, an overlay network is created
- * instead.
- */
+/** Single-host network drivers. A stack gets an overlay network in place of such a network. */
 const HOST_DRIVERS = ['', 'bridge', 'default']
 const BYTES_MAX = { secrets: 512_000, configs: 1_024_000 } as const
 

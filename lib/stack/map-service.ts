@@ -74,8 +74,8 @@ const notSupported =
   }
 
 /**
- * Returns a rule that accepts only the given values for a key of a Compose service. These values
- * have the same effect as a missing key, so nothing is added to the API's spec.
+ * Returns a conversion rule for a Compose key of which only the default values are supported. The
+ * rule accepts these values without changing the spec, and refuses all others.
  */
 const onlyDefault =
   (key: string, values: readonly string[], reason: string): Rule =>
@@ -96,7 +96,7 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   annotations: notSupported('annotations', 'containers have labels: use labels'),
   attach: hasNoMeaning('attach', 'is for docker compose up: see tsswarm service logs'),
   blkio_config: notSupported('blkio_config', NO_CGROUP),
-  // `map-build.ts` reads this key, because it does not change the service's spec.
+  // `build` adds nothing to the service's spec. `map-build.ts` handles it.
   build: nothing,
   cap_add: mapCapabilities,
   cap_drop: mapCapabilities,
@@ -229,8 +229,8 @@ export function mapService(context: ServiceContext): Json {
     const parts = settings.filter(([path]) => path.at(-1) === list)
     return [[...CONTAINER, list], unlessEmpty(parts.flatMap(([, value]) => listAt(value)))]
   })
-  // If other services wait until this service has completed, it runs only once by default, even if
-  // it fails. The setting `restart` can change this.
+  // A service whose completion other services wait for is not restarted by default, even if it
+  // fails. The Compose key `restart` can override this.
   const restart = isJobByUse(context) ? { RestartPolicy: { Condition: 'none' } } : {}
   const start = {
     Name: fullName,
@@ -276,8 +276,8 @@ function mapCommand(value: Json, context: ServiceContext): readonly Setting[] {
 }
 
 /**
- * Converts the environment variables. A variable without a value removes the image's variable of
- * that name.
+ * Converts the environment variables. A variable without a value unsets the variable of that name
+ * in the image.
  */
 function mapEnvironment(value: Json): readonly Setting[] {
   const entries = Object.entries(objectAt(value))
@@ -292,9 +292,8 @@ const DEPENDENCY_CONDITIONS: Readonly<Record<string, string>> = {
 }
 
 /**
- * Checks the hooks of a Compose service, which are commands that run before the service starts.
- * They are not part of the service's spec, because `map-hooks.ts` turns them into jobs. A hook that
- * must run once for each replica is refused.
+ * Refuses `pre_start` hooks with `per_replica`. Hooks add nothing to the service's spec, because
+ * `map-hooks.ts` turns them into separate jobs.
  */
 function checkHooks(value: Json, context: ServiceContext): readonly Setting[] {
   const index = listAt(value).findIndex((hook) => at(hook, 'per_replica') === true)

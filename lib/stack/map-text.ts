@@ -1,6 +1,7 @@
 /**
- * Converts the text of a single Compose file to a deployment. The text has no folder and no
- * variables. Such a text comes from an export, or from a client that has no Compose library.
+ * Converts the text of a single Compose file to a deployment request, without access to other files
+ * or to variables. Such a text comes from `stack export`, or from a client that cannot parse
+ * Compose files itself.
  */
 import { Budget } from '../compose/budget.ts'
 import { loadText } from '../compose/project.ts'
@@ -13,11 +14,17 @@ export type MappedText = {
   /** The networks, secrets, configs and services, in the format of a deployment in the API. */
   readonly objects: JsonObject
   readonly notices: readonly string[]
-  /** Adds the line of a service to an error of the manager about this service. */
+  /**
+   * Adds the service's line in the Compose text to an error that the manager reports about a
+   * service.
+   */
   readonly locate: (error: unknown) => unknown
 }
 
-/** Throws an error with the line if the text is invalid, or if it needs other files. */
+/**
+ * Converts the text of a Compose file to the objects of a stack. Throws an error with the line
+ * number if the text is invalid or refers to other files.
+ */
 export function mapText(stack: string, text: string, budget: Budget = new Budget()): MappedText {
   const project = loadText({ name: stack, text, budget })
   const notes: Notes = new Map()

@@ -31,7 +31,7 @@ export type ServiceContext = StackContext & {
   /** The key of the service in the Compose file. */
   readonly name: string
   readonly service: Json
-  /** The keys of the services for whose completion other services wait. */
+  /** The Compose keys of the services that must complete before other services can start. */
   readonly awaited: ReadonlySet<string>
 }
 
@@ -41,7 +41,10 @@ export type Rule = (value: Json, context: ServiceContext) => readonly Setting[]
 /** Docker's label with the stack's name. All objects of a stack have it. */
 export const STACK_LABEL = 'com.docker.stack.namespace'
 
-/** The label of a service whose image a deployment has built (`cli/stack/build-images.ts`). */
+/**
+ * The label that marks a service whose image was built by `stack deploy`
+ * (`cli/stack/build-images.ts`).
+ */
 export const BUILD_LABEL = 'tsswarm.build'
 
 /** Returns an error that contains the file and line of a key of the service. */
