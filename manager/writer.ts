@@ -51,10 +51,10 @@ const BATCH_OBJECTS_MAX = 250
 /** The maximum number of waiting requests. Further requests are refused immediately. */
 const QUEUE_MAX = 20_000
 /**
- * While a control loop waits for a certain time, the leader regularly writes the cluster time to
- * the log. The interval is a quarter of the remaining wait, but at most this many milliseconds. A
- * new leader continues from the last written time. Without these writes, the wait might never end
- * if the leader changes every few seconds.
+ * The maximum interval at which the leader writes the cluster time to the log while a control loop
+ * has a timer pending. The actual interval is a quarter of the remaining wait. A new leader resumes
+ * from the last written time, so without these writes, frequent leader changes could keep a timer
+ * from ever expiring.
  */
 const TIME_ENTRY_MAX_MS = 5_000
 const TIME_ENTRY_MIN_MS = 1_000
@@ -92,15 +92,14 @@ export type WriterRun = {
 type Answer = { readonly origin: Origin; readonly outcome: Omit<WriteReply, 'index'> | SwarmError }
 export type Waiting = { readonly origin: Origin; readonly request: WriteRequest }
 /**
- * Refusals that are held back until two things have happened: a quorum has confirmed that this
- * manager still leads, and the earlier proposals that may have caused the refusals are committed.
+ * Error responses that the leader delays until a quorum has confirmed its leadership, and until the
+ * earlier proposals that may have caused the errors are committed.
  */
 type Confirming = {
   readonly answers: readonly Answer[]
   /**
-   * The answers to refused requests are sent only after the proposal with this number was
-   * committed. It was the newest uncommitted proposal when the requests were refused. 0 if there
-   * was none.
+   * The number of the proposal that must be committed before these refusals are sent. It is the
+   * newest proposal that was in flight when the requests were refused, or 0 if there was none.
    */
   readonly after: number
   /**
@@ -119,8 +118,8 @@ export class Writer {
   #waiting: Waiting[] = []
   #inFlight: InFlight[] = []
   /**
-   * Refusals that cannot be sent yet, because a quorum must first confirm that this manager still
-   * leads. The keys are the ids of the requests for this confirmation.
+   * Refusals that wait until a quorum confirms that this manager still leads, by the id of the
+   * ReadIndex request.
    */
   #confirming = new Map<number, Confirming>()
   /** The sequence number of the last committed proposal, or 0 if there is none. */
@@ -189,21 +188,20 @@ export class Writer {
   }
 
   /**
-   * Evaluates waiting requests, runs the control loops that have something to do, and proposes the
-   * resulting changes. When `isOver` returns true, this round of the main loop has used up its
-   * time, and the remaining work waits for the next call.
+   * Evaluates waiting requests, runs the control loops that have work, and proposes the resulting
+   * changes. Stops early when `isOver` reports that the time budget of this round of the main loop
+   * is spent. The next call does the remaining work.
    */
   run(options: WriterRun): void {
     if (!this.isDue(options.monotonicMs)) return
-    // If the main loop has no time left for the writer now, no changes are proposed. The writer
-    // runs again when an earlier proposal is committed, and can then propose more changes together.
+    // If the time budget is spent and a proposal is still in flight, propose nothing now. The
+    // commit of that proposal wakes the writer again, which can then propose a larger batch.
     if (this.#inFlight.length > 0 && options.isOver()) return
     const now = this.clusterMs(options.monotonicMs)
     const answers = this.#evaluate(now, options)
     while (!this.#isFull() && !options.isOver()) if (!this.#runLoop(now, options.wallMs)) break
-    // The allocator and the scheduler run before the changes are proposed. So a new task is written
-    // to the log together with its addresses and its node. This results in one change instead of
-    // three.
+    // Run the allocator and the scheduler before proposing, so that a new task is logged together
+    // with its addresses and its node, as one change instead of three.
     if (this.#working.openCount > 0)
       for (const run of this.#config.loops.complete(this.#runOptions(now, options.wallMs)))
         this.#take(run)
@@ -228,9 +226,9 @@ export class Writer {
   }
 
   /**
-   * Processes the answer to a request for confirmation that this manager still leads. `index` is
-   * undefined if the leadership could not be confirmed. In this case, the requests that were
-   * waiting for the confirmation are refused. They have not changed anything.
+   * Handles the result of a ReadIndex request, which checks that this manager still leads. If the
+   * check failed, `index` is undefined, and the client requests that waited for it are refused.
+   * They have changed nothing.
    */
   readDone(id: number, index: number | undefined): void {
     const confirming = this.#confirming.get(id)

@@ -1,7 +1,8 @@
 /**
- * Provides the certificate of the HTTPS listener for tokens (docs/access.md). Each manager issues
- * its own one with the cluster's API CA, and keeps it only in memory. A new one is issued when the
- * CA or the node's address changes, and long before the present one expires.
+ * Provides the server certificate of the HTTPS listener at which API clients authenticate with
+ * tokens (docs/access.md). Each manager issues its own certificate with the cluster's API CA, and
+ * keeps it only in memory. It is reissued when the CA or the node's address changes, and long
+ * before it expires.
  */
 import { hostname, networkInterfaces } from 'node:os'
 import type { Log } from '../lib/log.ts'
@@ -14,7 +15,7 @@ const LIFETIME_MS = 90 * DAY_MS
 const ACCESS_VERSION = 3
 
 export type CertificateOptions = Issuer & {
-  /** Host names and addresses that the certificate contains in addition to those of the host. */
+  /** Additional host names and addresses for the certificate, besides the host's own. */
   readonly names: readonly string[]
   readonly log: Log
 }
@@ -43,7 +44,8 @@ export function watchCertificate(
       { usage: 'server', commonName: hostname(), hosts, nowMs, notAfterMs: nowMs + LIFETIME_MS },
       ca,
     )
-    // The chain includes the CA, because a client with a token knows only its fingerprint.
+    // Send the CA certificate in the chain, because a client with a token knows only the CA's
+    // fingerprint.
     onTls({ ca: ca.certificatePem, cert: `${certificatePem}\n${ca.certificatePem}`, key: keyPem })
     issuedFor = purpose
   }

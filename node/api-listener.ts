@@ -1,6 +1,7 @@
 /**
- * Describes the listeners of the HTTP API: a unix socket that a group of users may use, HTTPS for
- * clients with tokens, or mutual TLS with the user's own certificate files (docs/access.md).
+ * Configures the listeners of the HTTP API (docs/access.md). There are three kinds: a unix socket
+ * for a group of users, HTTPS with token authentication, and mutual TLS with the operator's own
+ * certificate files.
  */
 import type { Server } from 'node:tls'
 import type { Log } from '../lib/log.ts'
@@ -14,8 +15,8 @@ import { readNamedFile } from './io/named-file.ts'
 import { TlsGate } from './io/tls-gate.ts'
 
 /**
- * How long one connection may take for its TLS handshake before the handshake of the next
- * connection starts. Clients of the API may be far away and slow.
+ * How long one TLS handshake may hold up the next queued connection. The time is generous, because
+ * API clients may be far away and slow.
  */
 const TURN_MS = 1_000
 

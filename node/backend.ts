@@ -62,8 +62,8 @@ export type BackendOptions = {
   /** Builds images. Undefined if this node cannot build any. */
   readonly builds: LocalBuilds | undefined
   /**
-   * Returns by how many milliseconds the daemon's main loop was late recently. A long delay means
-   * that the daemon is overloaded.
+   * Returns the recent lag of the daemon's main loop, in milliseconds. A high lag means that the
+   * daemon is overloaded.
    */
   readonly loopDelayMs: () => number
 }
@@ -306,7 +306,10 @@ export class NodeBackend implements Backend {
     })
   }
 
-  /** Serves requests for this node's containers if the node has no agent. */
+  /**
+   * Creates the handler for container streams, such as exec and attach, on a node that runs no
+   * agent.
+   */
   #ownStreams(): ContainerStreams {
     const { runtime, config, log } = this.#options
     const dial = (): never => {

@@ -26,12 +26,15 @@ export type Config = {
   readonly stateDirectory: string
   /** The addresses of the HTTP API: `unix:///path`, `tcp://…` or `https://…`, at least one. */
   readonly api: readonly string[]
-  /** Further names of this node in the certificate of the listener for tokens. */
+  /** Additional names for the server certificate of the API's HTTPS listener. */
   readonly apiNames: readonly string[]
   readonly audit: AuditSettings
-  /** The certificate files for `tcp://` listeners. Without them, these listeners take tokens. */
+  /**
+   * The certificate files for mutual TLS on `tcp://` listeners. Without them, these listeners
+   * authenticate clients with tokens.
+   */
   readonly apiTls: { readonly ca: string; readonly cert: string; readonly key: string } | undefined
-  /** The oldest version of the Engine API that clients may use, multiplied by 100. */
+  /** The oldest Engine API version that clients may use, multiplied by 100: 144 means 1.44. */
   readonly apiVersionMin: number
   readonly listen: string
   readonly raftListen: string
@@ -40,7 +43,7 @@ export type Config = {
    * cluster.
    */
   readonly advertiseAddr: string
-  /** Addresses of managers that the node tries if none of the managers that it knows answers. */
+  /** Fallback addresses of managers, which the node tries if no known manager answers. */
   readonly managerAddrs: readonly string[]
   readonly runtime: 'containerd' | 'process'
   /** The address of an external containerd. If undefined, the daemon starts its own. */

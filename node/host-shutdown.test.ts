@@ -1,5 +1,5 @@
 /**
- * Tests the end of containers when the host shuts down. The daemon stops all containers in
+ * Tests how containers are stopped when the host shuts down. The daemon stops all of them in
  * parallel, and systemd must not stop them earlier.
  */
 import { readFileSync } from 'node:fs'

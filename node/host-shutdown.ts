@@ -1,8 +1,8 @@
 /**
- * Asks systemd whether the whole host shuts down or only the daemon stops. Containers survive a
- * stop of the daemon. At a shutdown, the daemon has to stop them, each with its own signal and
- * grace period. Docker's daemon does this whenever it stops. `deploy/systemd/tsswarm.slice`
- * prevents systemd from stopping the containers earlier.
+ * Asks systemd whether the whole host is shutting down or only the daemon is stopping. Containers
+ * keep running when only the daemon stops. At a host shutdown, the daemon stops them, each with its
+ * own signal and grace period, as Docker's daemon does. `deploy/systemd/tsswarm.slice` prevents
+ * systemd from stopping the containers earlier.
  */
 import { existsSync } from 'node:fs'
 import type { Runtime } from '../agent/runtime/runtime.ts'

@@ -1,10 +1,9 @@
 /**
- * Returns unused memory of an idle daemon to the system. V8 is configured with much memory for new
- * objects, which makes a busy manager faster. V8 never returns this memory by itself, so an idle
- * daemon would keep about 40 MB. Only a full garbage collection (`--expose-gc`, docs/cli.md) frees
- * the memory. It blocks the main thread for 60 to 120 ms and is therefore seldom started. Daemons
- * with much data in memory skip it, because there it would take longer and save little in
- * proportion.
+ * Returns the unused memory of an idle daemon to the operating system. V8 runs with a large young
+ * generation, which makes a busy manager faster. V8 never shrinks it by itself, so an idle daemon
+ * would keep about 40 MB. Only a full garbage collection (`--expose-gc`, docs/cli.md) frees this
+ * memory. It blocks the main thread for 60 to 120 ms, so it runs rarely. Daemons with a large live
+ * heap skip it, because it would take longer and save relatively little.
  */
 import { systemClock } from './io/clock.ts'
 
@@ -28,8 +27,8 @@ const USED_MAX_BYTES = 64 * MIB
  */
 const SPARE_MIN_BYTES = 8 * MIB
 /**
- * The minimum time between two returns of memory to the system. Each return pauses the daemon for a
- * moment, so it must not happen often.
+ * The minimum interval between two forced garbage collections, each of which briefly pauses the
+ * daemon.
  */
 const GIVE_EVERY_MS = 300_000
 

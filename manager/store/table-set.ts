@@ -70,7 +70,8 @@ export function tablesOf(view: View): TableSet {
 function tableOf<K extends TableName>(view: TableViews, name: K): Table<K> {
   const table: unknown = view[name]
   if (table instanceof Table) return table
-  // The view of a caller with limited rights only filters the tables, so its objects are copied.
+  // A caller with limited rights has a filtered view and not a real table. Build a table from the
+  // objects that the caller may see.
   const copy = new Table<K>(SCHEMA[name])
   for (const object of view[name].list()) copy.create(object)
   return copy

@@ -113,8 +113,8 @@ test('nothing of the old log is left once the new one has made a snapshot of its
   wal.setKeys(KEYS)
   wal.compact(11)
 
-  // Only the first segment of the new log recorded that this log had replaced another one, and
-  // `compact` has removed that segment. So no replacement may be found any more.
+  // Only the first segment of the new log recorded that it had replaced another log. Compaction has
+  // removed that segment, so `findReplacement` must now find nothing.
   expect(findReplacement(made.disk, DIRECTORY, { keys: KEYS, raftId: 7 })).toBeUndefined()
   expect(made.open(NEW).snapshot?.index).toBe(11)
 })
@@ -138,8 +138,8 @@ test.each(['none', 'some', 'all', 'kill'] as const)(
         else made.disk.crash(keep)
         const found = made.found()
         seen.add(found)
-        // After another restart, the same log must be found as before: the old one or the new one.
-        // If the old log was found, it must still be possible to replace it.
+        // A second restart must find the same log as the first restart did. If that is the old log,
+        // it must still be possible to replace it.
         expect(made.found()).toBe(found)
         if (found === 'old') made.replace()
         expect(made.found()).toBe('new')

@@ -31,8 +31,8 @@ function entry(index: number, dataBytes: number): Entry {
 }
 
 /**
- * Creates a log. Each list stands for one segment file, and each number in a list stands for one
- * entry with this amount of data, in bytes.
+ * Creates a log with one segment file per argument. Each number in an argument adds an entry with
+ * that many bytes of data.
  */
 function logOf(...segments: readonly (readonly number[])[]): SimDisk {
   const disk = new SimDisk({ random: newSeededRandom('disk') })
@@ -53,8 +53,8 @@ const look = (disk: SimDisk): Replayed => replay(disk, DIRECTORY, options)
 const segment = (number: number): string => `${DIRECTORY}/${formatSegmentName(number)}`
 
 /**
- * Returns `intact` or `torn` with the number of entries, or the kind of damage. `torn` means that
- * an incomplete last record was dropped.
+ * Opens the log and describes the result: `intact` or `torn` with the number of entries, or the
+ * kind of damage. `torn` means that an incomplete last record was dropped.
  */
 function verdict(disk: SimDisk): string {
   try {
@@ -96,9 +96,9 @@ test('a flipped bit at any place is damage, unless nothing stands there', () => 
       const bit = byte * 8 + (byte % 8)
       disk.flipBit(path, bit)
       if (byte < end) expect(`${byte} ${verdict(disk)}`).toBe(`${byte} damage`)
-      // The bytes after the last record contain no acknowledged data. A change in the first sector
-      // after the record looks like an invalid header and is reported as damage. A change in a
-      // later sector looks like an incomplete record, which is not damage.
+      // The bytes after the last record hold no acknowledged data. A changed byte in the first
+      // sector after the record looks like a corrupt header, and is reported as damage. In a later
+      // sector, it looks like a harmless torn write.
       else if (byte < end + SECTOR_BYTES) expect(verdict(disk)).toBe('damage')
       else expect(verdict(disk)).toBe('torn 4')
       disk.flipBit(path, bit)

@@ -111,9 +111,9 @@ class ReplayState {
   #entries: Entry[] = []
 
   /**
-   * Begins to read a new segment. Its first record names the newest snapshot at that point of the
-   * log. For the oldest segment, this snapshot is accepted as it is. For each later segment, it
-   * must be the snapshot that is known from the earlier segments. Otherwise, the log is damaged.
+   * Begins to replay a segment. Its first record names the snapshot that was current when the
+   * segment was started. Except in the oldest segment, this must match the snapshot from the replay
+   * so far, or the log is damaged.
    */
   enter(head: SegmentHead, isOldest: boolean): void {
     const { hardState, snapshot } = head.metadata
@@ -147,8 +147,8 @@ class ReplayState {
 
   finish(directory: string): Pick<Replayed, 'hardState' | 'snapshot' | 'entries'> {
     const index = this.#snapshot?.index ?? 0
-    // The log may still contain entries that the newest snapshot covers. Some of them may already
-    // have been removed, so only the entries after the newest snapshot must be complete.
+    // Drop the entries that the newest snapshot covers. Compaction may have removed some of them
+    // already, so only the entries after the snapshot must be complete.
     const entries = this.#entries.filter((entry) => entry.index > index)
     const first = entries[0]
     if (first !== undefined && first.index !== index + 1) {

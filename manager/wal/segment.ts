@@ -1,13 +1,13 @@
 /**
  * A segment is one file of the log. Its first record contains the owner of the log and the state at
- * the start of the segment. It is followed by batches of changes. `replay.ts` computes the state
- * from them.
+ * the start of the segment. It is followed by batches of changes, from which `replay.ts` computes
+ * the state.
  *
- * This file also decides whether invalid bytes are the result of an interrupted write (*torn*) or
- * of damage. Only bytes after the last valid record of the newest segment can be torn. One of their
- * sectors must contain only zeros, and no other record may follow. Torn bytes are dropped, because
- * they were never acknowledged. All other invalid bytes are damage. In an older segment, the bytes
- * after its last record are ignored. The next segment shows which record this is.
+ * This file also tells a torn (interrupted) write from damage. Invalid bytes count as torn only if
+ * they follow the last valid record of the newest segment, include an all-zero sector, and are not
+ * followed by another record. Torn bytes are dropped, because they were never acknowledged. All
+ * other invalid bytes are damage. In an older segment, the bytes after the last record are ignored.
+ * The first sequence number of the next segment shows which record is the last.
  */
 import { assert } from '../../lib/assert.ts'
 import { type Disk, readFile } from '../../lib/disk.ts'
@@ -55,8 +55,8 @@ export type SegmentHead = {
   readonly cipher: FileCipher
   readonly metadata: SegmentMetadata
   /**
-   * The sequence number of the segment's metadata record. The batches have the following numbers
-   * without a gap.
+   * The sequence number of the segment's metadata record. The records after it are numbered
+   * consecutively.
    */
   readonly firstSequence: number
   /** The position of the first batch of records in the segment file, in bytes. */
@@ -126,9 +126,9 @@ export function checkIdentity(file: string, found: WalIdentity, expected: WalIde
 
 /**
  * Calls `visit` for each batch of a segment, in order. Throws an error if the segment is damaged.
- * For an older segment, `nextFirstSequence` is the sequence number with which the next segment
- * starts, so a missing batch at the end is noticed. For the newest segment, it is undefined, and
- * the last record may be incomplete.
+ * `nextFirstSequence` is the first sequence number of the following segment, and reveals batches
+ * that are missing at the end. It is undefined for the newest segment, whose last record may be
+ * torn.
  */
 export function readBatches(
   disk: Disk,
@@ -196,8 +196,8 @@ type Stop = {
 function judgeEnd(head: SegmentHead, bytes: Uint8Array, stop: Stop): SegmentEnd {
   const { at, lastAt, sequence, frame } = stop
   const { path, metadata } = head
-  // A segment file gets its final name only after it has reached its full length. So a crash cannot
-  // be the reason if the file is shorter, and the file must be damaged.
+  // A segment is preallocated to its full length before it gets its final name. So a shorter file
+  // is damage, and cannot be the result of a crash.
   if (bytes.length !== metadata.sizeBytes) {
     const reason = `it is cut off, its length is no longer ${metadata.sizeBytes}`
     throw newDamageError(path, bytes.length, reason)
@@ -215,8 +215,8 @@ function judgeEnd(head: SegmentHead, bytes: Uint8Array, stop: Stop): SegmentEnd 
 }
 
 /**
- * Returns whether the write of a record was interrupted. The caller has already found out that the
- * record has a valid header but an invalid body.
+ * Returns whether a record with a valid header and an invalid body is a torn write, as opposed to
+ * damage.
  */
 function isTorn(bytes: Uint8Array, start: number, end: number): boolean {
   if (end > bytes.length) return false
@@ -238,8 +238,8 @@ export class SegmentWriter {
   readonly #disk: Disk
   readonly #head: SegmentHead
   /**
-   * The position of the next record. It is never higher than the length of the file. This length
-   * does not change.
+   * The file offset at which the next record is written. It never exceeds the preallocated length
+   * of the file.
    */
   #at: number
 

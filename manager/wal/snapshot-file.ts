@@ -96,7 +96,7 @@ export class SnapshotWriter {
     }
   }
 
-  /** Appends data to the snapshot. Later, the data can be read in chunks of a different size. */
+  /** Appends data to the snapshot. A reader may get the data back in chunks of a different size. */
   write(bytes: Uint8Array): void {
     assert(this.#isOpen, 'a snapshot is written before it is finished')
     for (let at = 0; at < bytes.length; at += CHUNK_BYTES_MAX) {

@@ -31,8 +31,8 @@ import {
 const SEGMENT_BYTES_DEFAULT: number = 16 * 1024 * 1024
 const OLD_SNAPSHOTS_MIN = 1
 /**
- * The next segment is filled with zeros in steps of this size. Each step takes some milliseconds on
- * a slow disk.
+ * The next segment file is preallocated by writing zeros in steps of this size. Each step takes
+ * some milliseconds on a slow disk.
  */
 const SLICE_BYTES = 1024 * 1024
 /** The file name of the next segment while it is being filled with zeros. */
@@ -47,10 +47,9 @@ export type WalOptions = {
   /** The size of a segment file. A segment is larger only if a single batch needs more space. */
   readonly segmentBytes?: number
   /**
-   * The path of the mark file, which names the last record that is known to be on disk (`mark.ts`).
-   * The file must be in an existing directory outside of the log's directory. With this file, the
-   * log is refused if it was replaced with an older copy. Without it, such a replacement cannot be
-   * detected.
+   * The path of the mark file, which names the last durable record (`mark.ts`). It lets the log
+   * detect that its directory was replaced with an older copy. Without a mark file, this goes
+   * unnoticed. The file must be in an existing directory outside of the log's directory.
    */
   readonly mark?: string
 }
@@ -137,9 +136,8 @@ export class Wal {
    */
   #isCommitDeferred = false
   /**
-   * If this log has replaced the log of an earlier member, the Raft id of that member. The next new
-   * segment (file of the log) stores this id, and the field is then set to 0. It is also 0 if no
-   * log was replaced.
+   * The Raft id of the earlier member whose log this one replaces, until the id has been written to
+   * the next new segment file. Otherwise 0.
    */
   #replacesRaftId: number
   readonly #mark: MarkWriter | undefined
@@ -174,12 +172,11 @@ export class Wal {
     this.#snapshot = replayed.snapshot
     this.#lastIndex = replayed.entries.at(-1)?.index ?? replayed.snapshot?.index ?? 0
     const last = replayed.last
-    // If the last segment has no batches, the new segment replaces it. Otherwise a daemon that
-    // restarts repeatedly would fill the disk.
+    // Overwrite the last segment if it has no batches. Each start creates a segment, so a daemon in
+    // a restart loop would otherwise fill the disk.
     const isReplaced = last !== undefined && last.end.nextSequence === last.head.firstSequence + 1
-    // After `force-new-cluster`, the first segment of the log contains the Raft id of the former
-    // member whose log it continues. If this segment is replaced now, the new segment must contain
-    // the same id.
+    // After `force-new-cluster`, the first segment records the Raft id of the member whose log was
+    // replaced. If that segment is overwritten now, the new one must inherit the id.
     const inherited = isReplaced ? last.head.metadata.replacesRaftId : 0
     this.#replacesRaftId = replacesRaftId ?? inherited
     this.#segments = replayed.segments.slice(0, isReplaced ? -1 : undefined)
@@ -191,15 +188,14 @@ export class Wal {
     }
     const { path } = last.head
     const { lastAt, offset } = last.end
-    // If the process was killed or a sync failed, the last record may exist only in the kernel's
-    // cache, and the kernel may wrongly regard it as written. So the record is written again, and
-    // the next sync ensures that it is on disk.
+    // Write the last record again, so that the next sync makes it durable. After a kill or a failed
+    // sync, the record may exist only in the page cache, where the kernel may wrongly have marked
+    // it as clean.
     disk.write(path, lastAt, disk.read(path, lastAt, offset - lastAt))
     disk.sync(path)
     this.#writer = this.#beginSegment(0)
-    // Invalid bytes after the last valid record are removed only now, when the new segment exists.
-    // The first sequence number of the new segment proves that these bytes did not belong to an
-    // acknowledged record.
+    // Truncate the torn bytes after the last valid record only now that the new segment exists. Its
+    // first sequence number proves that these bytes were never acknowledged.
     disk.truncate(path, offset)
   }
 
@@ -267,11 +263,10 @@ export class Wal {
   }
 
   /**
-   * Prepares the next segment in small steps as soon as half of the current segment is used.
-   * Returns false if there is nothing to do. The caller should call this method when it has no
-   * other work. Then `append` does not have to wait for a new segment. A full disk
-   * (`resource-exhausted`) is also detected earlier, while the current segment still has space for
-   * further entries.
+   * Preallocates the next segment in small steps once the current one is half full. Returns false
+   * if there is nothing to do. Call it when idle, so that `append` need not wait for a new segment.
+   * It also detects a full disk (`resource-exhausted`) early, while the current segment still has
+   * space.
    */
   prepare(): boolean {
     this.#refuseIfStopped()
@@ -325,11 +320,10 @@ export class Wal {
   }
 
   /**
-   * Removes segments (files of the log) that contain only entries up to `index`, if the newest
-   * snapshot covers these entries. Old snapshot files are removed too. The newest snapshot is kept,
-   * and `oldSnapshots` older ones, but at least one. If a removed snapshot is just being sent to a
-   * follower, the code that reads it gets the error `not-found` and starts again with a newer
-   * snapshot.
+   * Removes the segment files that contain only entries up to `index`, provided that the newest
+   * snapshot covers them. Also removes snapshot files, except the newest one and `oldSnapshots` (at
+   * least one) before it. A transfer of a removed snapshot to a follower fails with `not-found` and
+   * restarts with a newer snapshot.
    */
   compact(index: number, oldSnapshots = 0): void {
     this.sync()
@@ -444,7 +438,10 @@ export class Wal {
     return new SegmentWriter(this.#disk, { path, cipher, metadata, firstSequence, batchesAt })
   }
 
-  /** Checks rules that a correct Raft core always observes. For example, terms never decrease. */
+  /**
+   * Asserts invariants that a correct Raft core never violates, for example that terms never
+   * decrease.
+   */
   #checkBatch(batch: WalBatch, hardState: HardState, entries: readonly Entry[]): void {
     const { snapshot, snapshotReplacesLog = false } = batch
     const before = this.#hardState

@@ -229,8 +229,7 @@ export class AgentShell implements LoopPart {
   }
 
   /**
-   * If networks cannot be configured, the error is only logged, because a periodic repair tries
-   * again.
+   * Configures the node's networks. A failure is only logged, because the periodic repair retries.
    */
   async #setNetworks({ told, mark }: NetworkNews): Promise<void> {
     try {
@@ -238,15 +237,15 @@ export class AgentShell implements LoopPart {
     } catch (error) {
       this.#options.log.warn({ error }, 'networks could not be set up')
     }
-    // The node reports the networks as configured even if there was an error. Managers wait for
-    // this report from every node before they stop a task, and one broken node must not delay them.
+    // Report the networks as configured even after an error. Managers wait for this report from
+    // every node before they stop a task, and one broken node must not delay them.
     this.#agent.step({ kind: 'networks-held', mark })
     this.#options.loop.wake()
   }
 
   /**
-   * Saves the agent's state on disk. If the disk is full, this is tried again. Until the state is
-   * saved, the agent starts no operation that depends on it.
+   * Saves the agent's state on disk, and retries if the disk is full. Until the state is saved, the
+   * agent starts no operation that depends on it.
    */
   #persist(output: Extract<AgentOutput, { readonly kind: 'persist' }>): void {
     if (this.#isEnded) return
@@ -331,8 +330,7 @@ export class AgentShell implements LoopPart {
 
   #send(session: number, message: AgentMessage): void {
     const connection = this.#connections.get(session)
-    // If sending fails, the stream ends. The code that reads from the stream then reports the
-    // error.
+    // Ignore a failed send. It ends the stream, and the stream's reader reports the error.
     connection?.stream.send(message).catch(() => undefined)
   }
 

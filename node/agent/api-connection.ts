@@ -1,6 +1,6 @@
 /**
- * Connects a stream from a manager to this node's own API, so that a client of the manager can also
- * use this node. The bytes are passed on unchanged.
+ * Proxies a stream from a manager to this node's own API socket, so that a client of the manager
+ * can also use this node. The bytes are passed on unchanged.
  */
 import { once } from 'node:events'
 import { createConnection } from 'node:net'

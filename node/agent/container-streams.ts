@@ -1,8 +1,8 @@
 /**
- * ContainerStreams: the agent's side of interactive requests for containers of this node, such as
- * exec and attach. It connects to the manager that wants a stream, reads the request, has the
- * runtime carry it out, and transfers bytes in both directions with back-pressure. A process that
- * was started for a request ends with the request, unless it was detached.
+ * ContainerStreams is the agent's side of interactive container requests, such as exec and attach.
+ * It connects to the manager that asks for a stream, reads the request and passes it to the
+ * runtime. It then copies bytes in both directions with backpressure. A process that was started
+ * for a request ends with the request, unless it was detached.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import type {
@@ -94,8 +94,7 @@ export class ContainerStreams {
     try {
       await this.#answer(stream)
       stream.end()
-      // The node waits until the manager closes the stream, so that the manager can first read
-      // everything.
+      // Wait for the manager to close the stream, so that it can read all remaining output first.
       if (!stream.signal.aborted)
         await new Promise((resolve) => stream.signal.addEventListener('abort', resolve))
     } finally {
@@ -230,8 +229,8 @@ export class ContainerStreams {
     if (signal.aborted) onOver()
     else signal.addEventListener('abort', onOver, { once: true })
     const send = async (body: FromContainer['body']): Promise<void> => {
-      // If the client has disconnected, the message is dropped without an error. The code below
-      // must still wait for the end of the container's process.
+      // Ignore a failed send to a client that has disconnected, because this function must still
+      // wait for the container's process to exit.
       if (!signal.aborted) await stream.send({ body }).catch(() => undefined)
     }
     const take = ({ kind, data }: OutputPiece): Promise<void> =>
@@ -306,7 +305,7 @@ async function obey(orders: Orders, session: Session, detach: () => void): Promi
       else if (body?.kind === 'detach') detach()
     }
   } catch {
-    // The connection to the client was lost, so no more input will arrive. The caller ends the
+    // Ignore the error: the connection to the client is lost, and the caller ends the container's
     // process.
   }
 }

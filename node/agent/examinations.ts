@@ -1,7 +1,7 @@
 /**
- * Answers requests of `tsswarm doctor` about this node (docs/doctor.md): its clock and disk, its
- * connections, the state of its networks, and its endpoint in the test network. It only reports
- * facts. The manager that asked decides which facts are problems.
+ * Answers the requests of `tsswarm doctor` about this node (docs/doctor.md): its clock, disk,
+ * connections and networks, and its endpoint in the doctor's temporary test network. This file only
+ * reports facts. The requesting manager decides which of them are problems.
  */
 import { statfs } from 'node:fs/promises'
 import { connect } from 'node:net'
@@ -32,7 +32,10 @@ type Asker = {
 
 const CONNECT_MS = 2_000
 
-/** Answers a request about the node itself. Returns false for any other request. */
+/**
+ * Answers the request if it is one of the node checks of `tsswarm doctor`. Returns false for any
+ * other request.
+ */
 export async function examine(
   wanted: ToContainer['body'],
   node: Examined,

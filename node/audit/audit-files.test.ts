@@ -1,4 +1,4 @@
-/** Tests that the audit log survives restarts, and stays within its size and age. */
+/** Tests that the audit log survives restarts, and stays within its limits for size and age. */
 import { appendFileSync, mkdtempSync, readdirSync, rmSync, statSync, utimesSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -16,7 +16,10 @@ beforeEach(() => {
 })
 afterEach(() => rmSync(directory, { recursive: true }))
 
-/** Starts the log, appends an entry for each object, and returns the objects of all entries. */
+/**
+ * Opens the audit log and appends one entry for each name in `objects`. Returns the object names of
+ * all entries in the log.
+ */
 async function run(objects: readonly string[], timeMs = Date.now()): Promise<readonly string[]> {
   const audit = new AuditFiles(directory, SETTINGS, silentLog)
   for (const name of objects)

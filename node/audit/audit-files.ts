@@ -15,9 +15,15 @@ import { DRIVER_FILE } from '../log-shipping/driver-file.ts'
 import { NodeLogShipping } from '../log-shipping/log-shipping.ts'
 import type { AuditSettings } from './audit-settings.ts'
 
-/** The name under which log servers see the entries, in place of a container's name. */
+/**
+ * The name that identifies the audit log on a remote log server, where a container's log would
+ * carry the container's name.
+ */
 const NAME = 'audit'
-/** Whole files are deleted, so a file gets at most this share of the size and of the age. */
+/**
+ * A file is rotated when it reaches this fraction of the audit log's maximum size or age, because
+ * old entries can only be deleted as whole files.
+ */
 const FILE_SHARE = 1 / 10
 const PRUNE_MS = 600_000
 
@@ -37,7 +43,7 @@ export class AuditFiles implements AuditLog {
     this.#settings = settings
     this.#log = log
     mkdirSync(this.#folder, { recursive: true, mode: 0o700 })
-    // The file describes the log server of the last start, and the settings may have changed.
+    // Remove the log driver's settings from the previous start, because they may be outdated.
     rmSync(join(this.#folder, DRIVER_FILE), { force: true })
     this.#shipping = settings.driver && startShipping(directory, settings.driver, log)
     this.#tryWrite(() => this.#prune())
@@ -60,7 +66,8 @@ export class AuditFiles implements AuditLog {
     const oldestMs = Math.max(sinceMs, Date.now() - this.#settings.ageMaxMs)
     const options = { ...query, sinceMs: oldestMs, untilMs: 0, stdout: true, stderr: true }
     const source = { folder: this.#folder, isOver: async () => false }
-    // The reader reports deleted files on the other stream, in lines that are not entries.
+    // Keep only stdout. On stderr, the log reader emits notices about deleted files, which are not
+    // audit entries.
     for await (const { stream, text } of readLogs(source, options))
       if (stream === 'stdout') yield text
   }
@@ -77,7 +84,8 @@ export class AuditFiles implements AuditLog {
     } catch (error) {
       if (!this.#isFailing) this.#log.error({ error: String(error) }, 'audit log not written')
       this.#isFailing = true
-      // The file may end with a partial entry, after which readers would find no further entries.
+      // Start a new file after a failed write. The current file may end with a partial entry, and
+      // readers would not get past it.
       this.#closeFile()
     }
   }
@@ -101,7 +109,10 @@ export class AuditFiles implements AuditLog {
     if (file !== undefined) closeSync(file.descriptor)
   }
 
-  /** Deletes the oldest files. The newest one stays, because the next one gets a higher number. */
+  /**
+   * Deletes the oldest audit files to enforce the size and age limits. The newest file always
+   * stays, because the number of the next file is derived from it.
+   */
   #prune(): void {
     const { sizeMaxBytes, ageMaxMs } = this.#settings
     let bytes = sizeMaxBytes * FILE_SHARE

@@ -7,7 +7,9 @@ import { isServerDriver, parseLogDriver } from '../../proto/log-driver.ts'
 export type AuditSettings = {
   readonly sizeMaxBytes: number
   readonly ageMaxMs: number
-  /** The log driver that sends the entries to a server. Undefined if they are not sent. */
+  /**
+   * The log driver that ships audit entries to a remote server. Undefined if they are not shipped.
+   */
   readonly driver: LogDriver | undefined
 }
 

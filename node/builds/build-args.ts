@@ -5,8 +5,8 @@
 import type { ImagePlatform } from '../../proto/node-image.ts'
 
 /**
- * Build arguments for proxies, which need no ARG instruction. They are left out of the build cache
- * and of the image's history.
+ * The predefined proxy arguments, such as `HTTP_PROXY`, which need no ARG instruction. They are
+ * left out of the cache key and of the image's history.
  */
 const PROXIES: ReadonlySet<string> = new Set(
   ['http_proxy', 'https_proxy', 'ftp_proxy', 'no_proxy', 'all_proxy'].flatMap((name) => [
@@ -73,8 +73,8 @@ export class BuildArgs {
   listFor(env: ReadonlyMap<string, string>): {
     readonly all: readonly string[]
     /**
-     * Only those arguments that the Dockerfile declares. A cached result of the command can be
-     * reused only if these arguments are the same.
+     * The subset of the build arguments that the Dockerfile declares. They are part of the
+     * command's cache key.
      */
     readonly keyed: readonly string[]
   } {

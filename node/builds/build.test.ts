@@ -39,7 +39,7 @@ function write(files: Readonly<Record<string, string>>): string {
 type Options = Partial<BuildRequest> & {
   readonly files?: Readonly<Record<string, string>>
   readonly leaving?: AbortController
-  /** If the output contains this text, the client leaves. */
+  /** The simulated client disconnects as soon as the build output contains this text. */
   readonly last?: string
 }
 

@@ -37,11 +37,10 @@ export type BuildTools = RunTools & {
   readonly images: LocalImages
   readonly host: HostPrograms
   /**
-   * A Dockerfile can demand that only one command at a time uses a certain cache mount. These locks
-   * ensure this, also between different builds.
+   * Locks that give one command at a time access to an exclusive cache mount, even across builds.
    */
   readonly locks: KeyedLock
-  /** A folder in memory for the secrets of running commands. */
+  /** An in-memory folder for the files of `RUN --mount=type=secret`. */
   readonly secretDirectory: string
   readonly volumes: LocalVolumes
 }
@@ -58,7 +57,7 @@ export type BuildParts = {
   readonly context: Context
   /** The files of the build context. */
   readonly files: Files
-  /** The folders of the flag `--build-context` by their names. */
+  /** The additional build contexts from `--build-context` that are folders, by name. */
   readonly folders: ReadonlyMap<string, Files>
   readonly images: ImageBuild
   readonly plan: Plan
@@ -71,7 +70,7 @@ type Outcome = {
    * build cache.
    */
   readonly createdBy: string
-  /** Everything else on which the result depends, such as digests of files. */
+  /** Further inputs to the step's cache key, such as digests of files. */
   readonly sources?: readonly string[]
   /** Creates the files of the new image. Not called if the build cache contains the result. */
   readonly files: () => Promise<StepFiles>
@@ -115,7 +114,8 @@ export class Build {
         if (stage.image !== undefined) await report({ kind: 'image', id: stage.image.id })
       }
     } catch (error) {
-      // Nobody can examine the container if the client has left.
+      // A failed step's container is normally kept for debugging. That is pointless if the client
+      // has disconnected.
       const isUnwanted = this.#parts.signal.aborted && request.removal !== 'never'
       if (request.removal === 'always' || isUnwanted) await this.#discardContainers()
       throw error
@@ -130,7 +130,10 @@ export class Build {
     return image.id
   }
 
-  /** Returns the steps of earlier builds that this build may use, by their keys. */
+  /**
+   * Returns the build cache that this build may use: the images of earlier build steps, by cache
+   * key.
+   */
   async #listSteps(): Promise<ReadonlyMap<string, BuildImage>> {
     const { images, request } = this.#parts
     const steps = await images.listSteps()
@@ -234,7 +237,8 @@ export class Build {
     if (name === 'ENTRYPOINT' && !stage.hasCommand) stage.config = { ...stage.config, Cmd: null }
     if (name !== 'WORKDIR') return this.#setting(note(applied.note))
     const path = textAt(stage.config, 'WorkingDir')
-    // BuildKit gives a new folder to the current user, and the classic builder gives it to root.
+    // If WORKDIR creates the folder, BuildKit makes the current USER its owner, while the classic
+    // builder makes root the owner.
     const user = this.#parts.request.buildx === undefined ? '' : textAt(stage.config, 'User')
     const outcome = this.#setting(note(applied.note, ' '), {
       kind: 'change',
@@ -293,7 +297,8 @@ export class Build {
       : [text, ...documents.map((each) => `${each.content}${each.name}`)].join('\n')
     const command = parseArray(text) ?? parseCommand(config, line)
     const { all, keyed } = this.#args.listFor(envOf(stage))
-    // The text in the history does not show where one argument ends and the next one begins.
+    // Put the command into the cache key as JSON. The text in the image's history joins the
+    // arguments with spaces, which is ambiguous.
     const exact = JSON.stringify([keyed, command])
     const sources = [exact, ...options, ...mounts.map((mount) => mount.key)]
     const prefix = keyed.length === 0 ? [] : [`|${keyed.length}`, ...keyed]
@@ -367,7 +372,7 @@ export class Build {
     return found
   }
 
-  /** Finds an image by its name. This is faster than a search that also includes IDs. */
+  /** Looks up a local image by name only, which is faster than also matching IDs. */
   async #findStored(reference: string): Promise<BuildImage | undefined> {
     if (isImageId(reference)) return undefined
     return this.#parts.images.find(formatReference(parseReference(reference)))
@@ -388,7 +393,10 @@ export class Build {
     )
   }
 
-  /** Finds the build stage, image or folder that `--from` names. The default is the context. */
+  /**
+   * Finds the build stage, image or folder that `--from` names. Without the flag, returns the build
+   * context.
+   */
   async #findOrigin(reference: string | undefined): Promise<Origin> {
     if (reference === undefined) return { kind: 'files', files: this.#parts.files }
     const files = this.#parts.folders.get(reference)
@@ -432,7 +440,10 @@ export class Build {
     for (const id of this.#containers.splice(0)) await this.#removeContainer(id)
   }
 
-  /** Removes the containers of a failed build. The first error matters more than further ones. */
+  /**
+   * Removes the containers of a failed build. Errors are ignored, so that they do not hide the
+   * build's own error.
+   */
   async #discardContainers(): Promise<void> {
     for (const id of this.#containers.splice(0))
       await this.#removeContainer(id).catch(() => undefined)

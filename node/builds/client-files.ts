@@ -11,14 +11,14 @@ import type { ClientFolder } from '../../manager/api/local-builds.ts'
 
 /** The files from which COPY, ADD and bind mounts take their sources. */
 export type Files = {
-  /** Returns a folder of this node that contains at least the files with these paths or patterns. */
+  /** Returns a local folder that contains at least the files that match these paths or patterns. */
   fetch(paths: readonly string[]): Promise<string>
 }
 
 export class ClientFiles implements Files {
   readonly #folder: ClientFolder
   readonly #newFolder: () => Promise<string>
-  /** The text of a file that replaces the folder's own `.dockerignore`. */
+  /** Ignore rules to use instead of the folder's own `.dockerignore`, if there are any. */
   readonly #ignored: string | undefined
   #place: { readonly root: string; readonly excludes: readonly string[] } | undefined
 
@@ -49,7 +49,7 @@ export class ClientFiles implements Files {
 /** Returns the text of a file in the folder `root`, in any common encoding. */
 export async function findText(root: string, name: string): Promise<string | undefined> {
   const path = await findInRoot(root, name)
-  // Reading from a device or a pipe might never end.
+  // Accept only regular files, because reading a device or a pipe might block forever.
   if (path === undefined || !(await stat(path)).isFile()) return undefined
   return decodeText(await readFile(path), name)
 }

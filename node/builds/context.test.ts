@@ -9,7 +9,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import { savedForms } from '../../test/saved-texts.ts'
 import { Context, type HostPrograms } from './context.ts'
 
-/** A context without an archive needs no programs. */
+/** A stub on which every program fails. The tests unpack no archive, so they need no programs. */
 const host: HostPrograms = { run: async () => ({ exitCode: 1, stdout: '', stderr: '' }) }
 
 let directory: string

@@ -55,7 +55,7 @@ export class Context {
       const chunks = source instanceof URL ? downloadFile(source, signal) : (source ?? [])
       await pipeline(chunks, createWriteStream(path, { mode: 0o600 }), { signal })
       if (await isArchive(path)) await context.#unpack(path)
-      // An address can also lead to a single Dockerfile.
+      // A context URL that is not an archive is treated as a single Dockerfile.
       else if (source instanceof URL) await copyFile(path, join(context.root, 'Dockerfile'))
       else if ((await stat(path)).size > 0)
         throw new SwarmError('invalid-argument', 'the build context is no tar archive')

@@ -20,7 +20,7 @@ import {
   type Source,
 } from './copy.ts'
 
-/** The place from which an instruction takes files. */
+/** The source of a COPY or ADD instruction's files, such as the build context or an image. */
 export type Origin =
   | { readonly kind: 'files'; readonly files: Files }
   | { readonly kind: 'image'; readonly image: BuildImage }
@@ -70,7 +70,8 @@ export async function planCopy(parts: CopyParts): Promise<PlannedCopy> {
   const folder = await parts.context.newFolder()
   const owner = flags.get('chown') ?? ''
   const copy = async (sources: readonly Source[], root: string): Promise<void> => {
-    // The files of another image keep their owner. Files of the context belong to root.
+    // Without `--chown`, files from another image keep their owner, and files from the build
+    // context are owned by root.
     const pair = owner.includes(':') ? owner : `${owner}:${owner}`
     const known = owner !== '' ? await findOwner(root, pair) : isOfImage ? undefined : ROOT
     const target = { path, directory, mode, owner: known, isOfImage }
@@ -88,7 +89,8 @@ export async function planCopy(parts: CopyParts): Promise<PlannedCopy> {
     const change = (root: string): Promise<void> => copy(sources, root)
     return { note: note(await digestSources(sources)), files: { kind: 'change', change } }
   }
-  // The files of an image never change, so its ID is sufficient for the build cache.
+  // Images are immutable, so the cache key needs only the source image's ID and no digest of its
+  // files.
   const { image } = origin
   const digest = hash('sha256', JSON.stringify([image.id, given]))
   const change = (root: string): Promise<void> =>
@@ -101,8 +103,8 @@ function readFlags({ name, flags }: Instruction, expansion: Expansion): Map<stri
   const values = new Map<string, string>()
   for (const { name: flag, value = '' } of flags) {
     if (!known.includes(flag)) throw refusal(`${name} --${flag} is not supported yet`)
-    // The flag `--link` asks for a layer that is independent of earlier ones. All layers are
-    // independent here, so the flag changes nothing.
+    // Ignore `--link`. It asks for a layer that is independent of earlier ones, and all layers of
+    // this builder already are.
     if (flag !== 'link') values.set(flag, expandWord(value, expansion))
   }
   return values
@@ -147,19 +149,22 @@ async function download(
   return newSource(place.folder, name === '' ? 'download' : name, chunks, 0o600)
 }
 
-/** Returns the name of the file at this address. Empty if the address contains none. */
+/** Returns the file name at the end of a URL's path, or an empty string if there is none. */
 function nameOf({ pathname }: URL): string {
   const last = pathname.split('/').at(-1) ?? ''
   try {
     const name = decodeURIComponent(last)
     return /^\.{0,2}$|[/\0]/.test(name) ? '' : name
   } catch {
-    // The address contains a percent sign that is none of an escape sequence.
+    // The URL has a malformed percent escape, so use the name without decoding it.
     return last
   }
 }
 
-/** Returns the numbers for `USER` or `USER:GROUP`. Names are looked up in the image. */
+/**
+ * Resolves `USER` or `USER:GROUP` to a uid and gid. Names are looked up in the image's
+ * `/etc/passwd` and `/etc/group`.
+ */
 export async function findOwner(root: string, owner: string): Promise<Owner> {
   const passwd = await readFileInRoot(root, '/etc/passwd')
   const files = { passwd, group: await readFileInRoot(root, '/etc/group') }

@@ -56,7 +56,7 @@ export type CopyTarget = {
   readonly owner: Owner | undefined
   /** The mode for all copied files. Undefined if they keep their mode. */
   readonly mode: string | undefined
-  /** Whether the files come from another image and not from the context. */
+  /** Whether the files come from another image and not from the build context. */
   readonly isOfImage?: boolean
 }
 
@@ -89,7 +89,7 @@ export async function findSources(
       )
     const info = await stat(path)
     const isFolder = info.isDirectory()
-    // Reading from a device or a pipe might never end.
+    // Refuse special files, because reading a device or a pipe might block forever.
     if (!isFolder && !info.isFile()) refuse(`${each.replace(/^\//, '')} is no file or folder`)
     const kind = isFolder ? 'folder' : isAdded && (await isArchive(path)) ? 'archive' : 'file'
     sources.push({ path, name: basename(each), kind })
@@ -152,8 +152,8 @@ export async function copySources(
 }
 
 /**
- * Returns the path on this node for a folder in the image. Missing folders are created. No process
- * changes the image meanwhile, so the path stays valid.
+ * Returns the host path of a folder in the image, and creates missing folders. No process can
+ * modify the image at this point, so the resolved path stays valid.
  */
 export async function makeFolder(
   root: string,
@@ -183,7 +183,8 @@ async function copyOne(
   if ((await lstat(to).catch(() => undefined))?.isDirectory() === true)
     throw new SwarmError('invalid-argument', `cannot replace the folder ${basename(to)} by a file`)
   await rm(to, { force: true })
-  // Programs of an image can have capabilities, which only `tar` copies.
+  // Copy executables from another image with `tar`, because a plain copy would lose their file
+  // capabilities.
   if (isOfImage === true && (ownMode & EXECUTABLE) !== 0) {
     const part = await mkdtemp(join(dirname(to), '.copy-'))
     try {
@@ -210,8 +211,9 @@ async function copyFolder(
 }
 
 /**
- * Copies one entry of a folder, or all entries if `name` is empty. The program `tar` keeps links,
- * hard links and capabilities of files, and replaces a link with a folder instead of following it.
+ * Copies one entry of a folder, or all entries if `name` is empty. It uses `tar`, which preserves
+ * symlinks, hard links and file capabilities, and replaces a symlink at the target instead of
+ * following it.
  */
 async function copyEntries(
   from: string,
@@ -254,9 +256,8 @@ async function addArchive(
   const { host } = tools
   const test = await host.run(['tar', '--list', `--file=${source.path}`], { timeoutMs: FILES_MS })
   if (test.exitCode !== 0) return false
-  // If the image is still empty, it contains no links that could lead out of its folder. The
-  // archive can then be unpacked with `tar`, which is faster than `unpack` but does not check such
-  // links.
+  // An empty image has no symlinks that could point outside of its folder. So the archive can be
+  // extracted with `tar`, which is faster than `unpack` but does not guard against such symlinks.
   const isEmpty = (await readdir(root)).length === 0
   const folder = await makeFolder(root, path, target)
   if (isEmpty) {

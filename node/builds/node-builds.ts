@@ -18,7 +18,7 @@ import { Context, checkDockerfile } from './context.ts'
 import { planStages } from './plan.ts'
 
 export type NodeBuildsOptions = BuildTools & {
-  /** The folder for the files of running builds. */
+  /** The folder for the temporary files of builds in progress. */
   readonly directory: string
   readonly log: Log
 }

@@ -16,7 +16,7 @@ export type Plan = {
 }
 
 export type PlannedStage = {
-  /** The number of earlier stages in the Dockerfile. `COPY --from` can use it as a name. */
+  /** The stage's zero-based index in the Dockerfile, by which `COPY --from` can refer to it. */
   readonly position: number
   readonly from: Instruction
   /** The image or build stage that the FROM instruction names. The text may contain variables. */
@@ -76,7 +76,8 @@ export function withoutUnusedStages(plan: Plan, find: (name: string) => string |
     if (!isUsed && !needsAll && stages.length > 0) continue
     stages.unshift(stage)
     const origins = stage.instructions.flatMap(listOrigins)
-    // The value of a variable in `--from` is not known before its stage runs.
+    // If `--from` contains a variable, keep all earlier stages, because its value is not known
+    // until the stage runs.
     needsAll ||= origins.some((origin) => origin.includes('$'))
     for (const name of [expandWord(stage.base, { find, escapeChar }), ...origins])
       if (name !== '') used.add(name.toLowerCase())
@@ -86,7 +87,8 @@ export function withoutUnusedStages(plan: Plan, find: (name: string) => string |
 
 /** Returns the stages and images from which an instruction takes files. */
 function listOrigins({ name, text, flags, line }: Instruction): readonly string[] {
-  // A later stage that is based on this one runs the instruction after ONBUILD.
+  // Include the instruction inside ONBUILD, because a later stage that is based on this one will
+  // run it.
   if (name === 'ONBUILD') return listOrigins(parseInstruction(text, line, '\\'))
   return flags.flatMap(({ name: flag, value = '' }) => {
     if (flag === 'from') return [value]

@@ -18,17 +18,18 @@ import type { Origin } from './copy-step.ts'
 
 export type RunMount = {
   /**
-   * What the mount adds to the command's key in the build cache. Empty if the mount does not
-   * influence the command's result.
+   * The mount's contribution to the cache key of the RUN step. Empty if the mount does not affect
+   * the result.
    */
   readonly key: string
-  /** The name of a cache that only one command at a time may use. Empty for other mounts. */
+  /** For a cache mount with exclusive access, the name of its lock. Empty for other mounts. */
   readonly lock: string
   /** Environment variables for the command, as `NAME=value`. */
   readonly env?: readonly string[]
   /**
    * Calls `run` with the mount in the format of Docker's `HostConfig.Mounts`. The mounted files
-   * exist until `run` has resolved. A secret without a file has no mount.
+   * exist until `run` has resolved. The mount is undefined for a secret that is not provided as a
+   * file.
    */
   readonly use: <T>(run: (mount: JsonObject | undefined) => Promise<T>) => Promise<T>
 }
@@ -42,7 +43,7 @@ export type MountParts = {
   readonly volumes: LocalVolumes
   readonly secretDirectory: string
   readonly findOrigin: (from: string | undefined) => Promise<Origin>
-  /** Undefined if the client cannot send secrets. */
+  /** Fetches a build secret from the client. Undefined if the client cannot send secrets. */
   readonly findSecret: BuildxInputs['findSecret'] | undefined
 }
 
@@ -94,14 +95,14 @@ export function withMounts<T>(
   locks: KeyedLock,
   run: (mounts: readonly JsonObject[]) => Promise<T>,
 ): Promise<T> {
-  // All commands wait for caches in the same order, so that they never wait for each other.
+  // Take the cache locks in sorted order, so that concurrent builds cannot deadlock.
   const ordered = mounts.toSorted((a, b) => (a.lock < b.lock ? 1 : a.lock === b.lock ? 0 : -1))
   const all = ordered.reduce(
     (next, { lock, use }, at) =>
       (given) => {
         const work = (): Promise<T> =>
           use((mount) => next(mount === undefined ? given : [...given, mount]))
-        // A command can mount the same cache in several places, but it waits for the cache only once.
+        // Take each lock only once, even if the command mounts the same cache in several places.
         const isHeld = ordered[at + 1]?.lock === lock
         return lock === '' || isHeld ? work() : locks.run(lock, work)
       },
@@ -154,7 +155,10 @@ async function planBind(target: string, options: Options, parts: MountParts): Pr
   }
 }
 
-/** A command can write to a bind mount, but later instructions must not see its changes. */
+/**
+ * Copies the source of a writable bind mount, so that later instructions do not see the command's
+ * changes.
+ */
 async function copyForWriting(path: string, { context, host }: MountParts): Promise<string> {
   const copy = join(await context.newFolder(), 'copy')
   const command = ['cp', '--archive', '--reflink=auto', path, copy]
@@ -163,7 +167,10 @@ async function copyForWriting(path: string, { context, host }: MountParts): Prom
   return copy
 }
 
-/** The value of a secret is no part of the command's key, and no image contains it. */
+/**
+ * Prepares a secret mount. The secret's value is neither part of the cache key nor stored in an
+ * image.
+ */
 async function planSecret(options: Options, parts: MountParts): Promise<RunMount> {
   const { directory, findSecret, secretDirectory } = parts
   if (findSecret === undefined)
@@ -223,7 +230,7 @@ function isWritable(options: Options, byDefault: boolean): boolean {
   return options.has('ro') ? !isOn(options.get('ro')) : byDefault
 }
 
-/** An option without a value is on. */
+/** Parses a boolean mount option. An option without a value counts as true. */
 function isOn(value: string | undefined): boolean {
   return value !== undefined && /^(?:|1|t|true)$/i.test(value)
 }

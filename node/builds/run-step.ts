@@ -33,8 +33,8 @@ export type RunReport = {
 }
 
 /**
- * Returns the container's ID and how the command has ended. The container stays. If the signal is
- * aborted while the container runs, the container is removed.
+ * Runs the command of a RUN step, and returns the container's ID and exit status. The container is
+ * kept, unless `signal` is aborted while it runs.
  */
 export async function runStep(
   { standalone, inspection }: RunTools,
@@ -96,8 +96,8 @@ export async function runStep(
 }
 
 /**
- * Returns a command line for the script in a here-document. If the script names its interpreter, it
- * becomes a program for a moment.
+ * Returns the shell command that runs a here-document script. A script with a shebang line is
+ * written to a temporary file and executed from there.
  */
 export function formatScript(script: string): string {
   if (!script.startsWith('#!')) return script

@@ -27,7 +27,7 @@ export type Stage = {
   hasCommand: boolean
 }
 
-/** `document` is the image's JSON document, which contains its settings. */
+/** Creates a build stage from its base image. `document` is the image's JSON configuration. */
 export function newStage(name: string, image: BuildImage | undefined, document: JsonObject): Stage {
   const config = { ...objectAt(document, 'config'), OnBuild: null }
   const hasPath = textsAt(config, 'Env').some((each) => each.startsWith('PATH='))
@@ -42,7 +42,10 @@ export function envOf({ config }: Stage): ReadonlyMap<string, string> {
   return new Map(textsAt(config, 'Env').map(splitPair))
 }
 
-/** If the image defines a variable with the name of a build argument, the image's value is used. */
+/**
+ * Returns the lookup for expanding variables in a stage's instructions. An ENV variable takes
+ * precedence over a build argument of the same name.
+ */
 export function expansionOf(stage: Stage, args: BuildArgs, escapeChar: string): Expansion {
   const env = envOf(stage)
   return { find: (name) => env.get(name) ?? args.find(name), escapeChar }

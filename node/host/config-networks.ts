@@ -18,7 +18,7 @@ const ID_BYTES = 32
 export type ConfigNetworksOptions = {
   readonly stateDirectory: string
   /**
-   * Returns whether a task of this node uses a network that was created from this config-only
+   * Returns whether a task on this node uses a network that was created from the given config-only
    * network.
    */
   readonly isUsed: (network: ConfigNetwork) => boolean
@@ -32,8 +32,8 @@ export class ConfigNetworks implements LocalNetworks {
   #networks: readonly ConfigNetwork[]
 
   /**
-   * The reason why the file with the networks cannot be read. The networks are then missing. No new
-   * network can be created, because saving it would replace the damaged file.
+   * Why the file of config-only networks cannot be read, if it is damaged. Its networks are then
+   * unavailable. New ones are refused, because saving them would overwrite the damaged file.
    */
   readonly damage: Damage | undefined
 
@@ -109,8 +109,8 @@ function readNetworks(path: string): readonly ConfigNetwork[] {
   try {
     text = readFileSync(path, 'utf8')
   } catch (error) {
-    // Only a missing file means that there are no networks. After any other error, such as one of
-    // the disk, the next change would replace the file and lose its networks.
+    // Treat only a missing file as an empty list. If an I/O error counted as empty too, the next
+    // change would overwrite the file and lose its networks.
     if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return []
     throw error
   }

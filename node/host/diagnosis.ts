@@ -37,15 +37,15 @@ export type HostDiagnosisOptions = {
 
 const PROBE_ID = 'doctor'
 /**
- * The kernel setting that limits ICMP errors: six at once and then one per second. `tsswarm doctor`
- * sends test packets to a temporary endpoint on each node. The limit is disabled there, so that
- * every packet gets an answer.
+ * The sysctl that rate-limits ICMP errors, by default to a burst of six and then one per second.
+ * `tsswarm doctor` disables it on its temporary test endpoint, so that every test packet gets an
+ * answer.
  */
 const RATE_LIMIT = 'ipv4/icmp_ratelimit'
 const here = fileURLToPath(import.meta.url)
 /**
- * The program that tests paths to other nodes has the same file extension as this file: `.ts` in a
- * checkout, `.js` in a release.
+ * The path of the program that tests connectivity to other nodes. It has the same extension as this
+ * file: `.ts` in a checkout, `.js` in a release.
  */
 const REACH = fileURLToPath(new URL(`../keeper/reach-worker${extname(here)}`, import.meta.url))
 

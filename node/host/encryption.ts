@@ -1,9 +1,9 @@
 /**
- * Manages the WireGuard links that packets of encrypted networks use on this host
- * (docs/encryption.md). `agent/network/encryption.ts` computes which links are needed. This class
- * creates and removes them through the keeper, the daemon's helper process, and updates them in
- * several steps while nodes change to new keys. Private keys are created here, passed to the
- * kernel, and stored nowhere else.
+ * Manages the WireGuard interfaces that carry this host's encrypted networks (docs/encryption.md).
+ * `agent/network/encryption.ts` computes which interfaces are needed. This class creates and
+ * removes them through the keeper, the daemon's helper process, and updates them step by step
+ * during a key rotation. Private keys are created here, passed to the kernel, and stored nowhere
+ * else.
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -49,8 +49,8 @@ const PROGRAMS = '/var/run/wireguard'
 const SLOW =
   'encrypted networks are slow (0.5 Gb/s): a program does what this kernel lacks; load the module wireguard'
 /**
- * While nodes replace their encryption keys, this node checks at this interval whether packets can
- * already use the new keys. In milliseconds.
+ * During a key rotation, the node checks at this interval whether it can switch its traffic to the
+ * new keys.
  */
 const LOOK_MS = 1_000
 /**
@@ -64,8 +64,8 @@ export class Encryption {
   readonly #lock = new KeyedLock()
   #paths: Paths | undefined
   /**
-   * Whether managers have sent this node its networks. Until then, the encrypted network links that
-   * an earlier daemon created stay unchanged.
+   * Whether this daemon has received the node's networks from a manager. Until it has, it leaves
+   * the previous daemon's WireGuard interfaces unchanged.
    */
   #isTold = false
   /**
@@ -98,7 +98,7 @@ export class Encryption {
   }
 
   /**
-   * Continues to use the keys and network links of an earlier daemon, so that other nodes need no
+   * Adopts the keys and WireGuard interfaces of the previous daemon, so that other nodes need no
    * new keys.
    */
   async adopt(): Promise<void> {
@@ -122,8 +122,8 @@ export class Encryption {
   }
 
   /**
-   * Restores network links that other programs removed, and continues an unfinished replacement of
-   * keys.
+   * Restores WireGuard interfaces that other programs have removed, and continues an unfinished key
+   * rotation.
    */
   settle(): Promise<void> {
     return this.#lock.run('', () => this.#settle())
@@ -179,8 +179,8 @@ export class Encryption {
     await this.#apply(formatPathLinkRemoval(hash, name))
     const made = await keeper.run(['ip', 'link', 'add', name, 'type', 'wireguard'])
     if (made.exitCode !== 0) {
-      // This command only checks that `wireguard-go` exists. If the program is missing, the error
-      // of this command names it. The error of the next command would not.
+      // Run `wireguard-go` directly first, so that a missing program causes an error that names it.
+      // The error from `setsid` in the next line would not.
       await this.#run(['wireguard-go', '--version'])
       await this.#run(['setsid', 'wireguard-go', name])
     }
@@ -190,8 +190,8 @@ export class Encryption {
   }
 
   /**
-   * Chooses a free UDP port. Another VPN of this host, or a published port, may use the default
-   * one. Other nodes learn which port was chosen.
+   * Chooses a free UDP port for WireGuard, because another VPN or a published port may occupy the
+   * default one. The chosen port is announced to the other nodes.
    */
   async #choosePort(generation: number): Promise<number> {
     const { keeper, firstPort } = this.#options

@@ -1,8 +1,8 @@
 /**
- * Keeps the named pipes (FIFOs) with the output of this daemon's tasks open, without reading them.
- * A FIFO loses its contents when no process has it open. If a task ended while the keeper was down,
- * up to 64 KiB of its last output would be lost. That output often says why the task ended. Each
- * task takes two file descriptors.
+ * Holds the FIFOs that carry the tasks' output open, without reading them. A FIFO loses its
+ * contents when no process has it open. So if a task ended while the keeper (the helper process
+ * that reads the FIFOs) was down, up to 64 KiB of its last output would be lost. That output often
+ * says why the task ended. Each task takes two file descriptors.
  */
 import { closeSync, constants, existsSync, openSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'

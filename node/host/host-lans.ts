@@ -12,8 +12,8 @@ import type { Network } from '../../proto/gen/objects.ts'
 export class HostLans {
   readonly #find: (name: string) => ConfigNetwork | undefined
   /**
-   * The last address that was assigned on each parent network link, the host's link to the physical
-   * network. The next task gets the address after it.
+   * The last IP address that was assigned on each macvlan parent interface. The next task gets the
+   * following address.
    */
   readonly #lastAddresses: Map<string, string> = new Map()
 
@@ -21,7 +21,7 @@ export class HostLans {
     this.#find = find
   }
 
-  /** Whether the host lacks the network link that connects it to this physical network. */
+  /** Returns whether the parent interface of this macvlan network is missing on the host. */
   lacksParent({ spec }: Network, linkNames: readonly string[]): boolean {
     const parent = this.#find(spec?.configFrom ?? '')?.options.get('parent')
     return parent !== undefined && !hasParent(linkNames, parent)

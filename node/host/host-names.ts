@@ -20,8 +20,8 @@ export class HostNames {
   #told: ToldNetworks | undefined
   #bridges: BridgeNetworks = { tables: [], nameServers: new Map() }
   /**
-   * The names that the keeper received last, as text. They are sent again only if they have
-   * changed.
+   * The DNS table that was last sent to the keeper, serialised, so that an unchanged table is not
+   * sent again.
    */
   #known = ''
 
@@ -57,9 +57,8 @@ export class HostNames {
     const askers = network.listDnsClients()
     if (askers.length === 0 && this.#known === '') return
     await network.redirectDns(await keeper.openResolver(network.gateway))
-    // A daemon that has just started has not received the swarm's networks yet. Until it has
-    // received them, its helper process, the keeper, answers DNS queries with the table of names
-    // from the previous daemon.
+    // A newly started daemon has not received the swarm's networks yet. Until it has, the DNS
+    // resolver in its helper process, the keeper, keeps answering from the previous daemon's table.
     const tables = [...(this.#told?.tables ?? []), ...this.#bridges.tables]
     const known = new Set(tables.map(({ network }) => network.id))
     const isKnown = askers.every(({ networkIds }) => networkIds.every((id) => known.has(id)))

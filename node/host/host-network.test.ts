@@ -274,8 +274,8 @@ class SlowKernel extends SimKernel {
     const { links, hostTable } = await super.read()
     await this.whileReading()
     const later = await super.read()
-    // If a network link is created while the kernel's state is read, the result lacks the link. Its
-    // namespace then looks like the remains of a crashed process.
+    // Simulate a race: a network link that is created during the read is missing from the result,
+    // but its namespace is listed. The namespace then looks like a leftover of a crash.
     const halves = later.links.filter((link) => !links.some(({ taskId }) => taskId === link.taskId))
     const remains = halves.map(({ taskId }) => ({
       ...({ kind: 'remove-link', link: '', namespace: `ts-abc1234-${taskId}` } as const),

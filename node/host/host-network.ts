@@ -1,11 +1,12 @@
 /**
- * HostNetwork: the network of this node's tasks. It records the network links and published ports
- * of each task, and makes the kernel match these records and the networks that managers describe.
- * Changes are carried out one group after another (`known-kernel.ts`). After a restart of the
- * daemon, the links are read from the kernel and the published ports from the keeper. Links and
- * ports of ended tasks are removed only when the daemon knows which tasks still run (`retain`).
- * `mend` restores everything that other programs removed. `agent/network` computes the desired
- * state.
+ * HostNetwork manages the networking of this node's tasks. It records the network links
+ * (interfaces) and published ports of each task, and makes the kernel match these records and the
+ * networks that managers describe. `agent/network` computes the desired state, and
+ * `known-kernel.ts` applies the changes in batches.
+ *
+ * After a restart of the daemon, the links are read from the kernel and the published ports from
+ * the keeper. Links and ports of ended tasks are removed only when the daemon knows which tasks
+ * still run (`retain`). `mend` restores everything that other programs have removed.
  */
 import { formatMark } from '../../agent/network/commands.ts'
 import {
@@ -46,8 +47,8 @@ export type HostNetworkOptions = {
   readonly kernel: Kernel
   readonly hash: string
   /**
-   * The node's state directory. One of its files stores the tasks' address pool, and the network
-   * links between which the host must not forward packets.
+   * The node's state directory. A file in it stores the tasks' address pool, and the interfaces
+   * between which the host must not forward packets.
    */
   readonly stateDirectory: string
   /** The ports that the keeper has open for each task. */
@@ -71,13 +72,13 @@ export type Attached = {
 /** The UDP port that overlay networks use until a manager has sent the swarm's own setting. */
 export const VXLAN_PORT = 4_789
 /**
- * Each network link of a container has a number. Links that are added to a running container get
- * numbers from this one on, and links from the container's start have lower numbers.
+ * The first number for interfaces that are added to a running container. The interfaces with which
+ * a container starts have lower numbers.
  */
 const CHANGED_PLACE = 10
 /**
- * `tsswarm doctor` connects a temporary test endpoint to a network in the same way as a task. This
- * text is used instead of a task ID. No real task has this ID.
+ * The pseudo task id of the temporary test endpoint that `tsswarm doctor` attaches to a network
+ * like a task. No real task has this id.
  */
 const PROBE = 'doctor'
 const NOT_TASKS: readonly string[] = [SANDBOX, PROBE]
@@ -111,9 +112,9 @@ export async function openHostNetwork(options: HostNetworkOptions): Promise<Host
   const view = await options.kernel.read()
   const stored = findStored(options, view) ?? (await createStored(options, view))
   const network = new HostNetwork(options, view, stored)
-  // Tasks from before the daemon's restart may still be running. Firewall rules redirect their DNS
-  // queries to the resolver, and these rules must never be missing. The resolver is therefore
-  // opened before anything else is changed.
+  // Open the DNS resolver before changing anything else. Tasks from before the daemon's restart may
+  // still be running, and the firewall rules that redirect their DNS queries to the resolver must
+  // never be missing.
   if (network.listDnsClients().length > 0)
     await network.redirectDns(await options.openResolver(network.gateway))
   throwFirst(await network.settle())
@@ -152,8 +153,8 @@ export class HostNetwork {
   #isRemoved = false
 
   /**
-   * Use the function `openHostNetwork` instead of this constructor, because the address pool for
-   * the tasks of this host must be determined first.
+   * Call `openHostNetwork` instead of this constructor. It first determines the address pool for
+   * this host's tasks.
    */
   constructor(options: HostNetworkOptions, view: KernelView, stored: StoredNetwork) {
     const { kernel, hash, published, findConfig } = options
@@ -177,8 +178,8 @@ export class HostNetwork {
     networks: readonly NetworkAddress[] = [],
     isOnBridge: boolean = false,
   ): Promise<Attached> {
-    // If the known state of the kernel lacks the parent link of a macvlan network, the kernel is
-    // read again, because the link may have been created recently.
+    // If the parent interface of a macvlan network is missing from the cached kernel state, read
+    // the kernel again, because the interface may have just been created.
     if (this.#lacksParent(networks)) await this.#kernel.refresh()
     const link = this.#links.get(taskId) ?? withBridge(this.#newLink(taskId, networks), isOnBridge)
     this.#links.set(taskId, link)
@@ -186,8 +187,8 @@ export class HostNetwork {
     const namespace = namespaceName(hash, taskId)
     const segments = link.networks.map((network) => segmentName(hash, network.networkId))
     try {
-      // This task is connected even if there is a problem with the network namespace of another
-      // task.
+      // Fail only on errors that affect this task: in the host's namespace, its own namespace or
+      // its networks. Errors in other tasks' namespaces are ignored.
       throwFirst(await this.settle(), ['', namespace, ...segments])
     } catch (error) {
       this.#links.delete(taskId)
@@ -253,12 +254,15 @@ export class HostNetwork {
   async setBridges(told: readonly NetworkTable[]): Promise<void> {
     this.#bridges = told.map(soundTable)
     const segments = told.map(({ network }) => segmentName(this.#options.hash, network.id))
-    // A user has changed these networks. The user only gets errors that concern the host itself or
-    // these networks, and not errors in other networks.
+    // Report only errors in the host's namespace or in these user-created networks. Errors in other
+    // networks are unrelated to the user's request.
     throwFirst(await this.settle(), ['', ...segments])
   }
 
-  /** Whether a task on this node uses a network that was created from this config-only network. */
+  /**
+   * Returns whether a task on this node uses a network that was created from the given config-only
+   * network.
+   */
   isUsed(config: ConfigNetwork): boolean {
     return listLans([...this.#links.values()]).some((link) => isMadeFrom(config, link))
   }
@@ -345,8 +349,8 @@ export class HostNetwork {
   }
 
   /**
-   * Returns the ports that are published on every node of the swarm. Each port has an id, and lists
-   * the tasks of this node to which it forwards. Undefined until managers have sent the networks.
+   * The ingress ports, which are published on every node of the swarm, by id. Each lists the local
+   * tasks to which it forwards. Undefined until a manager has sent the networks.
    */
   get ingressPorts(): ReadonlyMap<string, PublishedPort> | undefined {
     if (this.#told === undefined) return undefined
@@ -356,8 +360,8 @@ export class HostNetwork {
   }
 
   /**
-   * Returns the addresses of this host on which the published port should be open, or undefined for
-   * all addresses. The answer is based on the host's addresses at the last call of `look`.
+   * Returns the host addresses on which a published port should be open, or undefined for all
+   * addresses. It uses the cached addresses from the last call of `look`.
    */
   findOpenOn(port: Omit<PublishedPort, 'openOn'>): readonly string[] | undefined {
     return findOpenOn(port, this.#kernel.view.linkAddresses, this.gateway)
@@ -370,14 +374,15 @@ export class HostNetwork {
 
   /**
    * The subnets that the host reaches without its default route, including the address pool of its
-   * tasks. The list is from the last call of `look`.
+   * tasks. The list is cached from the last call of `look`.
    */
   get siteRoutes(): readonly string[] {
     return listSiteRoutes([...this.#kernel.view.routes, this.#stored.pool])
   }
 
   /**
-   * Returns the same subnets as `siteRoutes`, but reads the current routes from the kernel first.
+   * Reads the routes from the kernel, and returns the subnets that the host reaches without its
+   * default route.
    */
   async readSiteRoutes(): Promise<readonly string[]> {
     return listSiteRoutes([...(await this.#options.kernel.readRoutes()), this.#stored.pool])
@@ -459,8 +464,8 @@ export class HostNetwork {
   }
 
   /**
-   * Redirects UDP clients of removed tasks to running tasks (`KnownKernel.flushRemovedBackends`).
-   * Callers do this after all other changes, because it is slow and can wait.
+   * Flushes the conntrack entries of removed tasks, so that their UDP clients move to running
+   * tasks. Call it after all other changes, because it is slow and not urgent.
    */
   flushRemovedBackends(): void {
     this.#kernel.flushRemovedBackends()
@@ -476,8 +481,8 @@ export class HostNetwork {
   }
 
   /**
-   * Makes all requested changes in the kernel, and resolves with the changes that failed. UDP
-   * connections to removed tasks are only redirected later, by `flushRemovedBackends`.
+   * Applies all pending network changes to the kernel, and resolves with those that failed. It does
+   * not flush the conntrack entries of removed tasks, which `flushRemovedBackends` does later.
    */
   settle(): Promise<readonly FailedChange[]> {
     return this.#rounds.request()
@@ -516,8 +521,8 @@ export class HostNetwork {
   }
 
   /**
-   * Creates or removes the sandbox, a network namespace that distributes connections to published
-   * ports. The sandbox exists only while ports are published through the ingress network.
+   * Creates or removes the ingress sandbox, the network namespace that load-balances connections to
+   * published ports. It exists only while ports are published through the ingress network.
    */
   #setSandbox(ingress: Ingress | undefined): void {
     const before = this.#links.get(SANDBOX)?.networks[0]
@@ -574,7 +579,8 @@ export class HostNetwork {
 
   #newNetworkLink(network: Network | undefined, on: NetworkAddress, place: number): SegmentLink {
     if (network?.spec?.driver !== 'macvlan') return { ...on, place }
-    // A macvlan network of this node alone contains its settings, and has chosen the address.
+    // A node-local macvlan network has no `configFrom`. It carries its own settings, and the
+    // container's address is already assigned.
     if (network.spec.configFrom === '') {
       const gateway = network.ipam[0]?.gateway ?? ''
       return { ...on, place, lan: { ...parseMacvlanOptions(network.spec.options), gateway } }

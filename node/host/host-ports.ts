@@ -1,9 +1,9 @@
 /**
  * Opens published ports on this host. The keeper (the daemon's helper process) reserves each port,
- * and firewall rules in the kernel forward it. If one of the two fails, the other is undone. Ports
+ * and firewall rules in the kernel forward it. If either step fails, the other is undone. Ports
  * that the node itself needs, and protocols that this host cannot publish, are refused. A port that
  * is published on a network interface is open on the current addresses of this interface.
- * `ingress-ports.ts` decides which ports of the swarm are open on this node.
+ * `ingress-ports.ts` decides which of the swarm's ingress ports are open on this node.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { isIngressPortId } from '../../agent/network/ingress.ts'
@@ -34,10 +34,7 @@ export type HostPortsOptions = {
 
 export class HostPorts {
   readonly #options: HostPortsOptions
-  /**
-   * Ensures that operations for the same task, or for the same port of the swarm, run one after
-   * another.
-   */
+  /** Serialises the operations for the same task or the same ingress port. */
   readonly #lock = new KeyedLock()
   /**
    * Ids of the tasks whose ports could not be opened on a new address of the host. The failure is
@@ -50,9 +47,9 @@ export class HostPorts {
   }
 
   /**
-   * Opens the ports and forwards them to their tasks. `id` is the id of a task, or of a port that
-   * is published on every node. Ports that were opened earlier for this id are replaced. Returns
-   * the ports with the numbers that were chosen for them.
+   * Opens ports and forwards them to their tasks, replacing any that were opened earlier for `id`.
+   * `id` identifies a task or an ingress port. Returns the ports with the numbers that were chosen
+   * for them.
    */
   open(id: string, ports: readonly PublishedPort[]): Promise<readonly PublishedPort[]> {
     return this.#lock.run(id, async () => {

@@ -111,8 +111,8 @@ export async function openKeeperHost(options: KeeperHostOptions): Promise<Keeper
 }
 
 /**
- * `mendNetwork` runs every ten seconds. After this number of runs, which is every five minutes, it
- * also tests the host's features again.
+ * The host's features are tested again after this many network repair runs. With a run every ten
+ * seconds, that is every five minutes.
  */
 const FEATURE_ROUNDS = 30
 
@@ -239,8 +239,8 @@ export class KeeperHost implements Host {
   }
 
   /**
-   * If encrypted networks fail, for example because WireGuard is missing, the other networks are
-   * configured anyway.
+   * Configures the swarm's networks on this host. If encryption fails, for example because
+   * WireGuard is missing, the other networks are still configured before the error is thrown.
    */
   async setNetworks(told: ToldNetworks): Promise<void> {
     const encrypted = await Promise.allSettled([
@@ -293,7 +293,10 @@ export class KeeperHost implements Host {
     return this.#ingressPorts.closed
   }
 
-  /** If the kernel cannot be read, the last known routes are returned. */
+  /**
+   * Reads the host's current routes. Falls back to the last known routes if the kernel cannot be
+   * read.
+   */
   async readSiteRoutes(): Promise<readonly string[]> {
     try {
       this.#changeFacts({ routes: await this.#network.readSiteRoutes() })
@@ -395,7 +398,8 @@ export class KeeperHost implements Host {
   }
 
   /**
-   * Throws a SwarmError if this node does not have the address on which the port should be open.
+   * Determines the host addresses on which to open a published port. Throws a SwarmError if the
+   * port is bound to an address or interface that this node lacks.
    */
   async #place(
     config: PortConfig & { readonly backends: readonly string[] },
@@ -407,8 +411,8 @@ export class KeeperHost implements Host {
     }
     const known = this.#network.findOpenOn(port)
     if (known?.length !== 0) return { ...port, openOn: known }
-    // The address may have been added to the host since its addresses were last read, so they are
-    // read again.
+    // The cached host addresses do not include the port's address. Read them again, because it may
+    // have been added since.
     await this.#network.look()
     const openOn = this.#network.findOpenOn(port)
     if (openOn?.length !== 0) return { ...port, openOn }

@@ -1,10 +1,11 @@
 /**
- * Opens on this node the ports that are published on every node of the swarm. The keeper reserves
- * each port and forwards it, like the port of a single task. Its traffic goes to a namespace that
- * distributes connections, or directly to local tasks (`agent/network/ingress.ts`). If another
- * program uses a port, or the host lacks its address, the port stays closed on this node. The
- * failure is logged once, and each call of `settle` tries to open the port again. Managers learn
- * which program uses a port.
+ * Opens the swarm's ingress ports, which are published on every node, on this node. The keeper
+ * reserves and forwards each port, as it does for the port of a single task. Traffic goes to a
+ * load-balancing namespace or directly to local tasks (`agent/network/ingress.ts`).
+ *
+ * If another program uses a port, or the host lacks its address, the port stays closed on this
+ * node. The failure is logged once, and each call of `settle` retries. The name of the conflicting
+ * program is reported to the managers.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { isIngressPortId } from '../../agent/network/ingress.ts'

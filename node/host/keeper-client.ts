@@ -1,7 +1,7 @@
 /**
- * The daemon's calls to the keeper, as typed methods. Each method sends one request
- * (`protocol.ts`). It throws the SwarmError from the keeper's answer, or a retriable `unavailable`
- * if no keeper can be reached (`keeper-connection.ts`).
+ * A typed client for the daemon's requests to its helper process, the keeper. Each method sends one
+ * request (`protocol.ts`). It throws the SwarmError from the keeper's answer, or a retriable
+ * `unavailable` if no keeper can be reached (`keeper-connection.ts`).
  */
 
 import type { NameTable } from '../../agent/network/name-table.ts'
@@ -115,9 +115,8 @@ export class KeeperClient {
   }
 
   /**
-   * Opens the output pipes of all tasks that an earlier daemon has started, and keeps them open.
-   * Otherwise, the output in these pipes would be lost if the keeper, the process that reads them,
-   * crashed.
+   * Opens the output pipes of all tasks that an earlier daemon has started, and holds them open.
+   * This preserves the buffered output if the keeper, which reads the pipes, crashes.
    */
   adoptLogs(pipeDirectory: string): void {
     this.#pipes.holdAll(pipeDirectory)
@@ -167,10 +166,9 @@ export class KeeperClient {
   }
 
   /**
-   * Replaces the names that the DNS resolver knows. The resolver continues to answer while no
-   * daemon runs. A daemon that has just started must not call this method before it has received
-   * the names in all its networks, because the resolver still has all names from the previous
-   * daemon.
+   * Replaces the DNS resolver's table of names. The resolver keeps answering while no daemon runs.
+   * A newly started daemon must not call this before it has received all of its networks, or it
+   * would replace the previous daemon's complete table with a partial one.
    */
   async setNames(table: NameTable): Promise<void> {
     await this.#connection.call({ kind: 'set-names', names: JSON.stringify(table) })

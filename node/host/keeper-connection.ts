@@ -1,9 +1,9 @@
 /**
- * The daemon's connection to the keeper. When the connection breaks, it is established again within
- * a second. If no keeper answers, the daemon starts a new one. Requests wait for a connection. If
- * the connection breaks after a request was sent, the request fails with the error `unavailable`.
- * The caller may then repeat it, because repeated requests do no harm. A keeper with another
- * protocol version is ended and replaced. Its containers, processes and ports survive this.
+ * The daemon's connection to its helper process, the keeper. A broken connection is re-established
+ * within a second, and if no keeper answers, the daemon starts a new one. Requests wait for a
+ * connection. If the connection breaks after a request was sent, the request fails with
+ * `unavailable`. The caller may retry it, because all requests are idempotent. A keeper with
+ * another protocol version is ended and replaced. Its containers, processes and ports survive this.
  */
 import type { Socket } from 'node:net'
 import type { ProcessStatus } from '../../agent/runtime/process.ts'
@@ -24,8 +24,8 @@ import { tryConnect } from '../keeper/try-connect.ts'
 
 const ATTEMPT_MS = 50
 /**
- * If the keeper has not answered for this time, the daemon starts a new one. A supervisor process
- * normally restarts a crashed keeper faster, so the supervisor must have ended too.
+ * The daemon starts a new keeper if none has answered for this long. The keeper's supervisor would
+ * have restarted it sooner, so the supervisor must have died too.
  */
 const LAUNCH_AFTER_MS = 500
 /** If a keeper that the daemon started does not answer for this long, another one is started. */

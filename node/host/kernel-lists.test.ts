@@ -1,4 +1,4 @@
-/** Tests that a failed or incomplete reading of the kernel never counts as a list. */
+/** Tests that failed or interrupted output of `ip` is never mistaken for a complete list. */
 import { expect, test } from 'vitest'
 import { readJson } from './kernel-lists.ts'
 
@@ -9,7 +9,10 @@ const INTERRUPTED = {
 }
 const failure = (stderr: string): typeof WHOLE => ({ exitCode: 255, stdout: '', stderr })
 
-/** Reads the links from an `ip` that gives these answers in turn, and then repeats the last one. */
+/**
+ * Lists the interface names through a fake `ip`, which returns the given results in turn and then
+ * repeats the last one.
+ */
 async function listNames(first: typeof WHOLE, ...later: (typeof WHOLE)[]): Promise<string[]> {
   let next = first
   const run = async (): Promise<typeof WHOLE> => {

@@ -1,7 +1,7 @@
 /**
- * Runs `ip` and similar programs, and parses the JSON lists that they print. A list is either
- * complete or an error. The daemon replaces what is missing in a list, so an incomplete list would
- * make it remove network links and namespaces that work.
+ * Runs `ip` and similar programs, and parses the JSON lists that they print. The result is either a
+ * complete list or an error, never a partial list. The daemon recreates whatever a list lacks, so a
+ * partial list would make it tear down working interfaces and namespaces.
  */
 import { Fields } from '../../lib/json-fields.ts'
 import { newCommandFailure } from './command-failure.ts'

@@ -45,9 +45,8 @@ const NAMESPACES = '/run/netns'
 const FORWARDING = '/proc/sys/net/ipv4/ip_forward'
 const MTU_DEFAULT = 1_500
 /**
- * How many programs may run at the same time to read the kernel's network state. The keeper, which
- * starts them, permits more programs than this, so that changes of the network need not wait for
- * the readings.
+ * The maximum number of concurrent commands that read the kernel's network state. It is below the
+ * keeper's own limit, so that network changes need not wait for reads.
  */
 const READERS = 4
 
@@ -58,7 +57,7 @@ type Link = {
   readonly group: string
   /** The type of a virtual network link, for example `bridge`. The string is empty for hardware. */
   readonly kind: string
-  /** Whether the network link is switched on and attached to a bridge. */
+  /** Whether the interface is up and attached to a bridge. */
   readonly isOn: boolean
   readonly addresses: readonly string[]
   readonly openAddresses: readonly string[]
@@ -82,9 +81,8 @@ type FoundSegment = {
 }
 
 /**
- * Returns an object that runs commands on the host through the keeper, the privileged helper
- * process. The keeper runs commands with the same key one after another. There are only a few keys,
- * so only a few commands run at the same time.
+ * Returns a command runner that limits how many reads of the kernel run at once. It spreads the
+ * commands over `READERS` queues of the keeper, each of which runs one command at a time.
  */
 function newReader(keeper: KeeperClient): Runner {
   let count = 0
@@ -274,9 +272,9 @@ async function readSegment(
 }
 
 /**
- * Parses the neighbour table, which contains the MAC address for each IP address. Two network links
- * of a network should have the same MAC address for an IP address. If they differ, the result
- * contains an empty MAC address, so that the entry is replaced or removed.
+ * Parses the neighbour table into a map from IP address to MAC address. Two interfaces of an
+ * overlay network must agree on each entry. If they do not, the MAC address is left empty, so that
+ * the entry gets replaced or removed.
  */
 function readNeighbours(stdout: string): ReadonlyMap<string, string> {
   const entries = parseList(stdout).filter((fields) => fields.has('dst') && fields.has('lladdr'))
@@ -293,9 +291,8 @@ function readNeighbours(stdout: string): ReadonlyMap<string, string> {
 }
 
 /**
- * Parses the output of a command that lists entries with several fields. Returns a map from the
- * field `key` of each entry to its field `value`. The map is empty if the VXLAN network link that
- * the command should examine does not exist.
+ * Parses a command's list of entries into a map from each entry's field `key` to its field `value`.
+ * The map is empty if the VXLAN interface that the command examines does not exist.
  */
 function readPairs(
   stdout: string,
@@ -332,8 +329,8 @@ function readKind(info: Fields): string {
 }
 
 /**
- * Whether programs can listen on the address. For an IPv6 address, this is possible only after the
- * kernel has checked that no other machine uses the address.
+ * Returns whether programs can bind to the address. An IPv6 address must first pass duplicate
+ * address detection.
  */
 function canBeListenedOn(address: Fields): boolean {
   return address.text('scope') !== 'link' && !address.has('tentative') && !address.has('dadfailed')
@@ -349,8 +346,8 @@ async function listRoutes(keeper: Runner): Promise<readonly Route[]> {
 }
 
 async function findFirewalls(keeper: Runner, hash: string): Promise<FirewallView> {
-  // If the program or the table of a firewall does not exist, the host does not use that firewall.
-  // This is not an error.
+  // Ignore errors. If a firewall's program or table is missing, the host simply does not use that
+  // firewall.
   const read = async (...argv: readonly string[]): Promise<string> => {
     try {
       return (await keeper.run(argv)).stdout

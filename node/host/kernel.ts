@@ -75,9 +75,8 @@ async function applyGroup(
 }
 
 /**
- * Creates the network links of several tasks with one command. If this fails for one link, the
- * others are still created. The failure is noticed when the link's end in the task's namespace is
- * configured.
+ * Creates the veth pairs of several tasks with one command. A failure for one pair does not stop
+ * the others. It is detected afterwards, when the task's end of that pair is configured.
  */
 async function addLinks(
   keeper: KeeperClient,
@@ -138,8 +137,8 @@ async function applyEach<T extends NetworkChange>(
 }
 
 /**
- * Returns the failed changes. If `cause` is given, it replaces their errors. It says why a network
- * link could not be created, and the changes have failed only because this link is missing.
+ * Returns the failed changes, with their errors replaced by `cause` if it is given. `cause` is the
+ * root cause: the error from creating the interface that these changes needed.
  */
 function withCause(
   failed: readonly FailedChange[],
@@ -180,8 +179,8 @@ async function applyCommand(keeper: KeeperClient, command: NetworkCommand): Prom
     }
     case 'run':
       if (!command.mayFail) return runWhole(keeper, command.argv, command.input)
-      // The program `conntrack` may be missing on this host. That error is ignored, because the
-      // user was already warned when the host's features were tested.
+      // Ignore a missing `conntrack` program. The user has already been warned about it when the
+      // host's features were tested.
       await keeper.run(command.argv, { input: command.input }).catch(ignoreMissingProgram)
       return
     default:

@@ -1,9 +1,8 @@
 /**
- * KnownKernel: remembers the network configuration of this node's tasks in the kernel, so that the
- * kernel need not be read before each change. The remembered state is the last reading plus all
- * changes since. The kernel is read while changes are made, because a reading takes a long time on
- * a host with many networks. Changes are carried out in rounds, which must not overlap.
- * `host-network.ts` starts the rounds and has the desired state.
+ * KnownKernel caches the kernel's network configuration for this node's tasks, so that it need not
+ * be read before each change. The cache holds the last reading plus all changes since. A reading is
+ * slow on a host with many networks, so it runs concurrently with changes. Changes are applied in
+ * rounds, which must not overlap. `host-network.ts` starts the rounds and holds the desired state.
  */
 import { isTouched, joinKnown, listTouched } from '../../agent/network/concurrent-changes.ts'
 import {
@@ -24,8 +23,8 @@ import type { NetworkPlan, SegmentLink, TaskLink } from '../../agent/network/pla
  */
 const READINGS_PER_TABLE = 6
 /**
- * The maximum number of times that one check reads the state of the host's network from the kernel.
- * It is read again if the network was changed during the first reading.
+ * How often one check may read the kernel's network state. It reads again if the network was
+ * changed during the first read.
  */
 const LOOKS_MAX = 2
 
@@ -33,8 +32,8 @@ type Reading = {
   readonly view: KernelView
   readonly taskTables: ReadonlyMap<string, string>
   /**
-   * Changes of the kernel's network that were made while `view` and `taskTables` were being read,
-   * or later. It is unknown whether these two fields already contain the changes.
+   * The network changes that were made since the read of `view` and `taskTables` began. The read
+   * may or may not have seen them.
    */
   readonly missed: readonly NetworkChange[]
 }
@@ -62,13 +61,13 @@ export class KnownKernel {
    */
   #remains: readonly NetworkChange[]
   /**
-   * Whether `#known`, the remembered state of the kernel's network, may be wrong. If so, the state
-   * is read from the kernel before the next changes are made.
+   * Whether the cached network state (`#known`) may be wrong. If so, the kernel is read again
+   * before the next changes.
    */
   #isInDoubt = false
   /**
-   * The state of the kernel's network that `check` has read last. The next call of `begin` uses
-   * this state and clears this field.
+   * The result of the latest read of the kernel by `check`, until the next call of `begin` merges
+   * it into the cache.
    */
   #reading: Reading | undefined
   #readings = 0
@@ -130,9 +129,9 @@ export class KnownKernel {
   }
 
   /**
-   * Must be called before a series of changes. Updates the remembered state of the kernel's network
-   * with the latest result of `check`. If this is not enough to correct a state that may be wrong,
-   * the kernel is read again.
+   * Must be called before each round of network changes. Updates the cached kernel state from the
+   * latest read by `check`. If the cache may be wrong and that read is missing or outdated, reads
+   * the kernel again.
    */
   async begin(): Promise<void> {
     const reading = this.#reading
@@ -143,9 +142,9 @@ export class KnownKernel {
   }
 
   /**
-   * Changes the kernel until it matches the plan, and returns the changes that failed. Network
-   * links and namespaces of ended tasks are removed only if it is known which tasks still run. The
-   * kernel's entries for UDP clients of removed tasks stay until `flushRemovedBackends` is called.
+   * Changes the kernel until it matches the plan, and returns the changes that failed. Interfaces
+   * and namespaces of ended tasks are removed only if it is known which tasks still run. Their
+   * conntrack entries stay until `flushRemovedBackends` is called.
    */
   async carryOut(
     plan: NetworkPlan,
@@ -164,10 +163,9 @@ export class KnownKernel {
   }
 
   /**
-   * Redirects the UDP clients of removed tasks to running tasks, by removing the kernel's
-   * connection-tracking entries. Before this, the clients' packets still go to the removed tasks.
-   * The removal takes as long as all other changes together, so callers do it last and do not wait
-   * for it.
+   * Flushes the conntrack entries of removed tasks, so that their UDP clients move to running
+   * tasks. The flush takes as long as all other changes together, so callers do it last and do not
+   * wait for it.
    */
   flushRemovedBackends(): void {
     const flushes = this.#flushes.splice(0)
@@ -228,9 +226,8 @@ export class KnownKernel {
   }
 
   /**
-   * Returns what the daemon now knows about the kernel's network. Most of it comes from `view`, the
-   * state that was just read from the kernel. The rest cannot be read, so it is taken from
-   * `before`, which the daemon knew until now.
+   * Builds the new cache of the kernel's network from `view`, a fresh read of the kernel. Facts
+   * that cannot be read from the kernel are carried over from the old cache, `before`.
    */
   #know(view: KernelView, before: KnownNetwork | undefined): KnownNetwork {
     const links = withNetworks(view).map((link) => withoutLost(view, link))
@@ -282,9 +279,9 @@ function withNetworksOf(view: KernelView, link: Omit<TaskLink, 'networks'>): Tas
 }
 
 /**
- * If the parent network link of a physical network disappears, the kernel also removes the tasks'
- * links to that network. When the parent link is back, this function leaves the removed links out
- * of the result, so that they are created again.
+ * Leaves out the macvlan interfaces that a task has lost, so that they are created again. The
+ * kernel removes them when their parent interface disappears, and they are left out only once the
+ * parent is back.
  */
 function withoutLost(view: KernelView, link: TaskLink): TaskLink {
   const lost = view.lostLans.get(link.taskId) ?? []
@@ -299,9 +296,9 @@ function withoutLost(view: KernelView, link: TaskLink): TaskLink {
 }
 
 /**
- * Adds the task's links to physical networks, which the daemon has remembered. They cannot be read
- * from the kernel, because their description was stored in the alias of the link between the task
- * and the host, and that link was removed.
+ * Adds a task's macvlan interfaces from the daemon's cache. They can no longer be read from the
+ * kernel, because they were described in the alias of the task's interface to the host, which has
+ * been removed.
  */
 function withBareNetworks(view: KernelView, link: TaskLink): TaskLink {
   const { networks } = withNetworksOf(view, link)

@@ -13,8 +13,8 @@ type Port = Pick<PublishedPort, 'protocol' | 'publishedPort'>
 export type FailedPort = { readonly port: Port; readonly error: SwarmError }
 
 /**
- * The states of sockets that occupy a port. Sockets in other states only use the port number for
- * their end of a connection.
+ * The socket states, as `ss` prints them, in which a socket is bound to a port. Sockets in other
+ * states are only ends of connections.
  */
 const BOUND = ['LISTEN', 'UNCONN']
 
@@ -78,9 +78,8 @@ async function findUsers(
   const [bound, others] = [true, false].map((isBound) =>
     sockets.filter((socket) => socket.isBound === isBound),
   )
-  // Several sockets can use the same port, but a Map keeps only the last value for each key. The
-  // sockets that really occupy the port (`bound`) are the most important ones. The list begins with
-  // them, so it is reversed.
+  // If several sockets use the same port, a listening one must win. A Map keeps the last value for
+  // each key, so the list is reversed to put the listening sockets last.
   return new Map(
     [...(bound ?? []), ...(others ?? [])].toReversed().map(({ port, user }) => [port, user]),
   )
@@ -93,8 +92,8 @@ function parseSocket(
   const [protocol = '', state = '', , , local = ''] = line.split(/\s+/)
   const isBound = BOUND.includes(state)
   const [, name = '', pid] = /users:\(\("(.*?)",pid=(\d+)/.exec(line) ?? []
-  // A closed connection that only waits for late packets belongs to no process and does not occupy
-  // the port.
+  // Skip closed connections, such as those in TIME-WAIT. They have no process and do not occupy the
+  // port.
   if (pid === undefined && !isBound) return undefined
   const program = `${name.replace(/[^\x20-\x7e]/g, '?')} (pid ${pid})`
   return {

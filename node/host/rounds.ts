@@ -1,6 +1,6 @@
 /**
- * Rounds runs the same function repeatedly, but never twice at the same time. All requests that
- * arrive during a run share the next run.
+ * Rounds coalesces requests to run an async function, and never runs it twice at the same time. All
+ * requests that arrive during a run share the next run.
  */
 import { defined } from '../../lib/assert.ts'
 

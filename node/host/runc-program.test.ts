@@ -23,7 +23,7 @@ printf '%s\\n' "$@" >>"$FOLDER/out"
 
 beforeEach(() => {
   folder = mkdtempSync(join(tmpdir(), 'ts-runc-'))
-  // The paths contain characters that have a special meaning in a shell.
+  // The paths contain shell metacharacters, to test the script's quoting.
   paths = openHostPaths(join(folder, "state's $HOME"), join(folder, "run's $HOME"))
   writeFileSync(join(folder, 'runc'), RUNC)
   chmodSync(join(folder, 'runc'), 0o755)

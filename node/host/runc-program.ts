@@ -1,7 +1,8 @@
 /**
- * Installs a script that containerd's shim runs instead of runc. The script lets new containers
- * write directly to the keeper's named pipes (`docs/logs.md`). Without it, the shim would copy all
- * output in small blocks, and a container that writes much would also have to wait for the shim.
+ * Installs a wrapper script that containerd's shim runs instead of runc. The script lets new
+ * containers write their output directly to the keeper's named pipes (`docs/logs.md`). Without it,
+ * the shim would copy all output in small blocks, which would slow down containers with much
+ * output.
  */
 import { chmodSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -10,9 +11,10 @@ import type { HostPaths } from '../keeper/host-paths.ts'
 import type { KeeperClient } from './keeper-client.ts'
 
 /**
- * The task's id is the last argument of `runc create`. The script opens the output pipes for
- * reading and writing, so the container itself keeps them open. Otherwise, the container would be
- * killed if it wrote output while both the daemon and its helper process, the keeper, are down.
+ * The wrapper script for runc. The task's id is the last argument of `runc create`. The script
+ * opens the output pipes read-write, so that the container itself holds a read end. Without a
+ * reader, SIGPIPE would kill the container if it wrote output while both the daemon and its helper
+ * process, the keeper, are down.
  */
 const PROGRAM = `#!/bin/sh
 case " $* " in
@@ -37,8 +39,7 @@ export async function installRuncProgram(
   paths: HostPaths,
   keeper: Pick<KeeperClient, 'run'>,
 ): Promise<string | undefined> {
-  // Debian does not allow programs in /run to be executed. The script that starts runc is therefore
-  // in the state directory and not in the run directory.
+  // Put the runc wrapper script in the state directory, because Debian mounts /run with `noexec`.
   const path = join(paths.stateDirectory, 'runc')
   const pipes = `'${paths.pipeDirectory.replaceAll("'", `'\\''`)}'`
   const program = PROGRAM.replace('$PIPES', () => pipes)

@@ -1,7 +1,7 @@
 /**
- * Stores the facts about a node's network that must survive a restart of the daemon: the address
- * pool for tasks, and the network links between which packets must not be forwarded, because the
- * host was no router before tsswarm was installed.
+ * Stores the network settings of a node that must survive a restart of the daemon. One is the
+ * address pool for tasks. The other is the list of interfaces between which packets must not be
+ * forwarded, because the host did not route between them before tsswarm enabled forwarding.
  */
 import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -26,8 +26,8 @@ export function findStored(options: StoreOptions, view: KernelView): StoredNetwo
   const pool = link === undefined ? remembered?.pool : poolOf(link.address)
   if (pool === undefined) return undefined
   const known = remembered?.closedLinks ?? NONE_CLOSED
-  // If the kernel does not have the gateway's address, the host was rebooted. The reboot has also
-  // reset the kernel's settings for forwarding, so they are read again.
+  // A missing gateway address means that the host was rebooted. A reboot also resets the kernel's
+  // forwarding settings, so they must be read again.
   const isNew = !view.addresses.includes(gatewayOf(pool))
   if (isNew && link === undefined && !isFree(pool, view.routes)) return undefined
   const place = { pool, closedLinks: isNew ? findClosedLinks(view) : known }
@@ -36,10 +36,9 @@ export function findStored(options: StoreOptions, view: KernelView): StoredNetwo
 }
 
 /**
- * Chooses a free address pool, adds its gateway address to the kernel, and stores the pool. The
- * gateway address marks the pool as used, because several nodes that start together on one machine
- * see the same free pools. If two nodes used the same pool, the first one to leave would remove the
- * other's gateway.
+ * Chooses a free address pool, adds its gateway address to the kernel, and stores the pool. Adding
+ * the address claims the pool against other nodes that start on the same machine at the same time.
+ * If two nodes shared a pool, the first one to leave would remove the other's gateway.
  */
 export async function createStored(
   options: StoreOptions,

@@ -1,7 +1,7 @@
 /**
- * Encodes the keys that encrypt this manager's Raft log, for the file `raft.key`. Each key has an
- * id of 4 bytes and a value of 32 bytes, and the current key comes last. If there is only the first
- * key, the file contains its value without the id, which is 1.
+ * Encodes the keys that encrypt this manager's Raft log, for the file `raft.key`. Each key has a
+ * 4-byte id and a 32-byte value, and the current key comes last. As long as only the first key (id
+ * 1) exists, the file contains just its value.
  */
 import { randomBytes } from 'node:crypto'
 import { KEY_BYTES } from '../../lib/crypto.ts'

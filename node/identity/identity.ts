@@ -33,9 +33,8 @@ export type NodeRecord = {
    */
   readonly epoch: number
   /**
-   * The epoch of the newer Raft group that replaced this manager's group after a
-   * `force-new-cluster` on another manager. If there is such a group, this manager must no longer
-   * use its log. Otherwise the value is 0.
+   * Non-zero if a `force-new-cluster` on another manager has replaced this manager's Raft group.
+   * The value is the epoch of the new group. This manager must then no longer use its log.
    */
   readonly shutOutBy: number
   readonly listenAddr: string
@@ -47,9 +46,9 @@ export type NodeRecord = {
    */
   readonly advertiseLink: string
   /**
-   * The daemon's setting `advertise-addr` at the time when `init` or `join` was given an address of
-   * its own. That address has priority until the setting changes. Undefined in the records of
-   * version 0.1.0.
+   * If `init` or `join` was given an explicit address, the value of the daemon's `advertise-addr`
+   * setting at that time. The explicit address overrides the setting until the setting changes.
+   * Undefined in the records of version 0.1.0.
    */
   readonly overriddenSetting?: string
   /**
@@ -73,7 +72,7 @@ export const LOG_MARK = 'identity/log.mark'
  */
 export const EPOCH_FIRST = 1
 
-/** The prefix of folders with Raft logs that are no longer used, but were kept. */
+/** The name prefix of folders with old Raft logs that were set aside instead of deleted. */
 export const SET_ASIDE_PREFIX = 'raft.set-aside-'
 
 const RECORD_FILE = 'node.json'
@@ -132,11 +131,11 @@ export function saveIdentity(vault: KeyVault, identity: Identity): void {
  * an earlier removal, that removal is completed.
  */
 export function removeIdentity(stateDirectory: string): void {
-  // This file, which contains the Raft id, is removed first. A manager that returned with its old
-  // id but without its log could vote twice in the same Raft term.
+  // Remove the file with the Raft id first. If a crash left the id but not the log, the manager
+  // could vote twice in the same Raft term.
   removeFileSafely(join(stateDirectory, IDENTITY_FOLDER, RECORD_FILE))
-  // Old Raft logs that were kept after their replacement are removed too. They cannot be read any
-  // more, because the key that decrypts them is also removed.
+  // Also remove the old Raft logs that were set aside. Their encryption key is removed too, so they
+  // would be unreadable.
   for (const name of existsSync(stateDirectory) ? readdirSync(stateDirectory) : [])
     if (name === 'raft' || name.startsWith(SET_ASIDE_PREFIX))
       rmSync(join(stateDirectory, name), { recursive: true, force: true })

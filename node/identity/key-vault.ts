@@ -20,8 +20,9 @@ import { newStateSeal } from '../io/state-seal.ts'
 export type SecretName = 'node.pem' | 'raft.key' | 'agent.key'
 
 /**
- * If this file exists, the unencrypted files with the secrets are valid. Otherwise, the encrypted
- * file is valid. This file is therefore written last and removed first.
+ * This secret's file is the commit marker for switching between locked and unlocked storage. If it
+ * exists, the unencrypted files are valid, and if not, the encrypted file is. So it is written last
+ * and removed first.
  */
 const FIRST: SecretName = 'node.pem'
 const NAMES: readonly SecretName[] = [FIRST, 'raft.key', 'agent.key']

@@ -1,7 +1,7 @@
 /**
- * LockFollower encrypts this manager's secrets on disk with the swarm's unlock key, and decrypts
- * them when autolock is disabled (docs/certificates.md). It reacts to every change of the swarm's
- * setting. `key-vault.ts` does the encryption.
+ * LockFollower applies the swarm's autolock setting to this manager's secrets on disk
+ * (docs/certificates.md). It encrypts them with the unlock key, or decrypts them when autolock is
+ * disabled, whenever the setting changes. `key-vault.ts` does the encryption.
  */
 import type { Log } from '../../lib/log.ts'
 import { getUnlockKey } from '../../manager/model/unlock-key.ts'
@@ -20,9 +20,8 @@ export type LockFollowerOptions = {
 export class LockFollower {
   readonly #options: LockFollowerOptions
   /**
-   * The manager role of this node, if its copy of the cluster's state is current. The autolock
-   * setting in this state decides whether the keys on disk are encrypted. Undefined before the copy
-   * is current.
+   * The local manager whose autolock setting is being followed. Undefined until that manager has
+   * caught up with the cluster's current state.
    */
   #followed: ManagerRole | undefined
 
@@ -57,8 +56,8 @@ export class LockFollower {
     if (!vault.setLock(key)) return
     log.info({ isLocked: key !== undefined }, 'keys on disk sealed anew')
     if (!wasOpen) return
-    // The key of the Raft log was on disk without encryption and may have been copied. Therefore
-    // new data is encrypted with a new key.
+    // Rotate the key of the Raft log, because it has been on disk unencrypted and may have been
+    // copied.
     vault.write('raft.key', addDataKey(vault.loadKey('raft.key')))
     role.setDataKeys(loadDataKeys(vault))
   }

@@ -86,7 +86,10 @@ async function findPeer(
   return peer
 }
 
-/** Calls `use` with the reader of a node with this certificate, while the fake manager runs. */
+/**
+ * Starts the fake manager, and calls `use` with an image reader that presents the given
+ * certificate.
+ */
 async function withReader<T>(
   identity: TransportIdentity,
   addr: string,
@@ -241,8 +244,8 @@ test('the port stays free after a node has left its swarm', async () => {
   await exchange.open()
   await expect(requirePorts([{ host: HOST, port: PORT }])).rejects.toThrow('in use')
 
-  // A node regularly calls `open`, which opens the port for sending images. It may do so even while
-  // it leaves the swarm.
+  // A node calls `open` periodically to open its port for sending images, so the call can race with
+  // `close` when the node leaves the swarm.
   await Promise.all([exchange.close(), exchange.open()])
 
   await requirePorts([{ host: HOST, port: PORT }])
@@ -262,8 +265,8 @@ test('a node serves a limited number of others at a time', async () => {
       }
     }
     const chunks = slow()
-    // Reads the first piece of the data at once, so that the generator has started. This
-    // corresponds to a real image, whose file is opened at the first read.
+    // Read the first chunk at once to start the generator, just as a real image's file is opened at
+    // the first read.
     await chunks.next()
     yield { kind: 'found', digest: request.digest, mediaType: '', chunks }
   })

@@ -86,7 +86,7 @@ export class ImageExchange {
 
   async close(): Promise<void> {
     this.#options.sharing.connect(undefined)
-    // `yield` closes the port and also prevents `open` from opening it again.
+    // Close the port with `yield`, which also keeps a later call of `open` from reopening it.
     await this.#port.yield()
   }
 }

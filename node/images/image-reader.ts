@@ -36,8 +36,8 @@ type Timeouts = {
    */
   readonly silenceMs: number
   /**
-   * The other node may still be downloading the image itself. This node waits for it, but gives up
-   * if the download makes no progress for this time.
+   * The peer may still be downloading the image itself. This node waits for it, but gives up if the
+   * peer's download makes no progress for this long.
    */
   readonly stallMs: number
 }
@@ -45,21 +45,24 @@ type Timeouts = {
 const TIMEOUTS: Timeouts = { answerMs: 5_000, silenceMs: 20_000, stallMs: 15_000 }
 const FIND_MS = 5_000
 /**
- * The maximum amount of data that is on its way from the other node. This amount permits 1 Gbit/s
- * on a connection with a delay of 30 ms.
+ * The flow-control window for image data from another node. It permits 1 Gbit/s on a connection
+ * with a delay of 30 ms.
  */
 const WINDOW_BYTES: number = 4 * 1024 * 1024
 const KEEPALIVE_MS = 10_000
 /**
- * For how long a node that could not be reached counts as silent. A firewall may block its port
- * permanently, and the next images should not have to wait for it again.
+ * For how long an unreachable node is used as a source of images only if the registry fails. A
+ * firewall may block its port permanently, and later pulls should not wait for it again.
  */
 const SILENT_MS = 300_000
 
 export class ImageReader implements ImagePeers {
   readonly #options: ImageReaderOptions
   readonly #timeouts: Timeouts
-  /** The nodes that could not be reached, each with the time until which it counts as silent. */
+  /**
+   * The nodes that recently could not be reached, each with the time until which it is avoided as a
+   * source of images.
+   */
   readonly #silent = new Map<string, number>()
 
   constructor(options: ImageReaderOptions) {

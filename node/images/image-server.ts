@@ -88,7 +88,7 @@ export class ImageServer {
     stream: ServerStream<ImagePart>,
   ): Promise<void> {
     if (this.#transfers >= TRANSFERS_MAX) {
-      // The generator `chunks` is ended, because this also closes the file of the image.
+      // End the generator `chunks`, so that it closes the image's file.
       await chunks.return()
       throw new SwarmError('resource-exhausted', 'this node sends images to too many others', {
         retriable: true,
@@ -127,8 +127,8 @@ export class ImageServer {
     const reader = this.#options.checkReader(nodeId, image)
     if (this.#checked.size >= CHECKED_MAX) this.#checked.clear()
     this.#checked.set(key, { reader, untilMs: nowMs + CHECKED_MS })
-    // The manager's answer is only remembered if it permits the transfer. After a refusal or an
-    // error, the manager is asked again at the next request.
+    // Cache only a manager's permission for the transfer. After a refusal or an error, the next
+    // request asks the manager again.
     const forget = (): void => void this.#checked.delete(key)
     reader.then(({ allowed }) => {
       if (!allowed) forget()

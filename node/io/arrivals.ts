@@ -1,11 +1,10 @@
 /**
- * Arrivals decides which new connections to a TLS port may do their handshake. At first, a
- * connection has sent nothing. After the client's first message, the connection waits for its turn,
- * and then does its handshake. The number of connections in each of these stages is limited. If a
- * stage is full, the address with the most connections loses its oldest one. Idle connections and
- * unfinished handshakes can therefore not keep members of the cluster out. Members of the cluster
- * ask for a manager's name in their first message. Half of the turns are reserved for such
- * connections. `tls-gate.ts` handles sockets and TLS.
+ * Arrivals is the admission control for handshakes on a TLS port. A new connection passes through
+ * three stages: it is silent until its ClientHello arrives, then waits for a turn, and then does
+ * its handshake. Each stage has a limit. If a stage is full, the address with the most connections
+ * loses its oldest one, so idle connections and unfinished handshakes cannot lock out the cluster's
+ * nodes. These nodes send a manager's server name (SNI), and half of the turns are reserved for
+ * such connections. `tls-gate.ts` handles sockets and TLS.
  */
 
 /** A connection that sends nothing is closed after this time. */
@@ -20,15 +19,13 @@ const HANDSHAKE_MS = 5_000
 const SILENT_MAX = 1_024
 const WAITING_MAX = 4_096
 /**
- * The maximum number of connections whose TLS handshake has begun and is not complete. It is higher
- * than `TURNS_MAX`, because a slow handshake may continue after its turn was given to another
- * connection.
+ * The maximum number of unfinished TLS handshakes. It is higher than the concurrency limit
+ * `TURNS_MAX`, because a slow handshake stops counting towards that limit but may continue.
  */
 const HANDSHAKES_MAX = 512
 /**
- * A new connection waits for its turn before it does its TLS handshake. This is the maximum number
- * of connections that have a turn at the same time. With a higher number, each handshake would take
- * too long.
+ * The maximum number of connections that may have a turn, the permission to do their TLS handshake,
+ * at the same time. With more, each handshake would take too long.
  */
 const TURNS_MAX = 128
 const UNNAMED_TURNS_MAX: number = TURNS_MAX / 2
@@ -44,9 +41,8 @@ export type Arrival<T> = {
    */
   sinceMs: number
   /**
-   * Whether the first TLS message of the client contains the name of a manager. Members of the
-   * cluster send this name. Half of the handshakes that may run at the same time are reserved for
-   * such connections.
+   * Whether the ClientHello carries a manager's server name (SNI), as connections from the
+   * cluster's nodes do. Half of the concurrent handshakes are reserved for such connections.
    */
   isNamed: boolean
 }
@@ -81,8 +77,8 @@ export class Arrivals<T> {
   }
 
   /**
-   * Adds a new connection. If too many connections are open, the field `given` of the result
-   * contains the connections that the caller must close now.
+   * Registers a new connection. The result's `given` lists the connections that were evicted to
+   * make room, which the caller must close.
    */
   add(connection: T, from: string, nowMs: number): { arrival: Arrival<T>; given: Arrival<T>[] } {
     const arrival: Arrival<T> = {
@@ -93,8 +89,8 @@ export class Arrivals<T> {
   }
 
   /**
-   * Records that the client has sent its first message, so that the connection now waits for its
-   * turn. Returns the connections that must be closed because too many are waiting.
+   * Records that the ClientHello has arrived, and queues the connection for its handshake. Returns
+   * the connections that were evicted from the full queue and must be closed.
    */
   greeted(arrival: Arrival<T>, isNamed: boolean, nowMs: number): Arrival<T>[] {
     if (arrival.stage !== 'silent') return []
@@ -104,10 +100,10 @@ export class Arrivals<T> {
   }
 
   /**
-   * Returns the connection that may start its handshake now, or undefined if too many other
-   * handshakes are running. Connections that asked for a manager by name come first. Among these,
-   * addresses with the fewest running handshakes come first, and then the newest connection,
-   * because its client is most likely still waiting.
+   * Returns the connection that may start its handshake now, or undefined if too many handshakes
+   * are running. Connections with a manager's server name (SNI) come first. Ties go to the address
+   * with the fewest running handshakes, and then to the newest connection, whose client is most
+   * likely still waiting.
    */
   next(nowMs: number): { arrival: Arrival<T>; given: Arrival<T>[] } | undefined {
     if (this.#turns.size >= TURNS_MAX) return undefined

@@ -10,8 +10,8 @@ import type { CertificateClaims } from '../../manager/ca/signer.ts'
 const DIGEST_LENGTH = 50
 
 /**
- * The data of certificates that were already read. The keys are the contents of the certificates.
- * The data is kept because every request on a connection presents the same certificate.
+ * A cache of parsed certificates, keyed by their contents. Every request on a connection presents
+ * the same certificate.
  */
 const known = new Map<string, CertificateClaims>()
 const KNOWN_MAX = 256
@@ -84,8 +84,8 @@ export function digestOf(certificate: Uint8Array | string): string {
 }
 
 /**
- * Whether the private key belongs to the certificate. The files are checked when they are loaded,
- * because every later TLS handshake would fail with a wrong key.
+ * Returns whether the private key matches the certificate. This is checked when the files are
+ * loaded, because a wrong key would make every TLS handshake fail.
  */
 export function isKeyOf(keyPem: string, certificatePem: string): boolean {
   try {
@@ -114,8 +114,8 @@ export function isIssuedBy(certificatePem: string, rootsPem: string): boolean {
 }
 
 /**
- * Returns the root certificates in another order. The root that signed the given certificate comes
- * first, if it is among them.
+ * Reorders the root certificates so that the issuer of the given certificate comes first, if it is
+ * among them.
  */
 export function issuerFirst(certificatePem: string, rootsPem: string): string {
   const roots = splitCertificates(rootsPem)

@@ -7,7 +7,7 @@ import { statfs } from 'node:fs/promises'
 const FREE_BYTES_MIN: number = 16 * 1024 * 1024
 const FREE_FILES_MIN = 100
 
-/** Whether the system refused to write because a disk or a quota is full. */
+/** Returns whether the error means that a disk is full or a quota is exceeded. */
 export function isNoSpace(error: unknown): boolean {
   const code = error instanceof Error && 'code' in error ? error.code : undefined
   return code === 'ENOSPC' || code === 'EDQUOT'
@@ -18,7 +18,7 @@ export function isNoSpace(error: unknown): boolean {
  */
 export async function isDiskFull(folder: string): Promise<boolean> {
   const { bavail, bsize, files, ffree } = await statfs(folder)
-  // File systems that do not count files report a total of 0. Only their free space is then
-  // checked.
+  // Check the free inodes only if the file system has an inode limit. Those without one report a
+  // total of 0.
   return bavail * bsize < FREE_BYTES_MIN || (files > 0 && ffree < FREE_FILES_MIN)
 }

@@ -37,8 +37,8 @@ test.each<[string, Made]>([
 })
 
 test('a root that names another issuer is signed again with its own key', async () => {
-  // A root certificate like those that `openssl req -x509 -addext subjectKeyIdentifier=…` creates.
-  // Its issuer identifier does not match its own identifier, although it is its own issuer.
+  // A self-signed root whose authority key identifier differs from its subject key identifier, as
+  // `openssl req -x509 -addext subjectKeyIdentifier=…` creates it.
   const given = await makeRoot({ keyId: OWN_KEY_ID, issuerKeyId: 'ff'.repeat(20) })
 
   const next = await rotate(given)

@@ -70,7 +70,10 @@ async function findHolder(port: number): Promise<string | undefined> {
   return undefined
 }
 
-/** Returns the sockets that listen on the port, written as in the links in `/proc/PID/fd`. */
+/**
+ * Returns the sockets that listen on the port, in the form in which the symlinks in `/proc/PID/fd`
+ * name them.
+ */
 async function findSockets(port: number): Promise<ReadonlySet<string>> {
   const suffix = `:${port.toString(16).toUpperCase().padStart(4, '0')}`
   const found = new Set<string>()
@@ -86,8 +89,8 @@ async function findSockets(port: number): Promise<ReadonlySet<string>> {
 }
 
 async function holdsOne(pid: string, sockets: ReadonlySet<string>): Promise<boolean> {
-  // The files of another process cannot be read if that process has ended or belongs to another
-  // user. Such a process is skipped.
+  // Skip a process whose file descriptors cannot be read, because it has exited or belongs to
+  // another user.
   const folder = `/proc/${pid}/fd`
   for (const fd of await readdir(folder).catch(() => [])) {
     const target = await readlink(`${folder}/${fd}`).catch(() => '')

@@ -43,8 +43,8 @@ class End {
   /** Whether this manager accepts other managers that are not in its list of members. */
   isAdmitting = true
   /**
-   * The transport reports when a newer Raft group has replaced this manager's group. This list
-   * contains the epochs (the numbers) of the reported groups.
+   * The epochs (generation numbers) of the newer Raft groups that the transport has reported as
+   * replacing this manager's group.
    */
   readonly epochs: number[] = []
   readonly transport: RaftTransport

@@ -34,8 +34,8 @@ const PING_MS = 500
 const SILENCE_MS = 2_000
 const HELLO_BYTES_MAX = 1_024
 /**
- * The time after which a slow TLS handshake no longer blocks the next one. Managers are few and
- * near, so their handshakes are fast.
+ * How long one TLS handshake may hold up the next queued connection. The time is short, because
+ * managers are few and close to each other.
  */
 const TURN_MS = 250
 /** The server name that managers ask for in TLS. Every manager's certificate contains it. */
@@ -70,9 +70,8 @@ export type TransportConfig = {
   readonly readClaims: (certificate: Uint8Array) => CertificateClaims
   readonly log: Log
   /**
-   * Returns whether this manager accepts messages from a manager whose Raft id is not in its list
-   * of members. It accepts them only while it knows no leader, because the unknown manager may be
-   * the leader.
+   * Returns whether to accept messages from a Raft id that is not in the list of members. They are
+   * accepted only while this manager knows no leader, because the unknown sender may be the leader.
    */
   readonly admits: (raftId: number) => boolean
   readonly onMessage: (message: Message) => void
@@ -132,8 +131,8 @@ export class RaftTransport {
    */
   #removed = new Set<number>()
   /**
-   * Nodes that were removed or demoted, by node id. The value is a time in milliseconds:
-   * certificates of the node are refused if they expire before that time.
+   * The deny list of removed or demoted nodes. It maps a node id to a time in milliseconds, and the
+   * node's certificates that expire before this time are refused.
    */
   #barred = new Map<string, number>()
   /** Connections that other managers have opened to this one. The oldest comes first. */
@@ -194,9 +193,8 @@ export class RaftTransport {
   }
 
   /**
-   * Refuses nodes that are no longer managers. `untilMs` contains a time for each node id. The
-   * node's certificates are refused if they expire before this time. If the time is 0, the node is
-   * accepted again.
+   * Updates the deny list of nodes that are no longer managers. For each node id, certificates that
+   * expire before the given time are refused. The time 0 removes the node from the list.
    */
   bar(untilMs: Iterable<readonly [nodeId: string, untilMs: number]>): void {
     for (const [nodeId, until] of untilMs)
@@ -316,8 +314,8 @@ export class RaftTransport {
     const socket = this.#connect(peer.addr)
     peer.socket = socket
     peer.heardMs = performance.now()
-    // Limits the time for connecting. Otherwise an attempt to reach a host without power would take
-    // minutes, even if the host is back earlier.
+    // Set a connect timeout. Without one, an attempt to reach a powered-off host would hang for
+    // minutes, even if the host came back sooner.
     const timer = setTimeout(() => socket.destroy(), SILENCE_MS)
     socket.on('secureConnect', () => {
       clearTimeout(timer)
@@ -337,8 +335,8 @@ export class RaftTransport {
       () => FRAME_BYTES_MAX,
       (kind, body) => {
         peer.heardMs = performance.now()
-        // The delay before reconnecting is reset only after the peer has accepted this node. A peer
-        // may refuse it after the TLS handshake, and that must not cause a busy loop.
+        // Reset the reconnect backoff only after the peer has accepted this node. A peer may still
+        // refuse it after the TLS handshake, and that must not cause a busy loop.
         peer.retryMs = RECONNECT_MIN_MS
         if (kind === KIND.message && peer.isReady) this.#deliver(socket, peer.raftId, body)
         if (kind === KIND.epoch && peer.isReady) this.#noteEpoch(parseHello(body)?.epoch ?? 0)
@@ -484,19 +482,19 @@ export class RaftTransport {
     const from = incoming.raftId
     if (from === 0) {
       const said = kind === KIND.hello ? this.#greet(socket, body) : undefined
-      // If the other manager is refused, `destroySoon` first sends it the data that explains the
-      // refusal.
+      // Close a refused connection with `destroySoon`, so that the explanation of the refusal is
+      // flushed to the peer first.
       if (said === undefined) socket.destroySoon()
       else incoming.raftId = said
       return
     }
-    // A connection for a snapshot is closed after the snapshot. So it is not remembered as a
-    // connection on which this manager can send answers.
+    // Remember the connection for replies to this peer, unless it carries a snapshot. A snapshot's
+    // connection is closed right afterwards.
     if (kind !== KIND.snapshot) this.#callers.set(from, socket)
     if (kind === KIND.ping) socket.write(frameOf(KIND.pong, NO_BODY))
     if (kind !== KIND.message && kind !== KIND.snapshot) return
-    // At the start of the connection, this manager may have accepted a sender that is not in its
-    // list of members. Whether such a sender is still accepted is checked again for each message.
+    // Check the sender again for each message, because a sender that is not a member may have been
+    // accepted only temporarily.
     if (this.#unknownRefusal(from) === undefined) this.#deliver(socket, from, body)
     else socket.destroy()
   }
@@ -513,9 +511,9 @@ export class RaftTransport {
       from === undefined
         ? 'not a greeting of this cluster'
         : (this.#refusalOf(socket, from) ??
-          // Managers of a replaced Raft group are not in the list of members, but they must learn
-          // that their group was replaced. So the epochs, which are the numbers of the groups, are
-          // compared before the list is checked.
+          // Compare the epochs (generation numbers) of the Raft groups before checking the
+          // membership. Managers of a replaced group are not members, but must still learn that
+          // their group was replaced.
           this.#compareEpochs(socket, hello?.epoch ?? 0) ??
           this.#unknownRefusal(from))
     if (refusal === undefined) return from
@@ -528,9 +526,9 @@ export class RaftTransport {
   }
 
   /**
-   * Refuses a manager whose Raft group has another epoch, and returns the reason. The epoch
-   * increases when a new Raft group replaces the old one. If the other manager belongs to an older
-   * group, it is told the new epoch first. Returns undefined if the epochs are equal.
+   * Refuses a manager whose Raft group has another epoch, and returns the reason. Returns undefined
+   * if the epochs are equal. The epoch increases when a new Raft group replaces the old one. A
+   * manager of an older group is sent the new epoch before it is refused.
    */
   #compareEpochs(socket: TLSSocket, epoch: number): string | undefined {
     this.#noteEpoch(epoch)

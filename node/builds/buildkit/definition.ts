@@ -1,6 +1,6 @@
 /**
- * Describes an image in BuildKit's language LLB. If one build uses the result of another, buildx
- * takes this description from the first build and sends it back with the second one.
+ * Describes an image in LLB, BuildKit's low-level build format. When one build uses the result of
+ * another, buildx fetches this description from the first build and sends it back with the second.
  */
 import { hash } from 'node:crypto'
 import {
@@ -18,7 +18,10 @@ export function newDefinition(imageId: string): Definition {
   return { operations: [image, result], metadata: new Map([[digest, {}]]) }
 }
 
-/** Returns the ID or name of the image. Returns undefined if the definition is more than an image. */
+/**
+ * Returns the ID or name of the image to which an LLB definition refers. Returns undefined if the
+ * definition is anything other than a plain image reference.
+ */
 export function findImage({ operations }: Definition): string | undefined {
   const [first] = operations
   if (first === undefined || operations.length !== 2) return undefined

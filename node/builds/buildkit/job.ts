@@ -1,7 +1,7 @@
 /**
- * Job: one build that buildx has begun. The client makes several calls for it at the same time. One
- * call names the image and waits for the end, one receives the progress, and one sends the options
- * and starts the work. `server.ts` passes these calls to the job.
+ * A Job is one build that buildx has started. buildx makes several concurrent gRPC calls for it.
+ * One names the image and waits for the result, one streams the progress, and one sends the options
+ * and starts the work. `server.ts` routes these calls to the job.
  */
 import { CODES, SwarmError } from '../../../lib/errors.ts'
 import { formatFamiliar, parseReference } from '../../../lib/image-reference.ts'
@@ -19,7 +19,10 @@ import { Progress } from './progress.ts'
 import type { Rendezvous } from './rendezvous.ts'
 import type { Session } from './session.ts'
 
-/** The host in the address of a build context that the client reads from its standard input. */
+/**
+ * The pseudo host name in the context URL when buildx uploads the build context from its standard
+ * input.
+ */
 const UPLOAD_HOST = 'buildkit-session'
 
 export type JobTools = {
@@ -30,7 +33,7 @@ export type JobTools = {
 export class Job {
   readonly #tools: JobTools
   readonly #request: SolveRequest
-  /** Aborted when the call that began the job has ended. */
+  /** Aborted when the gRPC call that started the build has ended. */
   readonly #signal: AbortSignal
   readonly #progress = Promise.withResolvers<Progress | undefined>()
   readonly #end = Promise.withResolvers<ReturnedError | undefined>()
@@ -48,7 +51,7 @@ export class Job {
 
   /** Waits until the client has finished the job, and returns the description of the image. */
   async wait(): Promise<ReadonlyMap<string, string>> {
-    // The job must still exist when the client asks for its progress.
+    // Also wait for the client's progress call, which may arrive late and must still find the job.
     const [error] = await Promise.all([this.#end.promise, this.#progress.promise])
     if (error !== undefined) throw new SwarmError(CODES[error.code] ?? 'unknown', error.message)
     return this.#results
@@ -101,7 +104,8 @@ export class Job {
     const settings = { ...readSettings(frontend), names: readNames(this.#request) }
     const session = await sessions.get(this.#request.session, signal)
     const count = (bytes: number): void => progress.countTransfer(bytes)
-    // If several builds use the same folder, the client offers it in a session of its own.
+    // If several builds share a client folder, buildx serves it through a separate session, whose
+    // id is in the option `local-sessionid`.
     const folderOf =
       (name: string): ClientFolder =>
       async (wanted) => {

@@ -1,6 +1,6 @@
 /**
  * Converts the options that buildx sends for a build to the settings of this node's builder. An
- * option that only BuildKit itself can carry out is refused with its name.
+ * option that needs a real BuildKit is refused with an error that names it.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import type { JsonObject } from '../../../lib/json.ts'
@@ -19,14 +19,14 @@ export type Settings = Pick<
 /** The source that the flag `--build-context` assigns to a name: an image or a client's folder. */
 export type ContextChoice = { readonly kind: 'image' | 'folder'; readonly name: string }
 
-/** The options that the node understands. A name that ends with a colon is a prefix. */
+/** The buildx options that this node accepts. A name that ends with a colon is a prefix. */
 const KNOWN = [
   ...['filename', 'context', 'dockerfilekey', 'target', 'platform', 'no-cache', 'shm-size'],
   ...['image-resolve-mode', 'force-network-mode', 'add-hosts', 'ulimit', 'cgroup-parent'],
   ...['build-arg:', 'label:', 'context:', 'local-sessionid:'],
-  // `listWarnings` tells the user that these have no effect.
+  // The cache options are accepted but have no effect. `listWarnings` tells the user so.
   ...['cache-imports', 'cache-from'],
-  // These only describe the client and its folders. They do not influence the image.
+  // These options only describe the client and its folders, and do not affect the image.
   ...['vcs:', 'sharedkey:', 'frontend.caps'],
 ]
 const FLAGS: Options = new Map([
@@ -75,14 +75,17 @@ export function readContexts({
   return new Map(given.map(([name, value]) => [name, read(name, value)]))
 }
 
-/** Returns the names that the image gets. Refuses every other use of the result. */
+/**
+ * Returns the tags for the built image. Refuses any `--output` other than this node's image store.
+ */
 export function readNames(request: SolveRequest): readonly string[] {
   const { exporters, exporterType: type, exporterAttrs: attrs } = request
   if (request.frontend !== '') throw needsBuildKit('a client other than buildx')
   const all = exporters.length > 0 || type === '' ? exporters : [{ type, attrs }]
   return all.flatMap(({ type, attrs }) => {
     if (type !== 'moby') throw needsBuildKit(`--output type=${type}`)
-    // buildx pushes the image itself after the build, with the request of `docker push`.
+    // The attribute `push` needs no work here, because buildx pushes the image itself after the
+    // build, as `docker push` does.
     const unknown = [...attrs.keys()].find(
       (key) => !['name', 'load', 'push', 'unpack'].includes(key),
     )
@@ -91,18 +94,22 @@ export function readNames(request: SolveRequest): readonly string[] {
   })
 }
 
-/** Returns the warnings about options that have no effect. Refuses a policy. */
+/**
+ * Returns warnings for the buildx options that have no effect on this node. Throws if the build has
+ * a source policy, which this node cannot enforce.
+ */
 export function listWarnings(
   { cache, sourcePolicySession }: SolveRequest,
   { options }: FrontendRequest,
 ): readonly string[] {
   const hasPolicy = sourcePolicySession !== ''
-  // For a context from an address or the standard input, buildx announces a policy even if there is
-  // none. So such a build cannot be refused.
+  // If the context is a URL or standard input, buildx announces a source policy even when there is
+  // none. Such builds therefore get only a warning.
   if (hasPolicy && !options.has('context')) throw needsBuildKit('policies for builds')
   return [
     ...(hasPolicy ? ['if this build has a policy, this node does not check it'] : []),
-    // BuildKit also builds without a cache that it cannot use, so these options are no error.
+    // Cache options cause a warning and not an error, because BuildKit also carries on when it
+    // cannot use a cache.
     ...(cache?.imports.length ? ['--cache-from has no effect: this node uses its own cache'] : []),
     ...(cache?.exports.length ? ['--cache-to has no effect: the cache stays on this node'] : []),
   ]

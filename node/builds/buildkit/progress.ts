@@ -23,7 +23,7 @@ export class Progress {
   readonly #stream: ServerStream<StatusResponse>
   #step: Vertex | undefined
   #count = 0
-  /** The latest progress of each part of the current step, by its name. */
+  /** The latest progress of each transfer within the current build step, by name. */
   readonly #parts = new Map<string, VertexStatus>()
   #transferredBytes = 0
   #transferShownMs = 0
@@ -46,7 +46,7 @@ export class Progress {
       }
       case 'pull':
         return this.#showPull(event.event)
-      // These events describe the containers and images of the steps, which buildx does not show.
+      // Ignore the events about intermediate containers and images, which buildx does not show.
       case 'text':
       case 'image':
         return
@@ -55,7 +55,7 @@ export class Progress {
     }
   }
 
-  /** Ends the current step, and begins the next one. */
+  /** Ends the current build step in the progress display, and begins the next one. */
   async begin(name: string): Promise<void> {
     await this.end()
     this.#count += 1
@@ -79,7 +79,7 @@ export class Progress {
     await this.#send({ vertexes, statuses })
   }
 
-  /** Adds a line to the current step. */
+  /** Adds a line to the output of the current build step. */
   note(text: string): Promise<void> {
     return this.#send({ statuses: [this.#update(text, 0, { isDone: true })] })
   }
@@ -88,7 +88,7 @@ export class Progress {
     return this.#send({ warnings: [{ vertex: this.#digest, level: 1, short: Buffer.from(text) }] })
   }
 
-  /** Counts bytes that the client has sent for the current step. */
+  /** Adds to the number of bytes that the client has uploaded for the current build step. */
   countTransfer(bytes: number): void {
     this.#transferredBytes += bytes
     if (Date.now() - this.#transferShownMs < TRANSFER_REPORT_MS) return

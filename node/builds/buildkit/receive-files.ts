@@ -1,7 +1,7 @@
 /**
- * Receives files from a folder of a BuildKit client. The client first describes all files, parents
- * before their contents. The node then asks for the contents of the files that it does not have yet.
- * All files belong to root afterwards. Devices, pipes and sockets are left out.
+ * Receives files from a folder of a BuildKit client. The client first sends the metadata of all
+ * files, with each folder before its contents. The node then requests the data of the files that it
+ * does not have yet. All received files are owned by root. Devices, pipes and sockets are skipped.
  */
 import { chmod, type FileHandle, lstat, lutimes, mkdir, open, symlink } from 'node:fs/promises'
 import { join, posix } from 'node:path'
@@ -9,24 +9,26 @@ import { SwarmError } from '../../../lib/errors.ts'
 import { emptyPacket, type FileStat, type Packet } from '../../../proto/gen/buildkit/filesync.ts'
 import type { ReverseCall } from './reverse-channel.ts'
 
-/** The bits of Go's type FileMode. */
+/** File type bits of Go's `FileMode`, in which the BuildKit client sends file modes. */
 const FOLDER = 1 << 31
 const LINK = 1 << 27
 const SPECIAL = (1 << 26) | (1 << 25) | (1 << 24) | (1 << 21) | (1 << 19)
-/** The bits for setuid, setgid and sticky: first in Go, and then in Unix. */
+/**
+ * The setuid, setgid and sticky bits, as pairs of the value in Go's `FileMode` and the Unix value.
+ */
 const FLAGS = [
   [1 << 23, 0o4000],
   [1 << 22, 0o2000],
   [1 << 20, 0o1000],
 ] as const
-/** The first byte of the field with the time of the last change. */
+/** The protobuf tag of the field that holds a file's modification time. */
 const TIME_TAG = 0x30
 
 type Wanted = { readonly stat: FileStat; file?: FileHandle }
 
 /**
- * Stores the files that the call delivers in the folder `root`. `count` is called with the size of
- * each received part of a file.
+ * Stores the files from a gRPC file transfer in the folder `root`. `count` is called with the size
+ * of each received chunk.
  */
 export async function receiveFiles(
   call: ReverseCall<Packet, Packet>,
@@ -65,11 +67,15 @@ export async function receiveFiles(
     for (const { file } of wanted.values()) await file?.close()
   }
   if (!isFinished) throw refusal('the transfer has ended too early')
-  // New files change the time of their folder, so the times of folders are set last.
+  // Set the modification times of folders last, because creating a file changes the time of its
+  // folder.
   for (const [path, stat] of folders) await setTime(join(root, path), stat)
 }
 
-/** Creates a folder or a link. Returns true for a file whose contents are still needed. */
+/**
+ * Creates the folder or link that `stat` describes. Returns true if the entry is a regular file
+ * whose data must still be requested.
+ */
 async function addEntry(
   root: string,
   stat: FileStat,
@@ -77,7 +83,8 @@ async function addEntry(
 ): Promise<boolean> {
   const { path, mode, linkname } = stat
   const parent = posix.dirname(path)
-  // The parent must be a real folder of this transfer. So no path and no link leads out of `root`.
+  // Prevent path traversal: the parent must be a real folder that this transfer has created, so
+  // that no path or symlink can escape from `root`.
   const isInside = (parent === '.' || folders.has(parent)) && posix.normalize(path) === path
   if (!isInside || /(?:^|\/)\.{0,2}$|\0/.test(path)) throw refusal(`invalid path "${path}"`)
   const target = join(root, path)
@@ -116,7 +123,7 @@ function toUnixMode(mode: number): number {
   return FLAGS.reduce((sum, [go, unix]) => ((mode & go) === 0 ? sum : sum | unix), mode & 0o777)
 }
 
-/** Returns the time of the last change. A time before 1970 counts as 1970. */
+/** Returns a file's modification time in seconds. A time before 1970 is clamped to 1970. */
 function readSeconds({ $unknown: bytes }: FileStat): number {
   if (bytes?.[0] !== TIME_TAG) return 0
   let nanoseconds = 0n

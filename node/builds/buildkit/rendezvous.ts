@@ -1,6 +1,6 @@
 /**
- * Rendezvous: a map in which a reader can wait for a key. A BuildKit client makes the calls of one
- * build at the same time, so a call can arrive before the call that it refers to.
+ * Rendezvous is a map in which a reader can wait for a key to appear. A BuildKit client makes the
+ * gRPC calls of one build concurrently, so a call can arrive before the one that it depends on.
  */
 import { EventEmitter, once } from 'node:events'
 import { SwarmError } from '../../../lib/errors.ts'
@@ -8,7 +8,7 @@ import { SwarmError } from '../../../lib/errors.ts'
 const WAIT_MS = 30_000
 
 export class Rendezvous<T> {
-  /** What the values are, for error messages. */
+  /** A noun that names the kind of values in this map, for error messages. */
   readonly #noun: string
   readonly #values = new Map<string, T>()
   readonly #added = new EventEmitter().setMaxListeners(0)
@@ -17,7 +17,7 @@ export class Rendezvous<T> {
     this.#noun = noun
   }
 
-  /** Offers the value under its key until `work` has ended. */
+  /** Keeps `value` in the map under `key` while `work` runs. */
   async offer<Result>(key: string, value: T, work: () => Promise<Result>): Promise<Result> {
     if (this.#values.has(key))
       throw new SwarmError('already-exists', `${this.#noun} ${key} exists already`)

@@ -9,15 +9,18 @@ import type { Duplex } from 'node:stream'
 import { CODES, SwarmError } from '../../../lib/errors.ts'
 import type { Method } from '../../../proto/wire.ts'
 
-/** Each message begins with one byte for its compression and four bytes for its length. */
+/** The gRPC message prefix: one byte for the compression flag and four bytes for the length. */
 const PREFIX_BYTES = 5
 const MESSAGE_BYTES_MAX = 16 << 20
-/** How many bytes the other side may send before they are read. */
+/** The HTTP/2 flow-control window: how many unread bytes the peer may send. */
 const WINDOW_BYTES = 4 << 20
 
 export type Metadata = Readonly<Record<string, string | string[]>>
 
-/** A call. Iterating over it yields the answers, and throws a SwarmError if the call fails. */
+/**
+ * A streaming gRPC call. Iterating over it yields the responses, and throws a SwarmError if the
+ * call fails.
+ */
 export type ReverseCall<Request, Response> = AsyncIterable<Response> & {
   send(request: Request): void
   /** Tells the other side that no more requests follow. */
@@ -32,9 +35,10 @@ export class ReverseChannel {
     const settings = { initialWindowSize: WINDOW_BYTES }
     const session = connect('http://session', { createConnection: () => connection, settings })
     session.once('connect', () => session.destroyed || session.setLocalWindowSize(WINDOW_BYTES))
-    // A broken connection makes its calls fail, so this error needs no handling.
+    // Ignore session errors, because a broken connection also fails each of its calls.
     session.on('error', () => undefined)
-    // The HTTP server keeps a connection open when the client has only ended its own side.
+    // Close the session when the client half-closes the connection, because the HTTP server would
+    // leave the socket open.
     connection.once('end', () => session.destroy())
     this.closed = new Promise((resolve) => session.once('close', resolve))
     this.#session = session
@@ -47,7 +51,7 @@ export class ReverseChannel {
     if (this.#session.closed || this.#session.destroyed) throw newLoss()
     const headers = { ':method': 'POST', ':path': method.path, 'content-type': 'application/grpc' }
     const stream = this.#session.request({ ...headers, te: 'trailers', ...metadata }, { signal })
-    // A call that fails at once has its status in the headers, and all others in the trailers.
+    // The gRPC status is in the trailers, or in the headers if the call fails immediately.
     let last: IncomingHttpHeaders = {}
     for (const event of ['response', 'trailers'])
       stream.once(event, (given: IncomingHttpHeaders) => {
@@ -72,7 +76,7 @@ export class ReverseChannel {
     }
   }
 
-  /** Calls a method that has one request and one answer. */
+  /** Makes a unary gRPC call: one request and one response. */
   async call<Request, Response>(
     method: Method<Request, Response, false, false>,
     request: Request,

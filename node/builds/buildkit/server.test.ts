@@ -1,4 +1,7 @@
-/** Tests builds with the calls of buildx, from the HTTP server to a builder with simulated images. */
+/**
+ * Tests builds through the gRPC calls that buildx makes. The calls pass through the real HTTP
+ * server to a builder with simulated images.
+ */
 import { lstatSync, mkdtempSync, readdirSync, readFileSync, readlinkSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -18,7 +21,10 @@ import { newNodeImage } from '../../../test/images.ts'
 /** The bits for a folder and for a link in Go's type FileMode. */
 const FOLDER = 2 ** 31
 const LINK = 2 ** 27
-/** Field 6 of a file's description, with the time 1,700,000,000 s in nanoseconds. */
+/**
+ * The modification time 1,700,000,000 s, in nanoseconds, encoded as protobuf field 6 of a file's
+ * metadata.
+ */
 const TIME = Buffer.from('308080a8b1e39fe7cb17', 'hex')
 
 let folder: string

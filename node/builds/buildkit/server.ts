@@ -1,8 +1,8 @@
 /**
- * BuildKitServer: answers the gRPC calls that the docker plugin buildx makes to the BuildKit of a
- * Docker Engine. So `docker build` and `docker compose build` work with buildx's default driver. The
- * builder of this node does the work (`../build.ts`). Only Dockerfiles can be built, and not
- * BuildKit's own language LLB.
+ * BuildKitServer answers the gRPC calls that Docker's buildx plugin normally sends to the BuildKit
+ * inside a Docker Engine. This makes `docker build` and `docker compose build` work with buildx's
+ * default driver. This node's own builder does the work (`../build.ts`). It builds only
+ * Dockerfiles, and not BuildKit's low-level format LLB.
  */
 import { Duplex, Readable, Writable } from 'node:stream'
 import { SwarmError } from '../../../lib/errors.ts'
@@ -26,14 +26,15 @@ import { toTimestamp } from './progress.ts'
 import { Rendezvous } from './rendezvous.ts'
 import { Session } from './session.ts'
 
-/** The features of the gateway that buildx needs. */
+/** The capabilities of BuildKit's gateway API that buildx requires. */
 const CAPABILITIES = [
   ...['solve.base', 'return', 'returnmap', 'proto.refarray', 'reference.output', 'importcaches'],
   ...['frontend.inputs', 'gateway.solve.evaluate', 'gateway.evaluate'],
 ].map((id) => ({ id, enabled: true }))
 /**
- * If the context is an address, buildx first looks for a policy file in it, with a request in LLB.
- * It needs these features to send that request, and builds without a policy if nothing is found.
+ * LLB capabilities that are advertised only for buildx's policy check. If the context is a URL,
+ * buildx first sends an LLB request to look for a policy file there. It then builds without a
+ * policy if nothing is found.
  */
 const LLB_CAPABILITIES = [
   ...['file.base', 'source.http', 'source.git', 'source.git.fullurl', 'source.git.subdir'],
@@ -60,7 +61,8 @@ export class BuildKitServer implements BuildKitApi {
   constructor(options: BuildKitOptions) {
     this.#options = options
     const serving: ServiceOptions = {
-      // The HTTP server has checked the client before it handed over the connection.
+      // Admit every call, because the HTTP server has already checked the client before it handed
+      // over the connection.
       admit: () => undefined,
       onError: (error, { path }) => options.log.error({ error, path }, 'a call of buildx failed'),
     }
@@ -72,7 +74,8 @@ export class BuildKitServer implements BuildKitApi {
   serveControl(connection: Duplex): Promise<void> {
     return new Promise((resolve) => {
       connection.once('close', resolve)
-      // The HTTP server keeps a connection open when the client has only ended its own side.
+      // Close the connection when the client half-closes it. The HTTP server's default is to keep
+      // it open.
       connection.allowHalfOpen = false
       this.#grpc.inject(connection)
     })
@@ -128,7 +131,7 @@ export class BuildKitServer implements BuildKitApi {
         const id = await (await getJob(call)).build(request, call.signal)
         return { result: { ref: { id, definition: newDefinition(id) } } }
       },
-      // The image is complete when `solve` returns, so there is nothing to wait for.
+      // `evaluate` has nothing to do, because the image is already complete when `solve` returns.
       evaluate: async () => ({}),
       return: async ({ error }, call) => {
         const job = await getJob(call)
@@ -139,7 +142,10 @@ export class BuildKitServer implements BuildKitApi {
   }
 }
 
-/** Returns a connection whose bytes travel in the messages of a call. */
+/**
+ * Wraps a bidirectional gRPC stream as a byte stream, so that a connection can be tunnelled through
+ * it.
+ */
 export function toConnection(stream: BidiStream<SessionBytes, SessionBytes>): Duplex {
   async function* read(): AsyncGenerator<Uint8Array, void> {
     for await (const { data } of stream) yield data

@@ -1,6 +1,6 @@
 /**
- * Session: the connection through which a BuildKit client offers what a build needs from it. These
- * are its folders, its standard input, its secrets and its credentials for registries.
+ * A Session is the connection over which a build fetches data from the BuildKit client: its
+ * folders, its standard input, its secrets and its registry credentials.
  */
 import type { Duplex } from 'node:stream'
 import { SwarmError } from '../../../lib/errors.ts'
@@ -26,7 +26,10 @@ export class Session implements ClientSession {
     return this.#channel.closed
   }
 
-  /** Receives files of the client's folder `name`. `count` is called with each received size. */
+  /**
+   * Fetches files from the client's folder `name`. `count` is called with the size of each received
+   * chunk.
+   */
   receive(
     name: string,
     { root, paths, excludes }: WantedFiles,
@@ -41,7 +44,9 @@ export class Session implements ClientSession {
     return receiveFiles(call, root, count)
   }
 
-  /** Yields the bytes that the client offers under this address. */
+  /**
+   * Downloads the data that the client serves under this session URL, such as its standard input.
+   */
   async *download(url: URL, signal: AbortSignal): AsyncGenerator<Uint8Array, void> {
     const metadata = { urlhost: url.host, urlpath: url.pathname }
     for await (const { data } of this.#channel.open(uploadService.methods.pull, {
@@ -71,7 +76,9 @@ export class Session implements ClientSession {
   }
 }
 
-/** Returns undefined if the client has no such service or no such value. */
+/**
+ * Awaits a gRPC response. Returns undefined if the client answers `not-found` or `unimplemented`.
+ */
 async function ifOffered<T>(answer: Promise<T>): Promise<T | undefined> {
   try {
     return await answer
