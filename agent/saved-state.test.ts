@@ -1,6 +1,6 @@
 /**
- * Tests how the agent's state is encoded for the disk. It is put together from separately encoded
- * blocks, but must be decoded like a single message.
+ * Tests how the agent's state is encoded for the disk. The file is a concatenation of separately
+ * encoded blocks, and must decode as a single protobuf message.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'

@@ -1,6 +1,6 @@
 /**
- * Scenarios of an agent's connection to the managers: to which manager it connects and when, which
- * messages it sends, and when it leaves a manager.
+ * Tests an agent's session with the managers: which manager it connects to and when, which messages
+ * it sends, and when it drops a connection.
  */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../lib/errors.ts'
@@ -13,7 +13,8 @@ import { Session, type SessionEffect } from './session.ts'
 const LOST = new SwarmError('unavailable', 'connection lost')
 
 /**
- * A session whose effects (connecting, sending and disconnecting) are recorded as short strings.
+ * A test harness around a session that records its effects (connect, send and disconnect) as short
+ * strings.
  */
 class Line {
   readonly session: Session
@@ -209,8 +210,9 @@ test('the delay after a failed round grows up to five seconds', () => {
   }
 
   const waits = times.slice(1).map((time, at) => time - (times[at] ?? 0))
-  // The agent knows two managers, so every second attempt completes a round. The delays within a
-  // round and the delays between two rounds therefore alternate.
+  // The agent knows two managers, so after every second attempt it has tried them all. The recorded
+  // delays therefore alternate between the delay within a round of attempts and the backoff between
+  // rounds.
   const [within, between] = [0, 1].map((rest) => waits.filter((_, at) => at % 2 === rest))
   expect(Math.max(...(within ?? []))).toBeLessThanOrEqual(110)
   expect(between?.[0]).toBeLessThanOrEqual(110)

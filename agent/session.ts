@@ -23,32 +23,28 @@ import type {
 import type { Managers } from './managers.ts'
 
 /**
- * The delay after all managers have failed, before the agent tries them again. It must be short,
- * because the leader counts a node as down after 12 s without contact. For example, two of three
- * managers do not answer, and the third one has just become leader. Two failed attempts and this
- * delay take 11 s, so the agent still reaches the leader in time.
+ * The backoff after all managers have failed. It must be short, because the leader declares a node
+ * down after 12 s without contact. If two of three managers are dead and the third has just become
+ * leader, two failed attempts plus this delay take 11 s, which is still in time.
  */
 const RECONNECT: Backoff = { baseMs: 100, maxMs: 5_000 }
-/**
- * After a session of at least this length (in milliseconds), the number of failed attempts is
- * counted from zero again, so that the next delay is short.
- */
+/** A session that lasts at least this many milliseconds resets the reconnect backoff. */
 const GOOD_SESSION_MS = 10_000
 /**
- * The time limit for a connection attempt, as a multiple of the heartbeat period. In large clusters,
- * thousands of agents may connect at once, so managers set longer heartbeat periods there.
+ * The connect timeout, as a multiple of the heartbeat period. It thus grows in large clusters,
+ * where managers set longer heartbeat periods and thousands of agents may connect at once.
  */
 const DIAL_PERIODS = 1.5
 /**
- * The time limit for a first connection attempt depends on the heartbeat period, but is never
- * shorter or longer than these two values. They are in milliseconds.
+ * The lower and upper bounds, in milliseconds, for the initial connect timeout, which is derived
+ * from the heartbeat period.
  */
 const DIAL_MS_MIN = 3_000
 const DIAL_MS_MAX = 7_500
 /**
- * How many times the time limit for a connection attempt can double. It doubles each time all
- * managers have failed. Managers are slow when thousands of agents connect at once, and they would
- * be even slower if all agents gave up and connected again.
+ * The connect timeout doubles each time all managers have failed, up to this many times. Managers
+ * are slow when thousands of agents connect at once, and early retries would slow them down
+ * further.
  */
 const DIAL_DOUBLINGS_MAX = 2
 /**
@@ -59,19 +55,19 @@ const START_TIMEOUT_MS = 30_000
 /** The heartbeat period, in milliseconds. It is used until a manager sends another value. */
 const HEARTBEAT_PERIOD_MS = 2_000
 /**
- * The agent leaves a manager that has not reacted to its heartbeats for this many heartbeat
- * periods.
+ * The agent disconnects from a manager that has not responded to its heartbeats for this many
+ * heartbeat periods.
  */
 const SILENT_PERIODS = 2
 /**
- * The agent leaves a manager that confirms the receipt of heartbeats, but has passed on no answer
- * of the leader for this many heartbeat periods. The manager should already have ended such a
- * session.
+ * The agent disconnects from a manager that acknowledges heartbeats but has relayed no answer from
+ * the leader for this many heartbeat periods. This is a safety net, because the manager should end
+ * such a session itself.
  */
 const UNANSWERED_PERIODS = 4
 /**
- * Heartbeats are sent a little early, by a random time of up to a tenth of a period. Otherwise all
- * nodes might send them at the same moment.
+ * Jitter: each heartbeat is sent early by a random time of up to a tenth of the period, so that the
+ * nodes do not all send at the same moment.
  */
 const JITTER_SHARE = 10
 /**
@@ -99,9 +95,9 @@ type Stream = {
   readonly id: number
   readonly manager: ManagerAddress
   /**
-   * The monotonic time in milliseconds at which the leader last answered a heartbeat or the manager
-   * last confirmed the receipt of one. Before the first heartbeat, it is the time at which the
-   * stream was opened.
+   * When the manager last showed a sign of life, in milliseconds of the monotonic clock: it
+   * acknowledged a heartbeat or relayed the leader's answer. Initially the time at which the stream
+   * was opened.
    */
   heardMs: number
   /**
@@ -157,8 +153,8 @@ export class Session {
   #periodMs = HEARTBEAT_PERIOD_MS
   #starts = 0
   /**
-   * The monotonic time in milliseconds at which the agent next logs that it has no session. As long
-   * as a session runs, this time is moved forward.
+   * When the agent next logs an error about having no session, in milliseconds of the monotonic
+   * clock. The deadline is pushed back while a session is running.
    */
   #lostMs: number
   #effects: SessionEffect[] = []
@@ -203,8 +199,8 @@ export class Session {
   }
 
   /**
-   * Sets the current time and does what is due now, such as sending a heartbeat or leaving a
-   * manager that has not answered in time. `isWanted` says whether a new session may be opened.
+   * Sets the current time and does what is due, such as sending a heartbeat or disconnecting from
+   * an unresponsive manager. `isWanted` says whether a new session may be opened.
    */
   tick(nowMs: number, isWanted: boolean): void {
     const stoodMs = nowMs - this.#nowMs - GAP_MAX_MS
@@ -275,8 +271,7 @@ export class Session {
     if (state.kind !== 'hello' && state.kind !== 'running') return undefined
     if (state.stream.id !== session) return undefined
     const body = message.body
-    // A newer version of a manager may send messages that this agent does not know. They are
-    // ignored.
+    // Ignore unknown message types, which a manager with a newer version may send.
     if (body === undefined) return undefined
     if (body.kind === 'start') this.#start(state.stream, body.start.heartbeatPeriodMs)
     if (body.kind === 'heartbeatAck') answer(state.stream, body.heartbeatAck.sequence, this.#nowMs)
@@ -291,9 +286,8 @@ export class Session {
     // A manager sends its list of managers even if it cannot start a session, so that the agent can
     // try another one.
     if (body.kind === 'managers') return body
-    // A manager sends such a message only after it has confirmed the start of the session. The
-    // agent has not received this confirmation. So the confirmation was lost, and the agent opens a
-    // new session.
+    // This message implies that the session has started, but the manager's start confirmation never
+    // arrived. The confirmation must have been lost, so open a new session.
     if (body.kind !== 'heartbeatAck' || body.heartbeatAck.mark !== undefined)
       this.reopen('the start of the session was lost on the way', 'good')
     return undefined
@@ -344,9 +338,8 @@ export class Session {
   }
 
   /**
-   * Extends the time limits by the time for which this process was suspended. The agent may not
-   * have read the answers that arrived in the meantime, so it must not regard the manager as
-   * silent.
+   * Extends the session's deadlines by the time for which this process was suspended. Answers may
+   * have arrived unread in the meantime, so the manager must not be blamed for the silence.
    */
   #forgive(stoodMs: number): void {
     const state = this.#state
@@ -380,10 +373,9 @@ export class Session {
   }
 
   /**
-   * Records that the connection to this manager is a success. This happens only when the manager
-   * has passed on an answer of the leader. An overloaded manager may start sessions that it cannot
-   * keep. If that counted as a success, agents would return to it at once and make the overload
-   * worse.
+   * Rates this manager as good, so that the agent prefers it later. This happens only once it has
+   * relayed an answer from the leader, because an overloaded manager may accept sessions that it
+   * cannot keep. Rating it earlier would draw agents back to it and worsen the overload.
    */
   #praise(stream: Stream): void {
     if (stream.isPraised || stream.answeredSequence === 0) return

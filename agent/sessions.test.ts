@@ -1,7 +1,7 @@
 /**
- * Runs many agents together with dispatchers (the managers' side of their sessions). Random faults
- * are added, with many different seeds. During each run, some conditions must always be true. After
- * the faults have ended, agents and dispatchers must reach a stable state.
+ * A randomised test of many agents and their dispatchers (the managers' side of a session), with
+ * injected faults and many seeds. Invariants are checked throughout each run. After the faults
+ * stop, agents and dispatchers must converge to a stable state.
  */
 import { expect, test } from 'vitest'
 import { SessionWorld } from '../test/session-world.ts'

@@ -26,8 +26,8 @@ import type { Exit, StandaloneStarted } from './runtime/runtime.ts'
 const DELAY_MIN_MS = 100
 const DELAY_MAX_MS = 60 * SECOND_MS
 /**
- * If a container has run for at least this time (in milliseconds), the delay before its next
- * restart is the shortest one again.
+ * A container that ran for at least this many milliseconds resets its restart backoff to the
+ * shortest delay.
  */
 const LONG_RUN_MS = 10 * SECOND_MS
 /**

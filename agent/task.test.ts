@@ -299,9 +299,8 @@ test('a forgotten task is stopped and removed', () => {
 })
 
 test.each<[TaskState, Container | undefined, TaskState, string, string | undefined]>([
-  // Cases after a restart of the daemon. The columns are: the state that the earlier daemon has
-  // saved, the container that is found, and then the expected results: the new state, the error and
-  // the next operation.
+  // Cases after a restart of the daemon. Inputs: the saved task state and the container that is
+  // found. Expected results: the new state, the error and the next operation.
   ['preparing', undefined, 'preparing', '', 'prepare'],
   ['preparing', container('created'), 'preparing', '', 'prepare'],
   ['ready', container('created'), 'starting', '', 'start'],
@@ -367,8 +366,8 @@ test.each<[string, Container | undefined, boolean]>([
 })
 
 test.each<[TaskState, Container | undefined, TaskState, string | undefined]>([
-  // The agent has lost its saved state. The columns are: the state that the managers have stored,
-  // the container that is found, and then the expected results: the new state and the next
+  // Cases in which the agent has lost its saved state. Inputs: the task state according to the
+  // managers, and the container that is found. Expected results: the new state and the next
   // operation.
   ['assigned', undefined, 'preparing', 'prepare'],
   ['ready', undefined, 'preparing', 'prepare'],
@@ -386,9 +385,8 @@ test.each<[TaskState, Container | undefined, TaskState, string | undefined]>([
 })
 
 test.each<[TaskState, TaskState, TaskState, string, string | undefined]>([
-  // The agent's saved state is an old copy. The columns are: the saved state, the state that the
-  // managers have stored, and then the expected results: the new state, the error and the next
-  // operation.
+  // Cases in which the agent's saved state is outdated. Inputs: the saved task state and the state
+  // according to the managers. Expected results: the new state, the error and the next operation.
   ['preparing', 'ready', 'preparing', '', 'prepare'],
   ['ready', 'ready', 'starting', '', 'start'],
   ['accepted', 'running', 'failed', 'task: its container is gone', undefined],

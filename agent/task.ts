@@ -1,10 +1,10 @@
 /**
- * Task: one task on this node, and the next single step towards its desired state. All functions
- * are pure. The worker keeps the records of the tasks and carries out the steps. States and
- * messages are those of SwarmKit. The state `starting` is written to disk before the container is
- * started, so a task in this state may have been started and is never started again. If the agent's
- * state was lost, the managers' status is used. An unhealthy task is stopped and fails, and so does
- * a task without contact with the managers if its spec does not allow this.
+ * The state machine of one task on this node. Its pure functions compute the next step towards the
+ * desired state, and `worker.ts` carries the steps out. States and messages are SwarmKit's. A task
+ * is never started twice: the state `starting` is saved to disk before the container starts. If the
+ * agent has lost its saved state, it uses the managers' status. A task is stopped and fails if it
+ * becomes unhealthy, or if the node has no contact with the managers for longer than its spec
+ * allows.
  *
  *   accepted ─► preparing ─► ready ─► starting ─► running ─► complete
  *       │           │          │         │           └─────► failed
@@ -62,15 +62,15 @@ export type TaskRecord = {
    */
   readonly operation: Underway | undefined
   /**
-   * If the container ends while an operation of the task is in progress, this field records how it
-   * ended. The agent evaluates it after the operation. Undefined in all other cases.
+   * The exit of a container that ended while a runtime call for its task was in progress. The agent
+   * processes it after the call returns. Undefined in all other cases.
    */
   readonly exit: Exit | undefined
   /** How many times in a row the task's next operation has failed. */
   readonly failures: number
   /**
-   * If the task's next operation has failed several times in a row, the time of the first of these
-   * failures. In milliseconds of the wall clock.
+   * When the current series of failures of the task's operation began, in milliseconds of the wall
+   * clock.
    */
   readonly failingSinceMs: number
   /**
@@ -142,8 +142,8 @@ export function newRecord(
   wallMs: number,
 ): TaskRecord {
   const told = task.status ?? emptyTaskStatus
-  // If the managers know that the task was started, but this agent does not, the agent has lost its
-  // saved state. The agent then uses the managers' status.
+  // If the managers say that the task was started but the agent has no record of it, the agent has
+  // lost its saved state. It then adopts the managers' status.
   const status = wasStarted(told.state)
     ? told
     : becoming(emptyTaskStatus, { state: 'accepted', wallMs })
@@ -188,8 +188,8 @@ const NEW_RECORD: Omit<TaskRecord, 'task' | 'status'> = {
 }
 
 /**
- * A task is reported as rejected if its preparation has kept failing for this time, in
- * milliseconds. This applies only to tasks that were created by an update of their service.
+ * A task that a service update created is rejected if its preparation keeps failing for this many
+ * milliseconds, so that the update does not wait forever.
  */
 const PREPARE_MAX_MS = 30 * SECOND_MS
 
@@ -229,8 +229,9 @@ export function planStep(record: TaskRecord, wallMs: number): Step | undefined {
 }
 
 /**
- * Whether the agent has nothing to do for this task until an event concerns it. This is the case if
- * the task runs as it should, has no health check, and may run without contact with the managers.
+ * Whether the agent can skip this task until an event affects it. This is true if the task is
+ * running as desired and needs no timer, because it has neither a health check nor a disconnect
+ * timeout.
  */
 export function isAtRest(record: TaskRecord): boolean {
   const { task, status, operation, ending, isForgotten, watch } = record
@@ -270,8 +271,8 @@ export function isFencing({ ending }: TaskRecord): boolean {
 }
 
 /**
- * Returns the next step for a task whose node has had no contact with the managers for longer than
- * the task allows. If the task was started, it is stopped. Otherwise nothing is done.
+ * Returns the next step for a task whose node has been out of contact with the managers for longer
+ * than the task allows. A started task is stopped. For any other task there is no step.
  */
 export function planFence(record: TaskRecord, wallMs: number): Step | undefined {
   if (record.operation !== undefined) return undefined
@@ -310,8 +311,8 @@ function planShutdown(record: TaskRecord, wallMs: number): Step {
 /** Records that an operation (a call to the container runtime) was started for the task. */
 export function begin(record: TaskRecord, id: number, kind: OperationKind): TaskRecord {
   const operation = { id, kind, isCancelled: false }
-  // The preparation creates a container. From now on, a container may therefore exist that must be
-  // removed later.
+  // Preparing a task creates its container. Record from the outset that a container may exist, so
+  // that it is removed later.
   return kind === 'prepare'
     ? { ...record, operation, container: 'created' }
     : { ...record, operation }
@@ -324,8 +325,8 @@ export function begin(record: TaskRecord, id: number, kind: OperationKind): Task
  */
 export function refuse(record: TaskRecord, error: string, wallMs: number): TaskRecord | undefined {
   const { task, status, container, operation, ending, isForgotten } = record
-  // The state `starting` is saved before the container is started. So the container of a task in
-  // this state may not have been started yet.
+  // A task in the state `starting` may still have an unstarted container, because this state is
+  // saved before the actual start.
   const isPrepared = status.state === 'starting' && container === 'created'
   const isNew = container === 'none' && !wasStarted(status.state)
   if (operation !== undefined || ending !== undefined || !(isNew || isPrepared)) return undefined
@@ -383,9 +384,8 @@ export function fail(record: TaskRecord, error: SwarmError, wallMs: number): Tas
       // The operation was cancelled, because the task should no longer run. This does not count as
       // a failure.
       if (idle.isForgotten || !isWanted(idle.task.desiredState)) return { ...idle, failures: 0 }
-      // If an update has created the task, the update waits until the task is prepared. If the
-      // preparation keeps failing for too long, the task is rejected. The update can then decide
-      // whether to continue.
+      // A rolling update waits for its new tasks to be prepared. If the preparation keeps failing
+      // for too long, reject the task, so that the update can decide whether to continue.
       const isInVain = idle.task.madeByUpdate && wallMs - failingSinceMs >= PREPARE_MAX_MS
       if (!error.retriable || isInVain)
         return become(idle, { state: 'rejected', error: error.message, wallMs })
@@ -394,9 +394,9 @@ export function fail(record: TaskRecord, error: SwarmError, wallMs: number): Tas
         : become(idle, { state: 'preparing', error: error.message, wallMs })
     }
     case 'start':
-      // The container may run although its start has reported an error. It is therefore stopped
-      // before the task is reported as failed. If the error is retriable, the container runtime has
-      // caused it and not the task's program, so the failure is marked as `unseen`.
+      // The container may be running although its start returned an error, so stop it before
+      // reporting the failure. A retriable error is the runtime's fault and not the program's. The
+      // flag `unseen` tells the managers this, so that they replace the task without delay.
       return {
         ...idle,
         failures: 0,
@@ -426,8 +426,8 @@ export function observePull(record: TaskRecord, { bytes, totalBytes }: PullProgr
 
 export function observeExit(record: TaskRecord, exit: Exit, wallMs: number): TaskRecord {
   const ended: TaskRecord = { ...record, exit, container: 'exited' }
-  // If an operation on the container is in progress, its result is needed to evaluate the end of
-  // the container. The task's status is therefore updated only after the operation.
+  // If a runtime call for the container is still in progress, postpone updating the task's status,
+  // because the call's result is needed to interpret the exit.
   return record.operation === undefined ? settleExit(ended, wallMs) : ended
 }
 
@@ -517,16 +517,16 @@ export function reassign(record: TaskRecord, task: Task, wallMs: number): TaskRe
   if (isTerminal(record.status.state)) return assigned
   // If the managers have already given the task a final state, the agent uses that state.
   if (isTerminal(told.state)) return { ...assigned, status: told }
-  // The managers know that the task was started, but the agent does not. So the agent's saved state
-  // is an old copy.
+  // If the managers say that the task was started but the agent's record does not, the agent's
+  // saved state is outdated.
   const isStartForgotten = wasStarted(told.state) && !wasStarted(record.status.state)
   return isStartForgotten ? failUnseen(assigned, wallMs) : assigned
 }
 
 /**
- * Returns whether the task can keep running although it was told to shut down. This is necessary if
- * the managers have lost their latest changes and assign the same task to this node again. If the
- * container is already being stopped, the task must end.
+ * Whether a pending shutdown of the task can be cancelled, because the managers want it to run
+ * again. This happens if the managers lose their latest changes and reassign the task to this node.
+ * It is too late once the container is being stopped.
  */
 function isSpared({ ending, operation, container }: TaskRecord, task: Task): boolean {
   const isUntouched = operation === undefined && container === 'running'
@@ -534,8 +534,8 @@ function isSpared({ ending, operation, container }: TaskRecord, task: Task): boo
 }
 
 /**
- * Marks a task as failed because it was already started but its container is not running. A task is
- * never started twice, so it cannot be started again.
+ * Fails a task that was already started but whose container is not running. It cannot be restarted,
+ * because a task is never started twice.
  */
 function failUnseen(record: TaskRecord, wallMs: number): TaskRecord {
   if (record.container === 'none') {
@@ -554,8 +554,8 @@ export function wasStarted(state: TaskState): boolean {
 }
 
 /**
- * Whether the task's container was started. This is saved on disk before the start, so that the
- * task is never started again after a crash.
+ * Whether the task's status shows that its container has run. The start of such a task is already
+ * saved on disk, so a crash cannot cause a second start.
  */
 export function hasRun({ status }: TaskRecord): boolean {
   return status.container !== undefined || status.state === 'failed' || status.state === 'complete'
@@ -566,8 +566,8 @@ export function mustBeDurable(before: TaskRecord, after: TaskRecord): boolean {
   return (
     before.task !== after.task ||
     before.isForgotten !== after.isForgotten ||
-    // A failed task must be saved before its container is stopped. Otherwise a restarted daemon
-    // would find a stopped container with the exit code 0, which looks like a success.
+    // Save a task's failure before stopping its container. Otherwise a restarted daemon could find
+    // a stopped container with exit code 0 and mistake it for a success.
     (!isFailing(before) && isFailing(after)) ||
     (before.status.state !== after.status.state &&
       (after.status.state === 'starting' || isTerminal(after.status.state)))
@@ -591,10 +591,9 @@ function afterStart(record: TaskRecord, started: Started | undefined, wallMs: nu
 }
 
 /**
- * Returns the record of a task whose container has started and has no health check. Usually the
- * task counts as running at once. A task on a network remains in the state `starting` for a short
- * time, so that its program can start to listen. As soon as the task counts as running, it gets
- * connections.
+ * Returns the record of a task whose container has started and has no health check. The task
+ * normally becomes `running` at once. A task on a network stays `starting` briefly, so that its
+ * program can begin to listen, because a running task receives connections immediately.
  */
 function asRunning(record: TaskRecord, wallMs: number): TaskRecord {
   const { state } = record.status
@@ -607,8 +606,8 @@ function isOnNetworks({ task }: TaskRecord): boolean {
 }
 
 /**
- * Whether the task should shut down, but other nodes may still send connections to it. The managers
- * have removed it from the network tables, and the other nodes need some time to apply this change.
+ * Whether the task must drain before it is stopped. The managers have taken it out of load
+ * balancing, but other nodes may send it connections until they have applied this change.
  */
 export function isToDrain(record: TaskRecord): boolean {
   const { container, ending, status } = record
@@ -658,8 +657,8 @@ function settleExit(record: TaskRecord, wallMs: number): TaskRecord {
     state,
     error: isUnwanted ? '' : error,
     wallMs,
-    // An error text instead of an exit code means that nobody has observed the end of the program,
-    // because the daemon, the host or the container runtime has failed.
+    // If the exit has an error text instead of an exit code, the program's end went unobserved,
+    // because the daemon, the host or the container runtime failed.
     unseen: (failing?.unseen ?? exit.error !== '') && !isUnwanted,
     isFenced: failing?.isFenced === true && !isUnwanted,
   })

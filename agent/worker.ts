@@ -1,12 +1,12 @@
 /**
- * Worker: the tasks that the managers have assigned to this node, and their state. It decides which
- * lists of tasks are accepted (never an older one than before), which operations are started, and
- * which statuses may be reported. `task.ts` decides on the next step of a single task.
+ * Worker: holds the tasks that the managers have assigned to this node, and their state. It decides
+ * which task lists are accepted (never one older than the last), which operations are started, and
+ * which statuses may be reported. `task.ts` decides the next step of a single task.
  *
- * When the agent has started, the worker changes nothing until the managers have sent a list of
- * tasks that it accepts. Until then it only takes over running containers and reports ended ones.
- * The only exception are tasks that must not run without contact with the managers. They are
- * stopped.
+ * After the agent starts, the worker changes no container until it has accepted a task list from
+ * the managers. Until then it only adopts running containers and reports ended ones. There is one
+ * exception: it stops tasks that have exceeded their time limit for running without manager
+ * contact.
  */
 import { assert } from '../lib/assert.ts'
 import { type Backoff, backoffMs } from '../lib/backoff.ts'
@@ -58,10 +58,7 @@ import {
   type TaskRecord,
 } from './task.ts'
 
-/**
- * The delays before a failed operation is repeated. The first one is about a second, and each
- * further one is longer.
- */
+/** The backoff for retrying a failed operation of a task, starting at about one second. */
 const RETRY: Backoff = { baseMs: 1_000, maxMs: 32_000 }
 /**
  * The maximum number of tasks that are prepared at the same time. The preparation includes the
@@ -87,7 +84,9 @@ const DRAIN_MAX_MS = 7_000
 
 export type WorkerEffect =
   | { readonly kind: 'operation'; readonly id: number; readonly operation: Operation }
-  /** A health check that must be run. Health checks and operations never have the same `id`. */
+  /**
+   * A request to run a health check. Its `id` never collides with the id of another runtime call.
+   */
   | {
       readonly kind: 'probe'
       readonly id: number
@@ -101,7 +100,7 @@ export type WorkerEffect =
 
 export type Verdict =
   | 'accepted'
-  /** The managers have sent this message before, so it contains nothing new. */
+  /** The message is a duplicate of one that the agent has already accepted. */
   | 'known'
   /**
    * The message is older than one that was already accepted. The manager that sent it is outdated,
@@ -126,9 +125,9 @@ type Entry = {
   /** The monotonic time in milliseconds from which a failed operation may be repeated. */
   retryMs: number
   /**
-   * The monotonic time in milliseconds at which a short wait of the task ends. A task waits after
-   * its start until it counts as running, and before its stop until existing connections have
-   * finished. Undefined if it does not wait.
+   * When the task's current pause ends, in milliseconds of the monotonic clock. A task pauses after
+   * its start, before it counts as running, and before its stop, so that connections can drain.
+   * Undefined if it is not pausing.
    */
   waitMs: number | undefined
   /**
@@ -137,13 +136,14 @@ type Entry = {
    */
   endIndex: number
   /**
-   * The monotonic time in milliseconds at which the task is stopped even if other nodes may still
-   * send connections to it. Undefined if the task should not shut down.
+   * The deadline for draining, in milliseconds of the monotonic clock. At this time the task is
+   * stopped even if other nodes may still send connections to it. Undefined if the task should not
+   * shut down.
    */
   endByMs: number | undefined
   /**
-   * The task's record at the time when the agent last had nothing left to do for the task. The
-   * agent skips the task until it has a new record. Undefined if there is still something to do.
+   * The task's record from when the agent last found nothing to do for it. The agent skips the task
+   * until its record changes. Undefined if work is pending.
    */
   restsAs: TaskRecord | undefined
 }
@@ -162,12 +162,12 @@ export class Worker {
   readonly #dependencies = new Dependencies()
   #entries = new Map<string, Entry>()
   /**
-   * Containers that belong to no known task. They are kept until the managers have sent the full
-   * list of this node's tasks. Containers that belong to none of these tasks are then removed.
+   * Containers that were found on this node but match no known task. They are kept until the
+   * managers send the node's full task list, and are removed if they are not on it.
    */
   #leftovers = new Map<string, Container>()
   /**
-   * The highest mark (epoch and log index) of all lists of tasks that were ever accepted. Older
+   * The highest version (epoch and log index) of any task list that the agent has accepted. Older
    * lists are refused.
    */
   #mark: AssignmentMark
@@ -177,23 +177,20 @@ export class Worker {
    */
   #isSynced = false
   /**
-   * Whether the agent may start operations on containers. This is the case after it has accepted a
-   * list of tasks for the first time since its start, and when the node leaves the cluster.
+   * Whether the agent may start operations on containers. This becomes true when it accepts its
+   * first task list after startup, or when the node leaves the cluster.
    */
   #isReleased = false
   #isLeaving = false
   /**
-   * Ids of tasks that were completely removed while the node leaves the cluster. They are
-   * remembered until the node has left. If the daemon crashes before that, the managers may assign
-   * these tasks again. Without the ids, a task could then be started a second time.
+   * Ids of tasks that were already removed while the node is leaving the cluster. If the daemon
+   * crashes before the node has left, the managers may assign these tasks again. Remembering the
+   * ids keeps them from being started a second time.
    */
   #gone: Set<string> = new Set()
   /** Whether this class has received the list of containers that existed when the agent started. */
   #isAdopted = false
-  /**
-   * A log index. All nodes have made the network changes of the log entries up to this index in
-   * their kernels.
-   */
+  /** The log index up to which all nodes have applied the network changes to their kernels. */
   #settledIndex = 0
   /** Maps the id of each operation or health check in progress to the id of its task. */
   #operations = new Map<number, string>()
@@ -333,8 +330,8 @@ export class Worker {
       return
     }
     const { error } = result
-    // If a task is removed while its image is being pulled, the pull fails. This is not a problem,
-    // so it is only logged for debugging.
+    // Log the failure only at debug level if the task is no longer wanted. For example, removing a
+    // task makes its running image pull fail, which is expected.
     const { isForgotten, task } = entry.record
     const isExpected = isForgotten || !isWanted(task.desiredState)
     this.#log[isExpected ? 'debug' : 'warn'](
@@ -415,9 +412,8 @@ export class Worker {
       const { record, reported } = entry
       if (record === entry.restsAs && record.status === reported) continue
       if (this.#gone.has(record.task.id)) continue
-      // Some tasks must stop when the node has had no contact with the managers for a certain time.
-      // The agent does not first wait for a new session, because this time may already have passed
-      // before the daemon started.
+      // Stop tasks that have run too long without contact with the managers. Do not wait for a new
+      // session first, because their time limit may have expired before the daemon started.
       if (isCutOff(entry.record, contactAgeMs)) this.#fence(entry, effects, now)
       else if (this.#isReleased) {
         this.#proceed(entry, effects, now)
@@ -449,7 +445,8 @@ export class Worker {
       const record = newRecord(task, this.#leftovers.get(task.id), wallMs)
       this.#leftovers.delete(task.id)
       const made = newEntry(record, this.#durable.touch())
-      // If the managers already know this status of the task, it is not reported until it changes.
+      // Treat a status that came from the managers as already reported, so that it is not sent back
+      // until it changes.
       if (record.status === task.status) made.reported = record.status
       this.#entries.set(task.id, made)
       return
@@ -458,9 +455,8 @@ export class Worker {
     this.#update(entry, reassign(entry.record, task, wallMs))
     if (ending !== undefined && entry.record.ending === undefined) Object.assign(entry, NO_WAITS)
     if (entry.endIndex === 0 && !isWanted(task.desiredState)) entry.endIndex = this.#mark.index
-    // The managers have another status of the task than this node. They may have missed the latest
-    // one, or have received one from a copied machine with the same identity. The status is
-    // therefore reported again.
+    // Report the task's status again if the managers' copy is behind or describes a different
+    // container. They may have missed a report, or received one from a clone of this node.
     const told = task.status ?? emptyTaskStatus
     const { status } = entry.record
     const order = compareTaskState(status.state, told.state)
@@ -489,8 +485,8 @@ export class Worker {
 
   #update(entry: Entry, record: TaskRecord): void {
     if (mustBeDurable(entry.record, record)) entry.version = this.#durable.touch()
-    // The start of a task and its health are saved, so that a restarted daemon knows them. Nothing
-    // has to wait until they are on disk.
+    // Save the task's change to `running` and its health, so that a restarted daemon knows them.
+    // Nothing waits for this write.
     else if (!isRunning(entry.record) && isRunning(record)) this.#durable.touch()
     else if (entry.record.status.health !== record.status.health) this.#durable.touch()
     entry.record = record
@@ -535,9 +531,9 @@ export class Worker {
   }
 
   /**
-   * Stops a task that must not run without contact with the managers. The worker does not wait
-   * until this decision is on disk, because a broken disk may be the reason for the missing
-   * contact. If the daemon restarts before that, it decides again to stop the task.
+   * Stops a task that must not run without contact with the managers. The decision is not saved to
+   * disk first, because a broken disk may be why contact was lost. A restarted daemon would make
+   * the same decision anyway.
    */
   #fence(entry: Entry, effects: WorkerEffect[], now: Now): void {
     for (;;) {
@@ -609,9 +605,9 @@ export class Worker {
 
   /**
    * Reports the task's status if it has changed and is already on disk, because a reported status
-   * must still be true after a crash. If the disk is full, the end of a task is reported at once,
-   * so that the task can be replaced on another node. This is safe, because a task that has run is
-   * never started again.
+   * must still be true after a crash. If the disk is full, the end of a task is reported without
+   * waiting, so that the task can be replaced on another node. This is safe, because a task that
+   * has run is never started again.
    */
   #report(entry: Entry, effects: WorkerEffect[]): void {
     const { record, reported } = entry

@@ -7,14 +7,14 @@ import type { ImagePlatform } from '../../proto/node-image.ts'
 
 export interface ImageBuilding {
   readonly platform: ImagePlatform
-  /** Begins a build. The caller must close it. */
+  /** Begins an image build. The caller must close the returned build. */
   open(signal: AbortSignal): ImageBuild
 }
 
 export interface ImageBuild {
   /**
-   * Returns the stored results of earlier steps by their key. They are the build cache. If a step
-   * was carried out several times, its latest result is returned.
+   * Returns the build cache: the images of earlier build steps, by cache key. If a step ran several
+   * times, its latest image is returned.
    */
   listSteps(): Promise<ReadonlyMap<string, BuildImage>>
   /** Returns the image with this full name, or undefined if the node does not have it. */
@@ -78,5 +78,8 @@ export type StepFiles =
        */
       readonly isKept: boolean
     }
-  /** The function `change` gets the path of the image's files and changes them. */
+  /**
+   * The build step changes the files through a callback, `change`, which gets the path of the
+   * image's root folder.
+   */
   | { readonly kind: 'change'; readonly change: (root: string) => Promise<void> }

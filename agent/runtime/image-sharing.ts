@@ -18,13 +18,13 @@ export interface ImagePeers {
 export interface ImagePeer {
   readonly nodeId: string
   /**
-   * Whether this node could not be reached a short time ago, for example because a firewall blocks
-   * its port. It is then only used if the registry fails.
+   * Whether a recent connection to this peer failed, for example because a firewall blocks its
+   * port. Such a peer is used only if the registry fails.
    */
   readonly isSilent?: boolean
   /**
-   * Reads a part of the image from the position `offset` on. If the other node is still downloading
-   * this part, the call waits. Throws a SwarmError if the node does not have the part, refuses the
+   * Reads a blob of the image from another node, starting at `offset`. Waits if that node is still
+   * downloading the blob. Throws a SwarmError if the node does not have the blob, refuses the
    * request, or makes no progress.
    */
   read(part: ImagePartRequest, signal: AbortSignal): Promise<ImagePartStream>
@@ -45,9 +45,9 @@ export type ImagePartRequest = {
    */
   readonly isRefused: boolean
   /**
-   * Whether the node that receives the request should already have the image. If true and the image
-   * is missing, that node refuses the request at once. If false, it first waits for a moment,
-   * because it may soon begin to pull the image.
+   * Whether the requested node is expected to have the image already. If true and the image is
+   * missing, that node refuses at once. If false, it waits briefly, because it may be about to pull
+   * the image.
    */
   readonly isHolder?: boolean
 }
@@ -75,10 +75,10 @@ export interface ImageSharing {
    */
   connect(peers: ImagePeers | undefined): void
   /**
-   * Returns a part of an image to another node. While this node is still downloading the part, the
-   * progress is returned. `hasCredentials` says whether the other node has credentials for the
-   * image's registry. Without them, an image that was pulled with credentials is refused. Throws
-   * SwarmError `not-found` if this node does not have the image or the part.
+   * Serves a blob of an image to another node, and reports progress while this node is still
+   * downloading it. An image that was pulled with credentials is served only if the other node has
+   * credentials for the registry too (`hasCredentials`). Throws SwarmError `not-found` if this node
+   * does not have the image or the blob.
    */
   read(
     part: ImagePartRequest,
@@ -90,8 +90,9 @@ export interface ImageSharing {
    */
   listLoaded(): Promise<readonly LoadedImage[]>
   /**
-   * Calls `onChange` whenever the result of `listLoaded` may have changed. The build or load waits
-   * for `onChange`, so the managers get the report before the client can create a service.
+   * Registers `onChange`, which is called whenever the list of locally built or loaded images may
+   * have changed. A build or load waits for the callback, so the managers learn about the image
+   * before the client can create a service with it.
    */
   watchLoaded(onChange: () => Promise<void>): void
 }

@@ -1,6 +1,6 @@
 /**
  * Keeps the first 4,096 bytes of a health check's output, as Docker does. The rest is read and
- * discarded, so that a check with much output can continue.
+ * discarded, so that a verbose check does not block on a full pipe.
  */
 
 const BYTES_MAX = 4_096
@@ -14,12 +14,12 @@ export class LimitedOutput {
     const kept = bytes.subarray(0, BYTES_MAX - this.#sizeBytes)
     if (kept.length < bytes.length) this.#isCut = true
     if (kept.length === 0) return
-    // The data is copied, because the caller uses the same memory again for the next output.
+    // Copy the data, because the caller reuses its buffer.
     this.#pieces.push(kept.slice())
     this.#sizeBytes += kept.length
   }
 
-  /** Returns the output. It ends with `...` if it was cut. */
+  /** Returns the output of the health check, with `...` appended if it was truncated. */
   text(): string {
     const text = new TextDecoder().decode(Buffer.concat(this.#pieces))
     return this.#isCut ? `${text}...` : text

@@ -1,7 +1,7 @@
 /**
- * Joins pieces of a container's output (`log-file.ts`) to whole lines, separately for the normal
- * output and the error output. An unfinished line is kept until the rest of it arrives, or until it
- * is as long as the longest text that readers show at once (`lib/lines.ts`).
+ * Joins chunks of a container's output (`log-file.ts`) into whole lines, separately for stdout and
+ * stderr. An unfinished line is buffered until the rest arrives, or until it reaches the maximum
+ * line length (`lib/lines.ts`).
  */
 import { LINE_BYTES_MAX, NEWLINE } from '../../lib/lines.ts'
 import type { LogPiece } from './log-file.ts'
@@ -10,7 +10,7 @@ export class LineJoiner {
   /** The beginning of the unfinished line of each output stream. */
   readonly #begun = new Map<LogPiece['stream'], LogPiece>()
 
-  /** Whether all lines so far are complete, so that no beginning of a line has to be kept. */
+  /** Whether no unfinished line is buffered. */
   get isEmpty(): boolean {
     return this.#begun.size === 0
   }
@@ -25,8 +25,7 @@ export class LineJoiner {
     const unfinished = text.length - (text.lastIndexOf(NEWLINE) + 1)
     const rest = unfinished % LINE_BYTES_MAX
     if (rest === 0) this.#begun.delete(piece.stream)
-    // The line is copied, because it is a part of a larger buffer, which would otherwise stay in
-    // memory.
+    // Copy the unfinished line, so that it does not keep the whole input buffer in memory.
     else this.#begun.set(piece.stream, { ...piece, text: text.slice(text.length - rest) })
     if (rest === text.length) return undefined
     return { ...piece, text: text.subarray(0, text.length - rest) }

@@ -1,6 +1,6 @@
 /**
- * Tests the format of log records: how they are encoded, how incomplete ones are treated, how they
- * are read from the end, and records that older versions of tsswarm have written.
+ * Tests the format of log records: encoding, incomplete records, reading backwards from the end,
+ * and records written by older versions of tsswarm.
  */
 import { expect, test } from 'vitest'
 import {
@@ -64,7 +64,7 @@ test('a record with two different lengths is ignored', () => {
 })
 
 test('records of older keepers contain lines or parts of lines', () => {
-  // Returns the bytes of a record: length, flags (1 for error output, 2 for a partial line),
+  // Returns a log record as hex digits: length, flags (1 for stderr, 2 for a partial line),
   // milliseconds, nanoseconds, data, and length again.
   const line = (flags: string): string => `01000000${flags}0000000000408f40070000006101000000`
   const read = (flags: string) => readLogPiece(Buffer.from(line(flags), 'hex'), 0)?.piece

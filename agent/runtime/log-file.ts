@@ -1,25 +1,23 @@
 /**
- * The format of the files with a container's output. They contain records, are numbered, and are in
- * one folder per task. The keeper, a helper process, writes them, and `containerd/logs.ts` reads
+ * Defines the format of container logs. Each task has a folder of numbered, append-only files that
+ * consist of records. The keeper, a helper process, writes them, and `containerd/logs.ts` reads
  * them.
  *
  *   record = length u32 · flags u8 · milliseconds f64 · nanoseconds u32 · data · length u32
  *
- * All numbers are little endian. The length is that of the data. It is stored at both ends, so that
- * the last lines can be found from the end. A record contains a piece of output as it was read from
- * a pipe. Only readers split it into lines. In files of older keepers, a record is one line without
- * its newline, or a part of one. New records are only added at the end.
+ * All numbers are little endian. The length of the data is stored at both ends, so that a file can
+ * be read backwards to find its last lines. A record holds a chunk of output as it was read from
+ * the pipe, and readers split it into lines. In files from older versions, a record holds one line
+ * without its newline, or a part of a line.
  */
 import { assert } from '../../lib/assert.ts'
 import { LINE_BYTES_MAX, NEWLINE } from '../../lib/lines.ts'
 
-/** The maximum size of a record's data in bytes. It is the most that a pipe can contain. */
+/** The maximum size of a log record's data in bytes, which equals the capacity of a pipe. */
 export const LOG_PIECE_BYTES: number = 64 * 1024
-/** The end of the names of compressed log files. A log file is compressed when it is full. */
+/** The file name suffix of compressed log files. A log file is compressed when it is full. */
 export const COMPRESSED_END = '.gz'
-/**
- * The number of bytes in a record before its data. `LOG_TAIL_BYTES` is the number after the data.
- */
+/** The size of a log record's header in bytes. `LOG_TAIL_BYTES` is the size of its trailer. */
 export const LOG_HEAD_BYTES = 17
 export const LOG_TAIL_BYTES = 4
 
@@ -30,8 +28,8 @@ const STDERR_FLAG = 1
  */
 const PARTIAL_FLAG = 2
 /**
- * This flag is set if the data is a piece of output. Otherwise the data is a single line, as older
- * versions of tsswarm have written it.
+ * This flag is set if the record holds a raw chunk of output. Without it, the record holds a single
+ * line, as older versions of tsswarm wrote it.
  */
 const PIECE_FLAG = 4
 
@@ -76,9 +74,8 @@ export function encodeLogPiece(piece: LogPiece): Uint8Array {
 }
 
 /**
- * Turns a log line that is already in the buffer into a record, without copying the line. `offset`
- * is the position of the line. The record's other fields are written directly before and after the
- * line.
+ * Turns log data that is already in the buffer at `offset` into a record, without copying it. The
+ * record's header and trailer are written directly before and after the data.
  */
 export function frameLogPiece(
   target: DataView,

@@ -1,9 +1,9 @@
 /**
  * The runtime `process`: it runs a task's command as a plain process of the daemon's user, without
  * an image and without isolation. It is meant for laptops and for hosts without root access. The
- * keeper, a helper process, starts the processes, so they outlive the daemon. Settings that only a
- * container can have (mounts, limits, another user, …) are refused. Only the image name is ignored.
- * The processes use the host's network, so a task opens its published ports itself.
+ * keeper, a helper process, starts the processes, so they outlive the daemon. The image name is
+ * ignored, and all other container-only settings (mounts, limits, another user, …) are refused. The
+ * processes use the host's network, so a task opens its published ports itself.
  */
 import { accessSync, constants as fileConstants, rmSync, statSync } from 'node:fs'
 import { availableParallelism, constants, hostname, machine, totalmem, userInfo } from 'node:os'
@@ -85,8 +85,8 @@ export type ProcessCommand = {
   readonly env: readonly string[]
   readonly directory: string
   /**
-   * A text with data that the daemon needs again after a restart. The keeper, the helper process
-   * that runs this command, stores the text and returns it with the status of the process.
+   * Opaque data that the daemon needs again after a restart. The keeper, the helper process that
+   * runs this command, stores it and returns it with the status of the process.
    */
   readonly label: string
   readonly logs: LogLimits
@@ -128,8 +128,8 @@ export type ProcessRuntimeOptions = {
 }
 
 /**
- * Returns the runtime for plain processes as soon as the keeper has reported which processes an
- * earlier daemon has started.
+ * Creates the runtime that runs tasks as plain processes. Resolves once the keeper, a helper
+ * process, has reported the processes that a previous daemon started.
  */
 export async function openProcessRuntime(options: ProcessRuntimeOptions): Promise<Runtime> {
   const runtime = new ProcessRuntime(options)
@@ -142,8 +142,8 @@ class ProcessRuntime implements Runtime {
   readonly #options: ProcessRuntimeOptions
   readonly #prepared: Set<string> = new Set()
   /**
-   * Ids of the tasks whose process runs. A task stays in the list until the agent has been told
-   * that its process has ended.
+   * Ids of the tasks whose process is running. A task stays in this set until its exit has been
+   * reported to the agent.
    */
   readonly #running: Set<string> = new Set()
   readonly #waiters: Set<() => void> = new Set()
@@ -217,8 +217,9 @@ class ProcessRuntime implements Runtime {
     const spec = containerOf(task, HOST)
     const [kind, ...words] = probe.test
     const giveUp = (): void => {
-      // An error means that the connection to the keeper is lost. The keeper then ends the health
-      // check by itself.
+      // Ignore a failure to cancel the health check. It means that the connection to the keeper
+      // (the helper process that runs the check) is lost, and the keeper then ends the check
+      // itself.
       keeper.endProbe(task.id).catch(() => undefined)
     }
     if (signal.aborted) return { kind: 'late', output: '' }
@@ -233,7 +234,7 @@ class ProcessRuntime implements Runtime {
       })
       const isGood = outcome.kind === 'exited' && outcome.exitCode === 0
       if (isGood || (await this.#isRunning(task.id))) return outcome
-      // The process has ended during the check, so the result says nothing about its health.
+      // The task's process exited during the health check, so the result is meaningless.
       throw new SwarmError('unavailable', `task ${task.id} has ended`, { retriable: true })
     } finally {
       signal.removeEventListener('abort', giveUp)
@@ -252,9 +253,8 @@ class ProcessRuntime implements Runtime {
     if (await this.#hasEndedWithin(task.id, graceMs)) return
     await this.#options.keeper.signalProcess(task.id, constants.signals.SIGKILL)
     while (!(await this.#hasEndedWithin(task.id, GRACE_MS_DEFAULT))) {
-      // There is no time limit for the end of the process. A process that waits for a disk or a
-      // device may not react even to SIGKILL, and it must not be reported as ended while it still
-      // exists.
+      // Wait without a timeout. A process that is blocked on a disk or device may survive even
+      // SIGKILL, and it must not be reported as ended while it still exists.
     }
   }
 
@@ -291,8 +291,8 @@ class ProcessRuntime implements Runtime {
         if (process.state === 'exited') this.#noteExit(process)
       }
     } catch (error) {
-      // If the connection to the keeper is lost during this request, the states of all processes
-      // are read again after the next connection.
+      // A warning is enough: if the connection to the keeper (the helper process) was lost, the
+      // states of all processes are read again after reconnecting.
       this.#options.log.warn({ error }, 'processes could not be looked up')
     }
   }
@@ -411,9 +411,9 @@ function refuseUnsupported(task: Task, spec: ContainerSpec): void {
 }
 
 /**
- * Returns the published ports, which the task's process must open itself. Connections are not
- * forwarded, so a SwarmError is thrown if a port is published under another number or only on one
- * address.
+ * Returns the published ports, which the task's process must bind itself. This runtime forwards no
+ * connections, so it throws a SwarmError if a port is published under a different number or on only
+ * one address.
  */
 function listHostPorts(task: Task): readonly PortConfig[] {
   const ports = (task.endpoint?.ports ?? []).filter((port) => port.publishMode === 'host')

@@ -1,9 +1,9 @@
 /**
- * The interface `Runtime`: the functions that the agent needs from a container runtime, the part of
- * the node that runs tasks. `containerd/` and `process.ts` implement it, and the simulator has its
- * own implementation. Most calls concern one task. They can be repeated after a failure or a
- * restart of the daemon, because earlier work is found by the task's ID. The state machine in
- * `agent/task.ts` decides which call comes next.
+ * The interface `Runtime`: the functions that the agent needs from a container runtime.
+ * `containerd/` and `process.ts` implement it, and the simulator has its own implementation. Most
+ * calls concern one task. They can be retried after a failure or a restart of the daemon, because
+ * the task's ID identifies work that is already done. The state machine in `agent/task.ts` decides
+ * which call comes next.
  */
 
 import type {
@@ -166,7 +166,10 @@ export type BridgeNetworks = {
    * here use the node's DNS servers.
    */
   readonly nameServers: ReadonlyMap<string, readonly string[]>
-  /** The links of each container by its id, each in the form `container:alias`. */
+  /**
+   * The `docker run --link` entries of each container, by container id, in the form
+   * `container:alias`.
+   */
   readonly links?: ReadonlyMap<string, readonly string[]>
 }
 
@@ -262,8 +265,8 @@ export type RuntimeDescription = {
    */
   readonly dataPathMtu?: number
   /**
-   * The IPv4 subnets that this host reaches without its default route. New networks of the swarm
-   * must not overlap with them. Absent if tasks cannot use overlay networks.
+   * The IPv4 subnets to which this host has a route other than the default route. New networks of
+   * the swarm must not overlap with them. Absent if tasks cannot use overlay networks.
    */
   readonly routes?: readonly string[]
   /** This node's public keys for encrypted networks, which other nodes need. */
@@ -283,8 +286,8 @@ export type Container = {
   readonly exit: Exit | undefined
   readonly hostPorts: readonly PortConfig[]
   /**
-   * The addresses that the node, and not the managers, has assigned to the container, such as those
-   * on networks of the site (macvlan).
+   * The container's addresses that the node assigned itself, such as those on macvlan networks.
+   * Addresses from the managers are not included.
    */
   readonly networks?: readonly NetworkAddress[]
   /** The health check of the image, if it has one. */
@@ -359,7 +362,7 @@ export type Exec = {
   readonly hasOutput: boolean
 }
 
-/** Which inputs and outputs of a container's first process an attached client uses. */
+/** The options for attaching a client to the input and output of a container's main process. */
 export type Attach = {
   readonly hasInput: boolean
   readonly hasStdout: boolean
@@ -367,9 +370,8 @@ export type Attach = {
   /** Whether the client first gets the output that is already in the log. */
   readonly isFromStart: boolean
   /**
-   * If this is set, only output that was written after this time is returned. The value is
-   * wall-clock time in milliseconds. It is used to get the output of a single run of a standalone
-   * container, and is then the start time of that run.
+   * If set, only output that was written after this wall-clock time (in milliseconds) is returned.
+   * Pass the start time of a standalone container's run to get only the output of that run.
    */
   readonly sinceMs?: number
   /**
@@ -516,10 +518,7 @@ export type LogOptions = {
    * wall clock, and 0 means until the end. It is not used together with `follow`.
    */
   readonly untilMs: number
-  /**
-   * Whether the container was ever started. Such a container must have a log, so a missing log is
-   * an error.
-   */
+  /** Whether the container was ever started. If so, a missing log is an error. */
   readonly isStarted?: boolean
   readonly signal: AbortSignal
 }

@@ -82,8 +82,8 @@ export class ContainerdStandalone implements StandaloneRuntime {
   async connect(task: Task, options: StandaloneOptions): Promise<void> {
     const { lifecycle, host, preparation } = this.#options
     const isRunning = (await lifecycle.findProcess(task.id)) !== undefined
-    // If the container is running, its existing network links are changed. Otherwise all links are
-    // removed and created again, which also repairs damaged ones.
+    // A running container keeps its network links, which are only updated. For a stopped container,
+    // all links are recreated, which also repairs damaged ones.
     if (isRunning) await preparation.reconnect(task, options)
     else {
       await host.detachNetwork(task.id)
@@ -103,14 +103,13 @@ export class ContainerdStandalone implements StandaloneRuntime {
     const record = await this.#getRecord(task.id)
     const isStale = record.labels.has(STARTED_LABEL) || lacksNetwork(record)
     if (isStale) await this.#renew(task, options)
-    // The container's hosts file contains the addresses of linked containers. They may have changed
-    // since the container was created, so its network and files are created again.
+    // Recreate the container's network and its /etc/hosts, because the addresses of linked
+    // containers (`--link`) may have changed since it was created.
     else if (options.links.length > 0) await this.#options.preparation.renew(task, options)
     if (options.links.length > 0) await this.#setVariables(task)
     if (options.network === 'container') await this.#share(task.id, options.networkContainer)
     const started = await this.#options.processes.start(task)
-    // If the container got a new network, it also has a new address. The address is in the
-    // container's record, so the record is read again.
+    // If the container's network was recreated, reload its record to get the new address.
     const { labels } = isStale ? await this.#getRecord(task.id) : record
     return { ...started, address: labels.get(ADDRESS_LABEL) ?? '' }
   }
@@ -120,7 +119,8 @@ export class ContainerdStandalone implements StandaloneRuntime {
     try {
       await client.tasks.pause({ containerId: id }, inNamespace())
     } catch (cause) {
-      // The container may have ended so recently that the daemon has not noticed it yet.
+      // Ask containerd about the process directly, because the daemon may not have noticed a very
+      // recent exit yet.
       const found = await lifecycle.findProcess(id).catch(ignoreNotFound)
       if (found !== undefined && found.status !== 'stopped') throw cause
       throw new SwarmError('already-exists', `container ${id} is not running`, { cause })
@@ -154,7 +154,7 @@ export class ContainerdStandalone implements StandaloneRuntime {
   async #renew(task: Task, options: StandaloneOptions): Promise<void> {
     const { client, preparation, taskDirectory } = this.#options
     const { address = '' } = await preparation.renew(task, options)
-    // The pipe for the input of the previous run is removed, because no process reads it any more.
+    // Remove the stdin FIFO of the container's previous run, because no process reads it any more.
     await rm(inputOf(join(taskDirectory, task.id)), { force: true })
     const labels = new Map([
       [ADDRESS_LABEL, address],

@@ -15,7 +15,10 @@ export type TaskFilePaths = {
   readonly resolvConf: string
 }
 
-/** Returns the paths of the three files in the container's own folder. */
+/**
+ * Returns the host paths of a container's hosts, hostname and resolv.conf files, which are in the
+ * task's folder.
+ */
 export function listTaskFiles(folder: string): TaskFilePaths {
   return {
     hosts: join(folder, 'hosts'),

@@ -7,9 +7,8 @@ import type { ContainerUsage, InterfaceUsage } from '../../../proto/gen/containe
 export type UsageTexts = {
   readonly version: 1 | 2
   /**
-   * Returns the contents of a file in the container's cgroup, or an empty string if the file does
-   * not exist. `hierarchy` is the kind of resource, such as `memory`. It is only used with cgroup
-   * v1.
+   * Returns the contents of a file in the container's cgroup, or an empty string if the file is
+   * missing. `hierarchy` names the controller, such as `memory`, and matters only with cgroup v1.
    */
   readonly cgroup: (hierarchy: string, file: string) => string
   /** The contents of the host's /proc/stat, which contains the CPU time of the whole host. */
@@ -53,9 +52,9 @@ export function parseCounters(texts: CgroupTexts): Pick<ContainerUsage, 'cpuUs' 
 }
 
 /**
- * Returns the total and the busy time of all processors from the contents of /proc/stat. The total
- * is the sum of the first eight columns. The later columns contain the time of virtual machines
- * (guest), which the first ones already include.
+ * Parses /proc/stat and returns the total and the busy time of all CPUs. The total is the sum of
+ * the first eight columns. The later columns (guest time) are left out, because the first eight
+ * already include them.
  */
 export function parseHostTimes(stat: string): {
   readonly totalUs: number
@@ -78,8 +77,8 @@ function parseFirst(cgroup: UsageTexts['cgroup']): Own {
   const times = cgroup('cpuacct', 'cpuacct.stat')
   const disks = cgroup('blkio', 'blkio.throttle.io_service_bytes')
   return {
-    // The file `cpuacct.usage` contains nanoseconds. The number can be too large for `count`, which
-    // returns 0 for numbers above JavaScript's largest safe integer.
+    // Parse the nanoseconds in `cpuacct.usage` with `Number`. The helper `count` would return 0
+    // once the value exceeds JavaScript's largest safe integer.
     cpuUs: Math.floor(Number(cgroup('cpuacct', 'cpuacct.usage')) / 1_000),
     cpuUserUs: field(times, 'user') * TICK_US,
     cpuSystemUs: field(times, 'system') * TICK_US,

@@ -22,7 +22,7 @@ export type ContainerVolumesOptions = {
   readonly store: VolumeStore
   readonly subpaths: Subpaths
   readonly mountHost: MountHost
-  /** The path of an empty folder on this node. The folder is needed to copy files into volumes. */
+  /** An empty scratch folder on this node, which is used while files are copied into volumes. */
   readonly room: string
 }
 
@@ -62,9 +62,9 @@ export class ContainerVolumes {
   }
 
   /**
-   * Removes the mark that shows which volumes a new container will use. Must be called when
-   * containerd has a record of the container, because this record then shows the volumes. Must also
-   * be called if the preparation of the container has failed.
+   * Releases the temporary reservation of a new container's volumes. Call this once containerd has
+   * a record of the container, which then lists the volumes, or when the preparation of the
+   * container has failed.
    */
   settle(taskId: string): void {
     this.#options.store.settle(taskId)
@@ -77,9 +77,9 @@ export class ContainerVolumes {
   async open(taskId: string, mounts: readonly Mount[]): Promise<void> {
     const { store, subpaths } = this.#options
     const planned = planMounts(mounts, [])
-    // A standalone container may start after a reboot, which has emptied folders such as /run, so
-    // missing source folders are created again. Sockets are left out. A folder in the place of a
-    // socket would keep the program that listens there from starting.
+    // Recreate missing source folders of bind mounts, because a standalone container may start
+    // after a reboot has emptied /run. Skip socket paths: a folder there would keep the program
+    // that owns the socket from starting.
     for (const mount of planned)
       if (mount.kind === 'bind' && mount.createSource && !mount.source.endsWith('.sock'))
         await prepareBindSource(mount)
@@ -151,8 +151,8 @@ export class ContainerVolumes {
   }
 
   /**
-   * Copies the image's files to a separate folder, which then replaces the volume's folder. So a
-   * running container cannot disturb the copying.
+   * Copies the image's files to a staging folder, which then replaces the volume's folder. This
+   * way, no running container can interfere with the copy.
    */
   async #fill({ target }: VolumeMount, chainId: string, data: string): Promise<void> {
     if ((await readdir(data)).length > 0) return
@@ -179,9 +179,8 @@ export class ContainerVolumes {
       const to = await subpaths.open(taskId, { at, volume, subpath: mount.subpath })
       if ((await stat(to)).isDirectory()) await this.#fillInPlace(mount, chainId, to)
     } catch (error) {
-      // If the requested part of the volume does not exist yet, this is not an error here, because
-      // it may be created before the container starts. If it is still missing then, the start
-      // fails.
+      // Tolerate a volume subpath that does not exist yet, because it may be created before the
+      // container starts. If it is still missing by then, the start fails.
       if (!(error instanceof SwarmError && error.code === 'not-found')) throw error
     } finally {
       await subpaths.close(taskId)
@@ -210,9 +209,8 @@ export class ContainerVolumes {
 }
 
 /**
- * Identifies one mount of a container. `at` is its position among all mounts of the container. If
- * only a part of a volume is mounted, `part` is its position among the mounts of this kind.
- * Otherwise `part` is not used.
+ * Identifies one mount of a container. `at` is its index among all of the container's mounts.
+ * `part` is its index among the mounts of volume subpaths, and is unused for other mounts.
  */
 type MountId = {
   readonly taskId: string
@@ -228,9 +226,9 @@ function listNames(mounts: readonly PlannedMount[]): readonly string[] {
 }
 
 /**
- * Returns the mounts that contain only a part of a named volume. Such a mount is later identified
- * by its position in this list. Volumes that the image declares do not change the positions,
- * because they have no names and are left out.
+ * Returns the mounts that use a subpath of a named volume. Each is later identified by its index in
+ * this list. The anonymous volumes that an image declares are not included, so they cannot shift
+ * the indexes.
  */
 function listParts(
   mounts: readonly PlannedMount[],

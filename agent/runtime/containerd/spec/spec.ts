@@ -106,8 +106,8 @@ const MASKED_PATHS: readonly string[] = [
 
 const READONLY_PATHS: readonly string[] = [
   ...['bus', 'fs', 'irq', 'sys', 'sysrq-trigger'].map(inProc),
-  // With cgroup v1, the folders in /sys/fs/cgroup are read-only anyway. Because of this path,
-  // /sys/fs/cgroup itself is read-only too.
+  // Makes the folder /sys/fs/cgroup itself read-only. With cgroup v1, only the controller folders
+  // below it would be read-only otherwise.
   '/sys/fs/cgroup',
 ]
 
@@ -148,7 +148,7 @@ const NETWORK_SYSCTLS: Readonly<Record<string, string>> = {
 }
 
 /**
- * Returns the description of a container for runc. Throws SwarmError `invalid-argument` if a
+ * Returns the OCI runtime spec of a container for runc. Throws SwarmError `invalid-argument` if a
  * setting of the task is invalid on this host.
  */
 export function newSpec(input: SpecInput): OciSpec {
@@ -165,7 +165,7 @@ export function newSpec(input: SpecInput): OciSpec {
   return {
     ociVersion: '1.0.2',
     root: { path: 'rootfs', readonly: container.readOnly },
-    // runc refuses a host name for a container that shares the names of the host.
+    // runc refuses a hostname for a container that shares the host's UTS namespace.
     hostname: input.standalone?.utsHost ? '' : input.hostname,
     process: {
       terminal: container.tty,
@@ -384,7 +384,7 @@ function newMemoryLimits(
       'failed-precondition',
       'Resources.MemorySwappiness: only cgroups of version 1 have it, and this node has version 2; leave it out',
     )
-  // As in Docker, a container without a swap limit can use as much swap as memory.
+  // As in Docker, the swap allowance defaults to the size of the memory limit.
   const swap = swapBytes === NO_LIMIT ? NO_LIMIT : limit + (swapBytes ?? limit)
   return {
     ...(limit > 0 ? { limit } : {}),

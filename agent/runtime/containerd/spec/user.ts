@@ -9,9 +9,9 @@ export type ContainerUser = {
   readonly uid: number
   readonly gid: number
   /**
-   * The IDs of the user's additional groups. As in Docker, they include the primary group.
-   * Otherwise a program could leave its primary group, and file permissions that deny access to
-   * this group would no longer apply to it.
+   * The IDs of the user's supplementary groups. As in Docker, they include the primary group.
+   * Otherwise a program could drop its primary group and so bypass file permissions that deny
+   * access to that group.
    */
   readonly additionalGids: readonly number[]
 }
@@ -55,7 +55,10 @@ export function resolveUser(
   return { uid: account.uid, gid: account.gid, additionalGids: [...all] }
 }
 
-/** Whether the files of the image are needed to find the IDs of this user and these groups. */
+/**
+ * Whether the image's /etc/passwd and /etc/group must be read to resolve this user and these groups
+ * to IDs.
+ */
 export function needsUserFiles(user: string, further: readonly string[] = []): boolean {
   return !/^\d+:\d+$/.test(user) || !further.every((group) => /^\d+$/.test(group))
 }

@@ -1,8 +1,8 @@
 /**
- * Copies a folder of an image to a folder that others may change at the same time. The target is a
- * part of a volume, or a volume on a device or server. The program `cp` runs in an environment that
- * contains only the two folders and, read-only, the host's programs. So symbolic links in the
- * folders cannot lead to other files of the host.
+ * Copies a folder of an image into a volume that others may change at the same time: a volume
+ * subpath, or a volume on a device or server. `cp` runs in a sandbox that contains only the source,
+ * the target and, read-only, the host's programs. So a symbolic link cannot redirect the copy to
+ * other files of the host.
  */
 import { mkdir } from 'node:fs/promises'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -11,8 +11,8 @@ import type { Host } from '../host.ts'
 const COPY_MS: number = 3_600_000
 
 /**
- * The shell script that copies the files. Its mounts are visible only to itself and disappear when
- * it ends.
+ * The shell script that copies the files. It runs in a private mount namespace, so its mounts
+ * disappear when it ends.
  */
 const SCRIPT = `set -e
 mount -t tmpfs -o mode=0700 tmpfs "$3"

@@ -1,6 +1,6 @@
 /**
- * Tests how the options of a volume are converted to a mount, for which file systems the server's
- * name is replaced with its address, and how long a mount may take.
+ * Tests how a volume's options are converted to a mount: the mount options, the DNS lookup of the
+ * server for network file systems, and the mount timeout.
  */
 import { expect, test } from 'vitest'
 import { mountCommand, mountTimeoutMs, planDeviceMount } from './device-mount.ts'

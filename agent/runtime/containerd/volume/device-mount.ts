@@ -1,12 +1,12 @@
 /**
  * Mounts the device or network share that a volume's options name, like Docker's volume driver
- * `local`. Some file systems have a helper program for `mount`, which also finds the address of the
- * server. These programs are not used here, so this file finds the address itself.
+ * `local`. Mount helpers such as `mount.nfs`, which normally resolve the server's name, are not
+ * used, so this file resolves the name itself.
  */
 import { isIP } from 'node:net'
 import type { VolumeDevice } from '../../../../proto/volume-options.ts'
 
-/** The file systems that are on a server. */
+/** The types of network file systems. */
 const SHARES: readonly string[] = ['nfs', 'nfs4', 'cifs']
 const SHARE_MS = 10_000
 const DISK_MS = 60_000
@@ -15,9 +15,8 @@ const DISK_MS = 60_000
 export type Resolve = (name: string) => Promise<string>
 
 /**
- * Returns the mount as a line in the format of the file /etc/fstab. The line is passed to `mount`
- * in a file, because it may contain passwords. All users of the host could read them in the
- * arguments of a command.
+ * Returns the mount as a line in /etc/fstab format. The line is passed to `mount` in a file,
+ * because it may contain passwords, and command arguments are visible to all users of the host.
  */
 export async function planDeviceMount(
   wanted: VolumeDevice,
@@ -44,8 +43,8 @@ export function mountCommand(table: string, target: string): readonly string[] {
 }
 
 /**
- * Returns the maximum time for mounting a volume. A silent server must be reported soon, but a disk
- * may first have to be repaired after a crash.
+ * Returns the timeout for mounting a volume. It is short for a network share, so that an
+ * unresponsive server is reported soon, and long for a disk, which may need recovery after a crash.
  */
 export function mountTimeoutMs({ type }: VolumeDevice): number {
   return SHARES.includes(type) ? SHARE_MS : DISK_MS

@@ -1,15 +1,14 @@
 /**
- * Reads the list of mounts on the host, as the daemon sees them. It shows which folders are mounted
- * file systems, whose files must not be deleted by mistake. It also shows whether new mounts on the
- * host appear in containers, and new mounts in containers on the host.
+ * Reads the host's mount table, as the daemon sees it. The table shows which folders are mount
+ * points, so that the files of other file systems are not deleted by mistake. It also shows the
+ * propagation mode of each mount.
  */
 import { readFile, realpath } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 
 /**
- * Whether mounts that are added later inside of this mount also appear in its copies, such as those
- * in containers. `shared`: yes, and mounts in the copy also appear in the original. `slave`: only
- * from the host to the copy. `private`: never.
+ * The propagation mode of a mount. `shared`: new submounts propagate from the host to containers
+ * and back. `slave`: only from the host to containers. `private`: not at all.
  */
 export type MountSharing = 'shared' | 'slave' | 'private'
 
@@ -53,9 +52,9 @@ export function findMountOf(path: string, mounts: readonly MountPoint[]): MountP
 }
 
 /**
- * Parses the contents of /proc/PID/mountinfo. The fifth field of each line is the mount point, in
- * which spaces and backslashes are written as octal numbers. The fields from the seventh one to the
- * hyphen say whether the mount is shared.
+ * Parses /proc/PID/mountinfo. The fifth field of each line is the mount point, with spaces and
+ * backslashes escaped in octal. The optional fields, from the seventh up to the hyphen, give the
+ * propagation mode.
  */
 export function parseMountTable(table: string): readonly MountPoint[] {
   return table.split('\n').flatMap((line) => {

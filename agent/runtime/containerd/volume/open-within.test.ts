@@ -1,6 +1,6 @@
 /**
- * Tests how paths within a volume are opened: to which file they lead, which paths are refused, and
- * that nothing outside is opened if folders are replaced at the same time.
+ * Tests how paths within a volume are opened: where they lead, which ones are refused, and that
+ * swapping folders concurrently cannot expose files outside of the volume.
  */
 import { mkdirSync, mkdtempSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
 import { rename } from 'node:fs/promises'

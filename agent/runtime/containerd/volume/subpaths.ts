@@ -1,9 +1,9 @@
 /**
- * Mounts parts of volumes (`VolumeOptions.Subpath`) at a fixed path while a container is created or
- * an image's files are copied. Others can change a volume at any time, so a path in it could lead
- * to another file at the moment of the mount. The part is therefore opened first, and the opened
- * file is mounted in a private folder. runc then mounts that folder into the container, and the
- * private mount is removed again.
+ * Mounts a subpath of a volume (`VolumeOptions.Subpath`) without a race. Others can change the
+ * volume at any time, so the path could lead elsewhere between the check and the mount. The subpath
+ * is therefore opened first, and the open file is mounted in a private folder. runc then mounts
+ * that folder into the container, and the private mount is removed. Copying an image's files into a
+ * subpath uses the same mount.
  */
 import { mkdir, readdir, rm, rmdir, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -17,7 +17,7 @@ export class Subpaths {
   readonly #directory: string
 
   /**
-   * `directory` is the folder in which the parts of volumes are mounted. It gets one folder per
+   * `directory` is the private folder in which volume subpaths are mounted, with one subfolder per
    * task.
    */
   constructor(host: Host, directory: string) {
@@ -26,16 +26,16 @@ export class Subpaths {
   }
 
   /**
-   * Returns the path at which a part of a volume is mounted for a task. A task can use several
-   * parts of volumes, and `at` is the number of the part.
+   * Returns the path at which a volume subpath is mounted for a task. A task can use several
+   * subpaths, and `at` is the index of this one.
    */
   placeOf(taskId: string, at: number): string {
     return join(this.#directory, taskId, String(at))
   }
 
   /**
-   * Mounts the part `subpath` of a volume and returns the path of the mount. Throws a SwarmError if
-   * this part does not exist or is outside of the volume.
+   * Mounts `subpath` of a volume and returns the path of the mount. Throws a SwarmError if the
+   * subpath does not exist or leads out of the volume.
    */
   async open(
     taskId: string,
@@ -47,9 +47,8 @@ export class Subpaths {
     await mkdir(join(this.#directory, taskId), { recursive: true, mode: 0o700 })
     if (wanted.isDirectory()) await mkdir(place, { recursive: true })
     else await writeFile(place, '')
-    // The file is already open. With the option `--no-canonicalize`, `mount` uses this open file.
-    // Without the option, `mount` would look up the path again, which could now lead to another
-    // file.
+    // Mount the open file descriptor, not the path. `--no-canonicalize` keeps `mount` from
+    // resolving the descriptor back to a path, which could lead to a different file by now.
     const source = `/proc/${process.pid}/fd/${found.fd}`
     const mount = ['mount', '--no-canonicalize', '--bind', '--make-private', source, place]
     const { exitCode, stderr } = await this.#host.run([
@@ -62,8 +61,8 @@ export class Subpaths {
   }
 
   /**
-   * Unmounts everything that `open` has mounted for the task, and removes the mount points. The
-   * container keeps its own mounts of the same parts of volumes. It is safe to call this method
+   * Unmounts the private mounts of volume subpaths that `open` created for the task, and removes
+   * the mount points. The container's own mounts are not affected. It is safe to call this method
    * again.
    */
   async close(taskId: string): Promise<void> {
@@ -73,8 +72,8 @@ export class Subpaths {
     for (const point of await listMountPoints(folder)) await this.#host.run(['umount', '-l', point])
     for (const { name } of places) {
       const place = join(folder, name)
-      // `rmdir` refuses folders with contents, and `rm` refuses a file on which something is still
-      // mounted. So no file of a volume can be deleted here.
+      // Removing the mount point cannot delete a volume's data: `rmdir` refuses a non-empty folder,
+      // and `rm` refuses a file that is still a mount point.
       if ((await stat(place)).isDirectory()) await rmdir(place)
       else await rm(place)
     }

@@ -1,4 +1,4 @@
-/** Tests that a damaged record of a volume does not hide the volume. */
+/** Tests that a volume is still listed if its metadata file is damaged. */
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

@@ -1,6 +1,6 @@
 /**
  * Stores a volume's labels, options and creation time in a file next to the volume's data. Volumes
- * of older versions have no such record and count as volumes without labels.
+ * that older tsswarm versions created have no such file and are treated as having no labels.
  */
 import { readFile, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -11,8 +11,9 @@ export type VolumeRecord = {
   readonly labels: ReadonlyMap<string, string>
   readonly options: ReadonlyMap<string, string>
   /**
-   * The options that mount the files of a Docker Engine's volume. They are not shown as `options`,
-   * because Compose refuses a volume whose options differ from those in its file.
+   * The mount options for a volume whose files come from a Docker Engine on this host. They are
+   * kept apart from `options`, because Compose refuses a volume whose options differ from those in
+   * the Compose file.
    */
   readonly engineOptions?: ReadonlyMap<string, string> | undefined
   readonly createdMs: number
@@ -43,9 +44,10 @@ export async function findRecord(folder: string): Promise<VolumeRecord | undefin
 }
 
 /**
- * Like `findRecord`, but for lists of volumes. A volume with a damaged record has no labels and
- * options in a list, so that users can see all volumes and remove this one. Containers cannot use
- * it, because its options may name another place for its data.
+ * Reads a volume's record for display in a list. Unlike `findRecord`, it tolerates a damaged record
+ * and returns no labels or options for it, so that users can still see the volume and remove it.
+ * Containers cannot use such a volume, because the lost options may point to another location for
+ * its data.
  */
 export async function findShownRecord(folder: string): Promise<VolumeRecord | undefined> {
   return findRecord(folder).catch((error: unknown) => {

@@ -46,7 +46,10 @@ export type VolumeStoreOptions = {
   readonly directory: string
   /** Returns all containers that have a record in containerd. */
   readonly listUsers: () => Promise<readonly VolumeUser[]>
-  /** A Docker Engine on this host. A new volume uses the files of its volume with the same name. */
+  /**
+   * A Docker Engine on this host. If the Engine has a volume with the same name as a new volume,
+   * the new volume uses that volume's files.
+   */
   readonly engine?: Pick<DockerEngine, 'findVolume'> | undefined
 }
 
@@ -77,9 +80,8 @@ export class VolumeStore implements LocalVolumes {
   readonly #expected = new Map<string, VolumeUser>()
 
   /**
-   * Whether file systems of volumes, such as NFS shares, may be mounted on this node. Most nodes
-   * only have volumes that are ordinary folders, and skip the search for mounts that are no longer
-   * used.
+   * Whether any volume on this node may have a file system mounted, such as an NFS share. If false,
+   * as on most nodes, the search for unused mounts is skipped.
    */
   #hasMounts = false
 
@@ -97,8 +99,8 @@ export class VolumeStore implements LocalVolumes {
   }
 
   /**
-   * Marks these volumes as used by a task whose container has no record in containerd yet. Later,
-   * that record shows which volumes the container uses, and `settle` removes the mark.
+   * Reserves these volumes for a task whose container has no record in containerd yet. Once the
+   * record exists and lists the volumes, `settle` removes the reservation.
    */
   announce(taskId: string, names: readonly string[]): void {
     this.#expected.set(taskId, { taskId, names, state: 'created' })
@@ -153,7 +155,7 @@ export class VolumeStore implements LocalVolumes {
       })
   }
 
-  /** Completes the removal and unmounting of volumes that an earlier daemon has begun. */
+  /** Finishes removals and unmounts of volumes that a previous daemon left incomplete. */
   async clean(): Promise<void> {
     const { directory } = this.#options
     const staged = join(directory, 'staged')
@@ -164,9 +166,8 @@ export class VolumeStore implements LocalVolumes {
   }
 
   /**
-   * Unmounts the devices of volumes whose containers have all ended. Failures are ignored, because
-   * they do not concern the container that has just ended. The next time a container ends, this is
-   * tried again.
+   * Unmounts the devices of volumes whose containers have all ended. Failures are ignored, and the
+   * unmount is retried the next time a container ends.
    */
   async unmountUnused(): Promise<void> {
     if (!this.#hasMounts) return
@@ -174,8 +175,8 @@ export class VolumeStore implements LocalVolumes {
     const points = await listMountPoints(directory)
     const folders = points.map((point) => point.slice(0, point.indexOf('/_data', directory.length)))
     for (const folder of new Set(folders)) {
-      // A volume that is in use is skipped at once. Otherwise this call might have to wait until an
-      // image's files were copied to the volume, which can take a long time.
+      // Skip a volume that is in use before waiting for its lock. The lock may be held for a long
+      // time while an image's files are copied into the volume.
       if (await this.#isUsed(folder)) continue
       const unmounting = this.#lock.run(folder, async () => {
         if (!(await this.#isUsed(folder))) await this.#unmount(folder)
@@ -268,9 +269,9 @@ export class VolumeStore implements LocalVolumes {
   }
 
   async #listUsers(): Promise<readonly VolumeUser[]> {
-    // The list of containers that are being created must be read before the list of existing
-    // containers. If the creation of a container finishes in the meantime, it is then in both
-    // lists. In the opposite order, it could be missing in both.
+    // Read the containers that are being created before the containers that exist. A container
+    // whose creation finishes in between then appears in both lists. In the opposite order, it
+    // could be missing from both.
     const expected = [...this.#expected.values()]
     const recorded = await this.#options.listUsers()
     const known = new Set(recorded.map(({ taskId }) => taskId))
@@ -323,9 +324,8 @@ export class VolumeStore implements LocalVolumes {
     const data = join(folder, '_data')
     const isMounted = (await listMountPoints(folder)).length > 0
     const reason = isMounted ? '' : await this.#tryMount(device, data)
-    // The mount is checked before containers use it. If it were missing, containers would write to
-    // the node's own disk. If its server did not answer, the containers and this process would wait
-    // forever.
+    // Verify the mount before containers use it. If it were missing, containers would write to the
+    // node's own disk. If its server were unresponsive, the containers and the daemon would hang.
     const isThere = (await listMountPoints(folder)).length > 0 && (await this.#answers(data))
     if (isThere) return true
     throw new SwarmError(
