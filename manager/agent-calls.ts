@@ -1,9 +1,9 @@
 /**
- * AgentCalls connects the agent sessions on this manager with the other managers. It sends the
- * agents' heartbeats to the leader, which may be this manager itself. It also delivers commands to
- * agents. A command must reach the manager with which the agent has its session. Only the leader
- * knows which manager that is, so the command is forwarded to the leader first and from there to
- * the right manager. The dispatcher manages the sessions themselves.
+ * AgentCalls connects the agent sessions on this manager with the other managers. It relays the
+ * agents' heartbeats to the leader, which may be this manager itself. It also routes commands to
+ * agents. A command must reach the manager that holds the agent's session. Only the leader knows
+ * which manager that is, so commands travel through the leader. The sessions themselves are managed
+ * by the dispatcher.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { RelayReply, WriteReply } from '../proto/gen/control.ts'
@@ -31,8 +31,7 @@ export type Reach = {
    */
   readonly leader: Member | undefined
   /**
-   * The part of this manager that exists only while it leads the cluster. Undefined if it does not
-   * lead.
+   * The components of this manager that run only while it is the leader. Undefined on a follower.
    */
   readonly leadership: Leadership | undefined
   readonly view: View
@@ -54,8 +53,8 @@ type CommandAnswer = Extract<ManagerOutput, { readonly kind: 'command-answer' }>
 export class AgentCalls {
   readonly #dispatcher: Dispatcher
   /**
-   * The commands whose delivery is not finished yet, by their id. If a command is forwarded to
-   * another manager, the request has the same id.
+   * The commands that are still being delivered to agents, by id. A forwarded command uses the same
+   * id in the request to the other manager.
    */
   #commands = new Map<number, Command>()
   #lastCommand = 0
@@ -96,8 +95,8 @@ export class AgentCalls {
   }
 
   /**
-   * Informs the dispatcher about the leader's answer to heartbeats. An answer of an earlier leader
-   * counts as no answer.
+   * Passes the leader's reply to relayed heartbeats on to the dispatcher. A reply from another term
+   * is treated as missing.
    */
   relayDone(id: number, reply: RelayReply | undefined, term: number): void {
     const isCurrent = reply !== undefined && reply.term === term
@@ -125,9 +124,9 @@ export class AgentCalls {
   }
 
   /**
-   * Informs the dispatcher about the result of a read that the dispatcher has requested. `outcome`
-   * is the index of the last Raft log entry that this manager has applied, or an error if the read
-   * was refused.
+   * Passes the result of a Raft ReadIndex request on to the dispatcher, which has asked for it.
+   * `outcome` is the index of the last log entry that this manager has applied, or the error if the
+   * read was refused.
    */
   readDone(id: number, outcome: number | SwarmError): void {
     const index = outcome instanceof SwarmError ? undefined : outcome
@@ -135,8 +134,8 @@ export class AgentCalls {
   }
 
   /**
-   * Called when it is known whether a command has reached its agent. Returns the answer for the
-   * manager that sent the command. Returns undefined if there is no command with this id.
+   * Records whether a command has reached its agent, and returns the answer for the manager that
+   * sent the command. Returns undefined if there is no command with this id.
    */
   commandDone(id: number, isDelivered: boolean): CommandAnswer | undefined {
     const command = this.#commands.get(id)

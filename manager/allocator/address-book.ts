@@ -1,7 +1,7 @@
 /**
- * AddressBook records which IP addresses are in use on each network, and by which service, node or
- * task. The record is built from the replicated state and updated after each change, so a new
- * leader builds the same record.
+ * AddressBook tracks which IP addresses are in use on each network, and by which service, node or
+ * task. It is derived from the replicated state and updated after each change, so a new leader can
+ * rebuild it exactly.
  */
 import type { Network, NetworkAddress, Node, Service, Task } from '../../proto/gen/objects.ts'
 import { hasLeftNetworks } from '../model/networks.ts'
@@ -22,7 +22,9 @@ export class AddressBook {
     nodes: new Map(),
     tasks: new Map(),
   }
-  /** Whether a service, node or task still has no address, because none was free on its network. */
+  /**
+   * Whether a service, node or task is waiting for an address, because its network had none free.
+   */
   #hasRefused = false
   #hasFreed = false
 
@@ -52,8 +54,8 @@ export class AddressBook {
   }
 
   /**
-   * Returns true if an address was freed since the last call while a service, node or task waits
-   * for one. The allocator then tries again.
+   * Returns true if an address was freed since the last call and some service, node or task is
+   * waiting for one. The allocator then retries.
    */
   takeFreed(): boolean {
     const isFreed = this.#hasRefused && this.#hasFreed
@@ -84,8 +86,8 @@ export class AddressBook {
   }
 
   /**
-   * Frees all addresses of a task that got an address on some of its networks, but not on all of
-   * them. The task cannot start with only a part of its addresses.
+   * Rolls back a partial allocation: frees the addresses of a task that got one on only some of its
+   * networks, because such a task cannot start.
    */
   giveBack(holder: Holder): void {
     this.#hold(holder, NONE)

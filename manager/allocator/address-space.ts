@@ -23,9 +23,9 @@ export class AddressSpace {
    */
   readonly #kept: ReadonlySet<number>
   /**
-   * The number of objects that use each address, which is stored as an offset in the subnet. If an
-   * address moves from one object to another, this number can briefly be two, because the new
-   * object may be recorded before the old one is removed.
+   * A reference count for each used address, keyed by its offset in the subnet. The count can
+   * briefly be two when an address moves between objects, because the new owner may be recorded
+   * before the old one is removed.
    */
   readonly #taken: Map<number, number> = new Map()
   #lastGiven: number
@@ -37,8 +37,8 @@ export class AddressSpace {
     const range = findSubnet(config?.range ?? '') ?? subnet
     const start = Number(range.address.value - subnet.address.value)
     const end = start + 2 ** (32 - range.prefixLength) - 1
-    // The first address of a subnet stands for the subnet itself, and the last one is the broadcast
-    // address. Neither of them can be assigned.
+    // The first address of a subnet is the network address, and the last one is the broadcast
+    // address. Neither can be assigned.
     this.#first = Math.max(start, 1)
     this.#last = Math.min(end, 2 ** (32 - subnet.prefixLength) - 2)
     this.#kept = new Set(ipam.flatMap((each) => this.#listKept(each)))
@@ -56,8 +56,8 @@ export class AddressSpace {
   }
 
   /**
-   * Makes the next search for a free address start after the highest used address. So a new leader
-   * does not immediately assign an address that was freed shortly before.
+   * Moves the start of the search for free addresses past the highest used address. This keeps a
+   * new leader from immediately reusing a recently freed address.
    */
   skipTaken(): void {
     for (const place of this.#taken.keys()) this.#lastGiven = Math.max(this.#lastGiven, place)

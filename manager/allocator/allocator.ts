@@ -36,7 +36,7 @@ import { PortBook } from './port-book.ts'
 import { allocateNetwork } from './subnets.ts'
 
 /**
- * The largest number of tasks to which one run of the allocator assigns addresses. The limit keeps
+ * The maximum number of tasks that get their addresses in one run of the allocator. The limit keeps
  * each run at a few milliseconds.
  */
 const TASKS_PER_ROUND = 500
@@ -54,8 +54,8 @@ type Work = State & {
 }
 
 /**
- * Returns the allocator for a new leader. It has its own record of the used addresses and ports,
- * and is replaced after the next election.
+ * Creates the allocator for a newly elected leader. It keeps its own record of the used addresses
+ * and ports, and is discarded at the next election.
  */
 export function newAllocator(): Reconcile {
   let state: State | undefined
@@ -88,8 +88,8 @@ function listIds(tasks: Iterable<Task>): readonly string[] {
 
 type Observed = {
   /**
-   * Whether the allocator must try again for all objects that wait for an address or a port,
-   * because one may have become free.
+   * Whether an address or port may have become free, so that the allocator must retry all objects
+   * that are waiting for one.
    */
   readonly isFreed: boolean
   /** The ids of changed tasks that still need addresses. Most changed tasks already have theirs. */
@@ -188,8 +188,8 @@ function listServiceNetworks(
 }
 
 /**
- * Returns whether the nodes themselves assign the addresses on this network. This is the case for
- * macvlan networks. On all other networks, the managers assign the addresses.
+ * Returns whether each node assigns the addresses on this network itself, as it does on macvlan
+ * networks. On all other networks, the managers assign them.
  */
 function isOnSite(view: View, networkId: string): boolean {
   const network = view.networks.get(networkId)
@@ -220,8 +220,8 @@ function allocateNodes(work: Work): readonly Change[] {
 }
 
 /**
- * Returns the addresses of the node's standalone containers, which are those of `docker run`, on
- * networks of the swarm. A container is left out if no address is available for it.
+ * Assigns addresses on swarm networks to a node's standalone containers (those of `docker run`),
+ * and returns them. A container is left out if no address is available for it.
  */
 function allocateAttachments(
   { round: { view }, addresses }: Work,

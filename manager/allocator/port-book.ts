@@ -1,8 +1,7 @@
 /**
- * PortBook records which service publishes which port on the ingress network. If a service
- * publishes a port without choosing its number, PortBook chooses a number from 30000 on, as Docker
- * Swarm does. The service keeps this number as long as it publishes the same port of its
- * containers.
+ * PortBook records which service publishes which port on the ingress network. If the user has not
+ * chosen the published port, PortBook assigns one from 30000 upwards, as Docker Swarm does. The
+ * service keeps that port as long as it publishes the same target port.
  */
 import type { Service } from '../../proto/gen/objects.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
@@ -36,7 +35,8 @@ export class PortBook {
   }
 
   /**
-   * Returns true if a published port was freed since the last call while a service waits for one.
+   * Returns true if a published port was freed since the last call and some service is waiting for
+   * one.
    */
   takeFreed(): boolean {
     const isFreed = this.#hasFreed && this.#refused.size > 0

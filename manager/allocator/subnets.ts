@@ -35,8 +35,8 @@ export type Surroundings = {
   readonly nodes: Iterable<Node>
   readonly random: Random
   /**
-   * The current cluster time, in milliseconds. The leader advances this time and stores it in the
-   * log entries, and it never goes back.
+   * The current cluster time in milliseconds. The leader writes this time into the log entries, and
+   * it never decreases.
    */
   readonly now: number
 }
@@ -79,8 +79,8 @@ export function allocateNetwork(network: Network, around: Surroundings): Network
 }
 
 /**
- * Returns the generation of the current encryption keys, and when they came into use. All encrypted
- * networks change their keys together, so a new network takes both values from an existing one.
+ * Returns the key generation and its start time for a new encrypted network. All encrypted networks
+ * rotate their keys together, so both values are copied from an existing one.
  */
 function joinKeys({ networks, now }: Surroundings): Pick<Network, 'keyGeneration' | 'keySinceMs'> {
   const other = networks.find(({ keyGeneration }) => keyGeneration > 0)
@@ -105,10 +105,10 @@ function listPools(cluster: Cluster | undefined): readonly string[] {
 }
 
 /**
- * Returns the next free subnet from the address pools. It does not overlap with another network. It
- * also does not overlap with a route of a node, because tasks could then not reach the destinations
- * of this route. If the routes leave no subnet free, as a route to 10.0.0.0/8 does, the widest
- * routes are ignored first.
+ * Returns the next subnet from the address pools that overlaps neither another network nor a route
+ * of a node. An overlap with a route would cut tasks off from the route's destinations. If the
+ * routes leave no subnet free, as a route to 10.0.0.0/8 can, they are ignored one by one, the
+ * widest first.
  */
 function chooseSubnet(
   { cluster, nodes }: Surroundings,
@@ -138,8 +138,8 @@ function findFreeSubnet(
       const subnet = { address: addressAt(pool, at), prefixLength }
       const inWay = taken.find((each) => each !== undefined && overlaps(each, subnet))
       if (inWay === undefined) return subnet
-      // The examined subnet overlaps with a used one. So the search continues after the end of the
-      // used subnet.
+      // The candidate subnet overlaps a used one, so the search skips to the end of the used
+      // subnet.
       const endOfOther =
         Number(inWay.address.value - pool.address.value) + 2 ** (32 - inWay.prefixLength)
       at = Math.max(at, Math.ceil(endOfOther / size) * size - size)
@@ -149,8 +149,8 @@ function findFreeSubnet(
 }
 
 /**
- * Returns a random IPv6 subnet for private use (RFC 4193). It contains 40 random bits, followed by
- * the last 16 bits of the network's VXLAN id.
+ * Returns a random unique local IPv6 subnet (RFC 4193). It contains 40 random bits, followed by the
+ * last 16 bits of the network's VXLAN id.
  */
 function drawIpv6Subnet(vni: number, random: Random): Subnet {
   const id = random.bytes(5).reduce((value, byte) => (value << 8n) | BigInt(byte), 0xfdn)
@@ -166,8 +166,8 @@ function fillIn(subnet: Subnet, config: IpamConfig = emptyIpamConfig): IpamConfi
 }
 
 /**
- * Returns the largest MTU that tasks can use on this network on all ready nodes. The result is
- * never larger than a link with an MTU of 1,500 bytes permits.
+ * Returns the largest MTU for this network that all ready nodes support. It is capped at the value
+ * that fits into a 1,500-byte underlying link.
  */
 function findMtu(network: Network, nodes: Iterable<Node>): number {
   const isSecret = isEncrypted(network)

@@ -1,7 +1,7 @@
 /**
- * AuditLog stores who has changed what through the API of this node (docs/access.md).
- * `node/audit/audit-files.ts` implements the interface, and `http/server/auditor.ts` decides what is
- * recorded. The field names of an entry are those that users see.
+ * AuditLog records who has changed what through the API of this node (docs/access.md).
+ * `node/audit/audit-files.ts` implements the interface, and `http/server/auditor.ts` decides what
+ * is recorded. Users see the entries with exactly the field names that are defined here.
  */
 
 export type AuditEntry = {
@@ -16,13 +16,19 @@ export type AuditEntry = {
   /** The method and the path of the route, such as `POST /services/:id/update`. */
   readonly Action: string
   readonly Object: string
-  /** Only for a new command in a container: the program, without its arguments. */
+  /**
+   * The program that the caller runs in a container, without its arguments. Only set for exec
+   * requests.
+   */
   readonly Command?: string
   readonly Result: 'ok' | 'denied' | 'failed'
   readonly Status: number
-  /** Only for denied requests: which right was missing. */
+  /** The permission that the caller lacked. Only set for denied requests. */
   readonly Reason?: string
-  /** The number of earlier denials of this caller that were not recorded, to limit the log. */
+  /**
+   * The number of earlier denied requests of this caller that were left out to keep the audit log
+   * small.
+   */
   readonly Skipped?: number
 }
 
@@ -35,7 +41,10 @@ export type AuditQuery = {
 }
 
 export interface AuditLog {
-  /** Stores an entry. A failure is written to the node's log, and does not fail the request. */
+  /**
+   * Stores an audit entry. If that fails, the error goes to the daemon's log, and the API request
+   * is not affected.
+   */
   append(entry: AuditEntry): void
   /** Returns the entries as lines of JSON, the oldest first. */
   read(query: AuditQuery): AsyncIterable<Uint8Array>

@@ -1,9 +1,9 @@
 /**
  * Backend is the interface between the HTTP API and the daemon. It is the same for managers,
- * workers and nodes outside a swarm. `node/backend.ts` implements it. Changes of the cluster's
- * state are sent to the leader, which may be another node. Before a manager answers a query, it
- * waits until it has received all changes that were already confirmed to clients. Workers, and
- * nodes outside a swarm, refuse queries and changes with the same messages as Docker.
+ * workers and nodes outside a swarm. `node/backend.ts` implements it. Writes to the cluster's state
+ * are forwarded to the leader. Reads are linearizable by default: a manager first catches up with
+ * all acknowledged writes. Workers and nodes outside a swarm refuse both with the same messages as
+ * Docker.
  */
 import type { ConfigNetwork, WantedConfigNetwork } from '../../proto/config-network.ts'
 import type { FromContainer, ToContainer } from '../../proto/gen/container-streams.ts'
@@ -56,8 +56,8 @@ export interface Backend {
   init(request: InitRequest): Promise<string>
   join(request: JoinRequest): Promise<void>
   /**
-   * Returns the certificate that will become the cluster's new root certificate. It is the one that
-   * the user has given, or a new one if `given` is undefined.
+   * Returns the new root certificate for a root rotation: the one that the user has given, or a
+   * generated one if `given` is undefined.
    */
   newNextRoot(
     root: RootCa,
@@ -79,10 +79,9 @@ export interface Backend {
    */
   logs(request: LogsRequest): AsyncIterable<LogEvent>
   /**
-   * Calls `onDeliveries` whenever the cluster's state has changed, with the new log entries and the
-   * new state. If this manager was far behind, it has received a snapshot of the whole state
-   * instead of log entries. The call then reports a reset. Returns a function that ends the
-   * subscription.
+   * Subscribes to the cluster's state. `onDeliveries` gets the new log entries and the new state
+   * after each change. If this manager has caught up from a snapshot, the callback gets a reset
+   * instead of entries. Returns a function that unsubscribes.
    */
   watch(onDeliveries: (deliveries: readonly Delivery[], view: View) => void): () => void
   /**
@@ -95,7 +94,10 @@ export interface Backend {
    * works without a leader.
    */
   listContainers(): readonly Task[]
-  /** Describes a container of this node. Undefined if tasks run as plain processes. */
+  /**
+   * Returns a local container's address on its link to the host, and the host paths of its
+   * /etc/hosts, /etc/hostname and /etc/resolv.conf. Undefined if tasks run as plain processes.
+   */
   findPlace(containerId: string): ContainerPlace | undefined
   /** Returns the swarm's networks that tasks on this node use. This also works without a leader. */
   listNetworks(): readonly Network[]
@@ -117,8 +119,9 @@ export interface Backend {
    */
   forecastTasks(view: View, serviceIds: ReadonlySet<string>): View
   /**
-   * Returns the usage of nodes and services that this manager has collected, and the current time
-   * of the history's clock. Throws `unavailable` on a node that is no manager.
+   * Returns the history of CPU and memory usage that this manager has collected for nodes and
+   * services, and the current time on the clock of that history. Throws `unavailable` if this node
+   * is not a manager.
    */
   usage(): { readonly history: UsageHistory; readonly nowMs: number }
   /** Returns this node's metrics in the text format of Prometheus. */
@@ -164,9 +167,9 @@ export interface StandaloneContainers {
    */
   wait(id: string, condition: StandaloneWait, signal: AbortSignal): Promise<StandaloneEnd>
   /**
-   * Waits for the next start of the container, so that the caller can read the output from the
-   * beginning. `runs` is the number of earlier starts. The container's files are kept until the
-   * caller calls `end`, even if the container is removed.
+   * Waits for the next start of the container, so that an attached client gets the output from the
+   * beginning. `runs` is the number of earlier starts. Even if the container is removed, its files
+   * are kept until the caller calls `end` on the result.
    */
   visit(id: string, runs: number, signal: AbortSignal): Promise<StandaloneVisit>
   /** Returns the networks that users have created on this node for standalone containers. */
@@ -177,8 +180,8 @@ export interface StandaloneContainers {
   connect(id: string, endpoint: WantedEndpoint): Promise<void>
   disconnect(id: string, networkId: string): Promise<void>
   /**
-   * Calls `onEvent` for each event of a container that Docker would report too. Returns a function
-   * that ends the subscription.
+   * Subscribes to the events of standalone containers, which are the same as in Docker. Returns a
+   * function that unsubscribes.
    */
   watch(onEvent: (event: StandaloneEvent) => void): () => void
 }
@@ -187,7 +190,7 @@ export type WantedStandalone = Pick<
   StandaloneContainer,
   'name' | 'imageId' | 'config' | 'hostConfig'
 > & {
-  /** The container's settings. Volumes without a name are created together with the container. */
+  /** The container's settings. Its anonymous volumes are created together with the container. */
   readonly spec: TaskSpec
   readonly ports: readonly PortConfig[]
   readonly options: StandaloneOptions
@@ -200,14 +203,17 @@ export type WantedEndpoint = {
   readonly aliases: readonly string[]
   /** The IP address that the container should get. If empty, any free address is assigned. */
   readonly address: string
-  /** The same for IPv6. */
+  /** The IPv6 address that the container should get. If empty, any free address is assigned. */
   readonly address6: string
-  /** Further names by which the container finds others, each in the form `container:alias`. */
+  /**
+   * Docker's links: additional names under which this container can reach other containers, each in
+   * the form `container:alias`.
+   */
   readonly links: readonly string[]
   /**
-   * True for a network of the swarm, false for a network of this node only. A worker does not know
-   * the IDs of all networks of the swarm, so on a worker, `networkId` can also be the name of the
-   * network.
+   * True for a swarm-scoped network, false for a network of this node only. On a worker,
+   * `networkId` may be the name of a swarm network, because a worker does not know the IDs of all
+   * of them.
    */
   readonly ofSwarm: boolean
 }
@@ -264,15 +270,18 @@ export interface LocalNetworks {
   remove(id: string): void
 }
 
-/** A stream of messages to and from a container. The received messages can be read only once. */
+/**
+ * A bidirectional stream of messages to and from a container. The incoming messages can be iterated
+ * only once.
+ */
 export interface ContainerStream extends AsyncIterable<FromContainer> {
   /** Sends a message. The promise resolves when the next message can be sent. */
   send(message: ToContainer): Promise<void>
   /** This signal is aborted when either side has closed the stream. */
   readonly signal: AbortSignal
   /**
-   * Closes the stream. This also ends the command or other operation for which the stream was
-   * opened, unless the client has detached from it.
+   * Closes the stream. This also ends the operation for which it was opened, such as an exec,
+   * unless the client has detached.
    */
   close(): void
 }
@@ -338,9 +347,8 @@ export type InitRequest = {
    */
   readonly spec: ClusterSpec
   /**
-   * The address pools from which networks get their subnets. If the list is empty, the default
-   * pools are used. The fields `subnetSize` and `dataPathPort` also have default values, which are
-   * used if they are 0.
+   * The address pools from which networks get their subnets. An empty list selects the default
+   * pools. Likewise, 0 in `subnetSize` or `dataPathPort` selects the default.
    */
   readonly addressPools: readonly string[]
   readonly subnetSize: number
@@ -365,8 +373,8 @@ export type JoinRequest = {
 export type LogsRequest = {
   readonly taskIds: readonly string[]
   /**
-   * The ID of a service whose logs are read. Tasks that the service gets during the request are
-   * then also included. If empty, only the given tasks are read.
+   * The ID of the service whose logs are read, including those of tasks that are created while the
+   * request runs. If empty, only the given tasks are read.
    */
   readonly serviceId: string
   readonly follow: boolean

@@ -1,8 +1,7 @@
 /**
- * Validates config-only networks. As in Docker, such a network belongs to one node and only
- * contains settings: subnet, address range, gateway, reserved addresses, options and labels. A
- * network of the swarm can refer to it, and then uses these settings on this node
- * (docs/networking.md).
+ * Validates config-only networks (`docker network create --config-only`). Such a network exists on
+ * one node and only holds settings: subnet, address range, gateway, reserved addresses, options and
+ * labels. A swarm network that refers to it uses these settings on that node (docs/networking.md).
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { parseMacvlanOptions, type WantedConfigNetwork } from '../../proto/config-network.ts'

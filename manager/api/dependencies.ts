@@ -1,7 +1,7 @@
 /**
- * Checks the dependencies between services, and restarts services after a change of a dependency.
- * Both happen in the same log entry as the change that a user requested. `model/start-order.ts`
- * describes how services wait for each other.
+ * Validates the dependencies between services, and restarts dependent services when a dependency
+ * changes. Both happen in the same log entry as the user's change. `model/start-order.ts` describes
+ * how services wait for each other.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Service } from '../../proto/gen/objects.ts'
@@ -49,10 +49,10 @@ export function checkNoCycle(view: View, services: Iterable<Service>): void {
 }
 
 /**
- * Returns the changes that restart services with a dependency marked with `restart`, if the tasks of
- * that dependency are replaced. `before` is the state before the user's changes, and `after` includes
- * them. Services whose tasks are replaced anyway need no further change. Jobs are left out, because
- * a job only runs again when the job itself has changed.
+ * Returns the changes that restart a service when the tasks of one of its dependencies are
+ * replaced, if that dependency has the option `restart`. `before` and `after` are the states before
+ * and after the user's changes. Services whose tasks are replaced anyway are skipped. So are jobs,
+ * because a job runs again only when the job itself changes.
  */
 export function restartDependents(before: View, after: View): readonly Put<'services'>[] {
   const users = [...after.services.list()].filter(
@@ -101,9 +101,9 @@ function restart(old: Service, service: Service): Service {
 }
 
 /**
- * Returns the changes with which services do not wait for a dependency that was removed after it had
- * been met. Otherwise they could never be updated again. `before` is the state before the user's
- * changes, and `after` includes them.
+ * Returns the changes that stop services from waiting for a dependency that was satisfied earlier
+ * and has since been removed. Otherwise their updates would wait forever. `before` and `after` are
+ * the states before and after the user's changes.
  */
 export function forgetRemoved(before: View, after: View): readonly Put<'services'>[] {
   return [...after.services.list()].filter(isWaiting).flatMap((service) => {
@@ -119,7 +119,7 @@ export function forgetRemoved(before: View, after: View): readonly Put<'services
   })
 }
 
-/** Returns the services among the objects that these changes create or update. */
+/** Returns the services that these changes create or update. */
 export function listChanged(changes: readonly Change[]): readonly Service[] {
   return changes.flatMap((change) =>
     change.table === 'services' && change.kind !== 'remove' ? [change.object] : [],

@@ -119,9 +119,8 @@ test('a reader that asks for older events gets a gap and all later events', () =
     const { gap, events } = follower.log.read(from, 10)
     expect([gap, events.length]).toEqual([missing, 4])
   }
-  // If events were already deleted from memory, the client is told about this gap. When it
-  // continues after the gap, it gets the oldest event in memory next, so it misses no further
-  // events.
+  // A client that resumes from the ID in the gap report gets the oldest event in memory next, and
+  // no second gap.
   expect(follower.log.read(follower.log.find(missing), 10).gap).toBeUndefined()
 })
 

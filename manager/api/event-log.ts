@@ -1,11 +1,11 @@
 /**
- * EventLog keeps the latest events of the swarm in memory, for clients that read events. All
+ * EventLog keeps the latest events of the swarm in memory, for clients of `GET /events`. All
  * managers derive the events from the same Raft log, so they report the same events with the same
- * IDs in the same order. If a client loses its manager, it can therefore continue at another one,
- * after the last event that it received.
+ * IDs in the same order. A client that loses its manager can therefore resume at another one, after
+ * the last event that it received.
  *
  * All events after `#missing`, the last discarded event, are in memory. Clients have no queues of
- * their own. If a client reads too slowly, it is told that events are missing.
+ * their own, so a client that reads too slowly gets a report that events are missing.
  */
 import { assert } from '../../lib/assert.ts'
 import { Deque } from '../../lib/deque.ts'
@@ -17,10 +17,10 @@ import { EventTeller } from './event-teller.ts'
 import { measureNews, putIntoWords, type TaskNews } from './task-news.ts'
 
 /**
- * The memory for events, in bytes. It is enough for about 13,000 events of tasks (docs/events.md).
+ * The memory limit of the event log, in bytes. It holds about 13,000 task events (docs/events.md).
  */
 const EVENT_BYTES_MAX: number = 8 * 2 ** 20
-/** The measured memory for one event, in bytes, without the event's strings. */
+/** The memory overhead of one event without its strings, in bytes. The value was measured. */
 const EVENT_BASE_BYTES = 450
 /**
  * The number of event IDs that are reserved for each change in a log entry. The first ID is for the
@@ -44,12 +44,12 @@ export type LoggedEvent = SwarmEvent & { readonly eventId: EventId; readonly wal
 
 export type Read = {
   /**
-   * A client misses events that are no longer in memory. This is the newest of the missed events,
-   * or undefined if there are none.
+   * The ID of the newest event that the client has missed because it is no longer in memory.
+   * Undefined if the client has missed nothing.
    */
   readonly gap: EventId | undefined
   readonly events: readonly LoggedEvent[]
-  /** The event number with which the client must begin its next read. */
+  /** The sequence number at which the client must begin its next read. */
   readonly next: number
 }
 
@@ -97,9 +97,9 @@ export class EventLog {
   }
 
   /**
-   * Returns the event number at which a client must start to read, if the given event is the last
-   * one that it knows. The client may get some earlier events too, which it must skip. Returns -1
-   * if events after the given one are no longer in memory.
+   * Returns the sequence number at which a client must resume after the event `after`. The client
+   * may get some earlier events again, and must skip them. Returns -1 if some events after `after`
+   * are no longer in memory.
    */
   find(after: EventId): number {
     const isKnown = after.epoch >= this.#epoch && compareEventIds(after, this.#missing) >= 0
@@ -170,9 +170,9 @@ export class EventLog {
   }
 
   /**
-   * Called when this manager has received a snapshot instead of single log entries. The events of
-   * these entries are unknown. All stored events are therefore discarded, and clients are told that
-   * events are missing.
+   * Discards all stored events after this manager has received a Raft snapshot. The events of the
+   * log entries that the snapshot replaces are unknown, so clients get a report that events are
+   * missing.
    */
   #reset(view: View): void {
     const [cluster] = view.clusters.list()

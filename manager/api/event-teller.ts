@@ -30,9 +30,8 @@ type Telling<T> = {
   readonly type: SwarmEvent['type']
   readonly name: (object: T) => string
   /**
-   * Returns the attributes of an object whose changes are shown to users. If one of them changes,
-   * the event contains its old and its new value. An empty string means that the object does not
-   * have this attribute.
+   * Returns the attributes of an object that events track. If one of them changes, the event
+   * contains its old and its new value. An empty string means that the object lacks the attribute.
    */
   readonly facts: (object: T) => Attributes
 }
@@ -69,7 +68,7 @@ export class EventTeller {
    */
   #newest = new Map<string, string>()
 
-  /** Sets the state with which later changes are compared. No events are created for this state. */
+  /** Sets the baseline state with which later changes are compared. This creates no events. */
   reset(view: View): void {
     this.#newest = new Map()
     for (const secret of view.secrets.list())
@@ -79,8 +78,8 @@ export class EventTeller {
   }
 
   /**
-   * Returns the event for a change, or undefined if the change does not matter to users. Events of
-   * tasks are returned in a compact form, and their text is created later.
+   * Returns the event for a change, or undefined if the change does not matter to users. Task
+   * events are returned in a compact form, and are expanded only when a client reads them.
    */
   tell(event: StoreEvent): SwarmEvent | TaskNews | undefined {
     switch (event.table) {

@@ -12,15 +12,17 @@ export type SwarmEvent = {
    * can filter events by label.
    */
   readonly labels: ReadonlyMap<string, string>
-  /** Only for a task: the labels of its service, which decide who may see the event. */
+  /**
+   * The labels of the task's service, which decide who may see the event. Only set for task events.
+   */
   readonly serviceLabels?: ReadonlyMap<string, string>
   /** The events of the task's container. Undefined if the change did not affect a container. */
   readonly container: ContainerNews | undefined
 }
 
 /**
- * The details of an event by name, such as `exitCode`. The type is a plain object and not a Map,
- * because many events are kept in memory and a Map needs several times as much.
+ * The details of an event by name, such as `exitCode`. They are a plain object, because many events
+ * are kept in memory and a Map needs several times as much memory.
  */
 export type Attributes = Readonly<Record<string, string>>
 

@@ -47,7 +47,7 @@ export type Finding = {
   readonly causeId?: string
 }
 
-/** An address of a manager to which the examined node must be able to connect. */
+/** A manager's endpoint that the examined node must be able to reach. */
 export type Way = {
   /** How messages to the user name this address, for example `the control port of h2`. */
   readonly name: string
@@ -86,8 +86,8 @@ export function judgeHost(report: HostReport): readonly Finding[] {
 }
 
 /**
- * Checks the clock of a node. `aheadMs` is the time by which it is ahead of the manager's clock.
- * This measurement can be wrong by up to `errorMs` in both directions.
+ * Checks a node's clock skew. `aheadMs` is how far its clock is ahead of the manager's, with a
+ * measurement error of up to ±`errorMs`.
  */
 export function judgeClock(aheadMs: number, errorMs: number, manager: string): Finding {
   const error = `±${Math.ceil(errorMs)} ms`
@@ -208,8 +208,8 @@ export function judgeLocked(): Finding {
 }
 
 /**
- * Describes a difference between a node's network tables and the correct ones, such as `the kernel
- * lacks endpoint 10.0.1.3 (02:42:0a:00:01:03 at 192.0.2.7)`.
+ * Describes a difference between a node's actual network state and the state that the managers
+ * expect, such as `the kernel lacks endpoint 10.0.1.3 (02:42:0a:00:01:03 at 192.0.2.7)`.
  */
 export function formatDifference(difference: TableDifference): string {
   const { kernel, kind, entry, wanted, held } = difference
@@ -299,8 +299,8 @@ function judgeBarrier(barrier: Barrier): Finding {
 }
 
 /**
- * Returns the command that opens a port or an interface in the firewall firewalld. Its rules can
- * only be changed with `firewall-cmd`.
+ * Returns the `firewall-cmd` command with which the user can open a port or an interface in
+ * firewalld.
  */
 function adviseFirewalld({ traffic, links, port }: Barrier): string {
   const what =

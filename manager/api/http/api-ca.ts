@@ -13,7 +13,10 @@ export async function getApiCa(issuer: Issuer): Promise<ApiCa> {
   return known ?? putApiCa(issuer, { replaces: false })
 }
 
-/** Creates an authority, and returns the stored one. Another manager may have been faster. */
+/**
+ * Creates a CA for the API, and returns the CA that ends up in the store. That can be a different
+ * one if another manager has won the race to create it.
+ */
 export async function putApiCa(
   { backend, signer, wallMs }: Issuer,
   { replaces }: { readonly replaces: boolean },

@@ -1,6 +1,6 @@
 /**
- * Waits until the cluster's state meets a condition. Some requests are answered only after their
- * effect is complete, and they use this function.
+ * Waits until the cluster's state meets a condition. This is for routes that must not answer before
+ * a request has taken full effect.
  */
 import type { View } from '../../store/view.ts'
 import type { Backend } from '../backend.ts'

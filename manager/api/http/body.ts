@@ -46,8 +46,8 @@ export function isBytes(body: unknown): body is AsyncIterable<Uint8Array> {
 }
 
 /**
- * A JSON parser's error message contains a part of the text. This function removes that part,
- * because the text may contain a secret.
+ * Removes the excerpt of the input from a JSON parser's error message, because the input may
+ * contain a secret.
  */
 function withoutContent(reason: string): string {
   const quoted = reason.endsWith('is not valid JSON') ? reason.indexOf(', ') : -1

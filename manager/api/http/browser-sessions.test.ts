@@ -1,4 +1,4 @@
-/** Tests when links and sessions of the dashboard end. */
+/** Tests when the dashboard's login links and sessions expire or are revoked. */
 import { expect, test } from 'vitest'
 import {
   BrowserSessions,

@@ -1,6 +1,6 @@
 /**
- * Keeps the single-use links and the sessions of the web dashboard (docs/dashboard-login.md). A
- * browser exchanges the code of a link for a session, which has the rights of the link's creator.
+ * Keeps the single-use login links and the sessions of the web dashboard (docs/dashboard-login.md).
+ * A browser exchanges the code in a link for a session, which has the rights of the link's creator.
  * Links and sessions exist only in the memory of this manager, so signing in needs no leader.
  */
 import { hash, randomBytes } from 'node:crypto'
@@ -10,19 +10,22 @@ import type { Ask } from './route.ts'
 
 export const LINK_LIFE_MS: number = 5 * 60_000
 export const SESSION_LIFE_MS: number = 12 * 3_600_000
-/** If a token has more links and sessions than this, its oldest one ends. */
+/**
+ * The maximum number of login links and sessions per API token. Beyond it, the oldest one is
+ * revoked.
+ */
 export const LOGINS_PER_TOKEN_MAX = 50
 const SESSION_PREFIX = 'tsswarm-session.'
 const SECRET_BYTES = 24
 
 export type Link = {
-  /** Identifies the link for `end`. It does not allow anybody to sign in. */
+  /** The ID with which `end` revokes the login link. It cannot be used to sign in. */
   readonly id: string
   readonly code: string
   readonly expiresMs: number
 }
 
-/** A link, or the session that has replaced it. */
+/** A login link, or the session for which it was exchanged. */
 type Login = {
   readonly id: string
   readonly kind: 'link' | 'session'
@@ -32,7 +35,10 @@ type Login = {
 
 export class BrowserSessions {
   readonly #wallMs: () => number
-  /** The key is the hash of the secret, so the duration of a lookup reveals nothing about it. */
+  /**
+   * The login links and sessions, keyed by the hash of their secret, so that the timing of a lookup
+   * reveals nothing about the secret.
+   */
   readonly #logins = new Map<string, Login>()
 
   constructor(wallMs: () => number) {
@@ -52,7 +58,9 @@ export class BrowserSessions {
     return link
   }
 
-  /** Exchanges the code of a link for the secret of a new session. This works only once. */
+  /**
+   * Exchanges the code in a login link for the secret of a new session. Each code works only once.
+   */
   redeem(code: string): string {
     const link = this.#get(code, 'link')
     this.#logins.delete(keyOf(code))
@@ -62,7 +70,10 @@ export class BrowserSessions {
     return secret
   }
 
-  /** Throws SwarmError `unauthenticated` if the session has ended. */
+  /**
+   * Returns the identity of the user who owns this session. Throws SwarmError `unauthenticated` if
+   * the session has ended.
+   */
   getIdentity(secret: string): Identity {
     return this.#get(secret, 'session').identity
   }
@@ -71,7 +82,7 @@ export class BrowserSessions {
     this.#logins.delete(keyOf(secret))
   }
 
-  /** Ends a link, or the session for which it was exchanged. */
+  /** Revokes a login link, or the session for which it was exchanged. */
   end(linkId: string): void {
     this.#deleteIf(({ id }) => id === linkId)
   }
@@ -89,8 +100,8 @@ export class BrowserSessions {
 }
 
 /**
- * Returns the secret of the session that a request names. It is a bearer token, or a subprotocol of
- * a WebSocket, because a browser cannot add other headers to a WebSocket.
+ * Returns the session secret in a request's headers. It is sent as a bearer token, or as a
+ * WebSocket subprotocol, because browsers cannot set other headers on a WebSocket.
  */
 export function findSessionSecret(headers: Ask['headers']): string | undefined {
   for (const value of [headers['authorization'], headers['sec-websocket-protocol']])

@@ -1,4 +1,7 @@
-/** Lists and removes the build cache, which consists of the images of build steps (docs/builds.md). */
+/**
+ * Lists and prunes the build cache, which consists of the intermediate images of build steps
+ * (docs/builds.md).
+ */
 import { SwarmError } from '../../../lib/errors.ts'
 import { isBuildStep } from '../../../proto/image-removal.ts'
 import type { NodeImage } from '../../../proto/node-image.ts'

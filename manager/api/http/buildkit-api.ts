@@ -8,14 +8,19 @@ import type { Duplex } from 'node:stream'
 export const SESSION_HEADER = 'x-docker-expose-session-uuid'
 
 export interface BuildKitApi {
-  /** Serves a connection on which the client requests builds, until it closes. */
+  /**
+   * Serves buildx's control connection, on which it requests builds. Resolves when the connection
+   * closes.
+   */
   serveControl(connection: Duplex): Promise<void>
-  /** The same for a connection on which the client offers its files, secrets and credentials. */
+  /**
+   * Serves buildx's session connection, on which it provides its files, secrets and credentials.
+   */
   serveSession(id: string, connection: Duplex): Promise<void>
   getSession(id: string, signal: AbortSignal): Promise<ClientSession>
 }
 
-/** The data other than files that a client provides for its builds. */
+/** The secrets and registry credentials that a buildx client provides for its builds. */
 export interface ClientSession {
   findSecret(id: string, signal: AbortSignal): Promise<Uint8Array | undefined>
   /** Returns the credentials for an image, in the format of the HTTP header X-Registry-Auth. */

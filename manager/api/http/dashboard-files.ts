@@ -1,7 +1,7 @@
 /**
  * Reads the files of the web dashboard: the folder `ui/`, and the libraries that it imports. Only
- * the files that this module lists can be requested, so a path from a client never reaches the file
- * system. A file is read and compressed at its first request, and then stays in memory.
+ * files on an allowlist can be requested, so a client's path never reaches the file system. Each
+ * file is read and compressed on its first request, and then cached in memory.
  */
 import { hash } from 'node:crypto'
 import { existsSync } from 'node:fs'
@@ -73,7 +73,10 @@ async function listSources(): Promise<ReadonlyMap<string, string>> {
   ])
 }
 
-/** Node's own resolution cannot be used, because the packages do not export all of these files. */
+/**
+ * Finds a library's file by searching the `node_modules` folders. `require.resolve` would fail,
+ * because the packages do not export all files that the dashboard needs.
+ */
 function getLibraryPath(file: string): string {
   const folders = createRequire(import.meta.url).resolve.paths(file) ?? []
   const path = folders.map((folder) => join(folder, file)).find((each) => existsSync(each))

@@ -1,8 +1,8 @@
 /**
- * Delays the removal of a network until no stopping task uses it. `docker stack rm` needs this: it
- * removes the networks immediately after the services, when the containers of the tasks are still
- * stopping, and does not try again. A task on an unreachable node is not waited for, because this
- * node cannot report that the task has stopped.
+ * Delays the removal of a network until no stopping task uses it. `docker stack rm` needs this,
+ * because it removes the networks right after the services, while their containers are still
+ * stopping, and does not retry. Tasks on unreachable nodes are not waited for, because those nodes
+ * cannot report that a task has stopped.
  */
 import { isWanted } from '../../../proto/task-state.ts'
 import { getStopGraceMs } from '../../model/disconnect.ts'
@@ -12,14 +12,14 @@ import type { Backend } from '../backend.ts'
 import { untilState } from './await-state.ts'
 
 /**
- * The time that a node may need for a stopping task, in addition to the task's grace period. The
- * node needs it for its work before and after it stops the container.
+ * How long to wait for a stopping task beyond its grace period. The margin covers the node's work
+ * before and after it stops the container.
  */
 const MARGIN_MS = 60_000
 
 /**
- * Waits until the stopping tasks no longer use the network. After a time limit, stops waiting and
- * returns normally.
+ * Waits until the stopping tasks no longer use the network. A timeout ends the wait without an
+ * error.
  */
 export async function untilLeft(backend: Backend, view: View, networkId: string): Promise<void> {
   const leaving = [...view.tasks.list()]
@@ -41,8 +41,8 @@ function isOn(view: View, taskId: string, networkId: string): boolean {
 }
 
 /**
- * Returns whether all of these tasks will probably end soon. This is the case if they were told to
- * stop or their service was removed, and if their nodes can be reached.
+ * Returns whether all of these tasks will probably end soon: each is being stopped or its service
+ * was removed, and its node is reachable.
  */
 function isLeftSoon(view: View, taskIds: readonly string[]): boolean {
   return taskIds.every((id) => {

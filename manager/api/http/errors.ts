@@ -17,8 +17,8 @@ const STATUS: Readonly<Record<Code, number>> = {
   'permission-denied': 403,
   'resource-exhausted': 503,
   'failed-precondition': 400,
-  // This error means that the object has changed since the client read it. Docker Swarm also
-  // answers with status 500 in this case, and Docker's clients recognise the message.
+  // `aborted` means a version conflict: the object has changed since the client read it. Docker
+  // Swarm also answers that with status 500, and Docker's clients recognise it by the message.
   aborted: 500,
   'out-of-range': 400,
   unimplemented: 501,

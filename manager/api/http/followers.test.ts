@@ -1,7 +1,7 @@
 /**
- * Tests many clients that follow events and logs, half of which do not read their data. The other
- * clients must still get all data, and other requests must be answered. The server must use only a
- * limited amount of memory for the clients that do not read.
+ * Tests many clients that follow events and logs, half of which never read from their connection.
+ * The reading clients must still get all data, and other requests must be answered. The server's
+ * memory for the stalled clients must stay bounded.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { get } from 'node:http'
@@ -19,8 +19,8 @@ import { type ApiServer, newApi } from './server/server.ts'
 
 const CLIENTS = 500
 /**
- * The number of events that the test creates. They do not fit into the buffers of a connection, so
- * a client that does not read blocks its connection.
+ * The number of events that the test creates. They are enough to fill the socket buffers of a
+ * client that does not read.
  */
 const EVENTS = 1_500
 const LINE_BYTES = 16_384

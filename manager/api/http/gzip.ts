@@ -12,9 +12,13 @@ export function acceptsGzip({ headers }: Ask): boolean {
     })
 }
 
-/** Compresses a stream so that the client can read each chunk as soon as it has arrived. */
+/**
+ * Compresses a stream and flushes after each chunk, so that the client can decompress the chunk
+ * immediately.
+ */
 export function gzipLive(chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
   const gzip = createGzip({ level: constants.Z_BEST_SPEED, flush: constants.Z_SYNC_FLUSH })
-  // An error also destroys `gzip`, so the reader of the result gets it.
+  // The callback ignores errors, because `pipeline` also destroys the gzip stream with the error,
+  // which passes it on to the reader.
   return pipeline(chunks, gzip, () => undefined)
 }

@@ -1,8 +1,7 @@
 /**
- * Each node has network tables, which contain the addresses of tasks and services on its networks.
- * This file compares a node's tables with those that the managers send to it, and returns the
- * differences. The tables may change during the comparison, so only differences that are found
- * twice in a row count.
+ * Compares a node's network tables (the addresses of the tasks and services on its networks) with
+ * the tables that the managers send to it, and returns the differences. The tables may change
+ * during the comparison, so a difference counts only if two comparisons in a row find it.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../../lib/errors.ts'
@@ -15,9 +14,8 @@ import type { Api } from './route.ts'
 import type { JsonObject } from './shape/objects.ts'
 
 /**
- * If the network data of a node differs from that of the managers, it is compared again after this
- * time, in milliseconds. Managers send a change to all nodes in less time. A difference that
- * remains is therefore not just a delay.
+ * The delay in milliseconds before a node's network tables are compared with the managers' a second
+ * time. Changes reach all nodes faster than this, so a difference that remains is real.
  */
 const SETTLED_MS = 600
 const ANSWER_MS = 4_000

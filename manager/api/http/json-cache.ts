@@ -1,8 +1,7 @@
 /**
- * Stores the JSON text of objects for later requests. This saves work, because a client that waits
- * for a service reads the same services, tasks and nodes five times a second. A changed object is
- * always a new object in memory, and the old one is never modified. So a stored text cannot become
- * outdated, and it is deleted from memory together with its object.
+ * Caches the JSON text of stored objects, because a client that waits for a service reads the same
+ * services, tasks and nodes five times a second. The cache needs no invalidation: stored objects
+ * are immutable, and a cached text is garbage-collected together with its object.
  */
 import type { JsonObject } from './shape/objects.ts'
 
@@ -15,8 +14,8 @@ export class JsonCache<T extends object> {
   }
 
   /**
-   * Returns the JSON text of an object with the additional fields `members`. Only the object's own
-   * text is stored for later requests, because these fields can change at any time.
+   * Returns the JSON text of an object with the additional fields `members`. These fields can
+   * change at any time, so only the object's own text is cached.
    */
   text(object: T, members: JsonObject = {}): string {
     let text = this.#texts.get(object)

@@ -23,7 +23,10 @@ export type LocalEvent = {
 
 export class LocalEvents {
   #events: readonly LocalEvent[] = []
-  /** The number of events since the daemon's start, including those that are no longer kept. */
+  /**
+   * The number of events since the daemon's start, including those that were already dropped from
+   * memory.
+   */
   #end = 0
   readonly #listeners = new Set<() => void>()
   readonly #stop: () => void

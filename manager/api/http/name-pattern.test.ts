@@ -1,6 +1,6 @@
 /**
- * Tests that name patterns match the same names as Go's path.Match. One of the patterns would take
- * an extremely long time with a simple algorithm.
+ * Tests that name patterns match the same names as Go's path.Match, including a pattern that would
+ * take a backtracking matcher extremely long.
  */
 import { expect, test } from 'vitest'
 import { matchesPattern } from './name-pattern.ts'

@@ -33,8 +33,8 @@ export function matchesPattern(pattern: string, name: string): boolean {
 }
 
 /**
- * `places` contains the positions in the pattern at which the comparison may continue. A star can
- * match nothing, so for each star in `places`, the position after it is added.
+ * Extends `places`, the set of pattern positions at which the match may continue. A star can match
+ * the empty string, so the position after each star is added.
  */
 function skipStars(parts: readonly Part[], places: Set<number>): Set<number> {
   // A loop over a Set also visits elements that are added during the loop. So several stars in a

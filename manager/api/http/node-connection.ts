@@ -1,6 +1,6 @@
 /**
- * Connects to the API of another node. The bytes are sent over a connection that this node has
- * opened to a manager, and arrive on its local socket.
+ * Opens a connection to the HTTP API of another node. The bytes are tunnelled through a connection
+ * that the target node has opened to a manager, and are delivered to that node's local API socket.
  */
 import { Duplex, Readable, Writable } from 'node:stream'
 import { SwarmError } from '../../../lib/errors.ts'

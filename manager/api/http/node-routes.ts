@@ -1,7 +1,7 @@
 /**
- * Asks the nodes for their current routes before a network is created. The subnet of the network
- * must not overlap with these routes and can never be changed. Without this request, nodes report
- * changed routes only after some seconds.
+ * Asks the nodes for their current IP routes before a network is created. The network's subnet must
+ * not overlap these routes, and cannot be changed later. On their own, nodes report changed routes
+ * only after some seconds.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import { SwarmError } from '../../../lib/errors.ts'

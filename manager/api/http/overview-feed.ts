@@ -1,7 +1,7 @@
 /**
- * Creates the lines of the overview for one client: first all rows, and then only those that have
- * changed. The feed notes which objects the store has changed and computes only their rows again,
- * so its work depends on the number of changes and not on the size of the cluster.
+ * Produces the stream of JSON lines that feeds the dashboard's overview for one client: first all
+ * rows, and then only those that have changed. Only the rows of changed objects are recomputed, so
+ * the work depends on the number of changes and not on the size of the cluster.
  */
 
 import type { FileKind } from '../../../proto/file-target.ts'
@@ -28,25 +28,40 @@ type Table = (typeof TABLES)[number]
 
 const TABLES = ['nodes', 'services', 'tasks', 'networks', 'secrets', 'configs'] as const
 
-/** The client gets a line at least this often, so that it notices a dead connection. */
+/**
+ * The heartbeat interval. The client gets a line at least this often, so that it can detect a dead
+ * connection.
+ */
 const HEARTBEAT_MS = 5_000
-/** The reason why a task waits depends on all nodes and tasks. It is renewed this often. */
+/**
+ * How often the explanations for pending tasks are recomputed. They are refreshed on a timer,
+ * because they depend on all nodes and tasks.
+ */
 const EXPLAIN_MS = 5_000
-/** Limits the memory for a client that does not read. It later gets all rows again. */
+/**
+ * The maximum number of changed tasks that are tracked for a client that does not read. Beyond it,
+ * the client gets a full resend of all rows instead.
+ */
 const STALE_TASKS_MAX = 100_000
 
-/** Remembers the rows that the client has, and which of them may be outdated. */
+/**
+ * Tracks which rows of an overview table were sent to the client, and which of them may be
+ * outdated.
+ */
 class SentRows {
   readonly stale: Set<string> = new Set()
   readonly #texts = new Map<string, string>()
 
-  /** Marks all rows of the client as outdated, and also those of these objects. */
+  /** Marks every row that was sent to the client, and the row of each given object, as outdated. */
   markAll(objects: Iterable<{ readonly id: string }>): void {
     for (const id of this.#texts.keys()) this.stale.add(id)
     for (const { id } of objects) this.stale.add(id)
   }
 
-  /** Returns the outdated rows that have really changed, as members of a JSON object. */
+  /**
+   * Recomputes the rows that were marked as outdated, and returns those that differ from the
+   * client's copy as members of a JSON object.
+   */
   take(findRow: (id: string) => object | undefined): string {
     const members: string[] = []
     for (const id of this.stale) {
@@ -65,14 +80,20 @@ class SentRows {
 export class OverviewFeed {
   readonly #history: string
   #rows = newTables()
-  /** Services that have changed themselves, so that their tasks may have become old. */
+  /**
+   * The IDs of services whose own object has changed. The rows of their tasks must be recomputed,
+   * because the tasks may no longer match the spec.
+   */
   readonly #changedServices = new Set<string>()
   readonly #pendingTasks = new Set<string>()
   #isReset = true
   #sentMs = 0
   #explainedMs = 0
 
-  /** `history` is the name of a service whose ended tasks are included too, or empty. */
+  /**
+   * `history` names a service whose ended tasks the client wants too. If it is empty, no task
+   * history is sent.
+   */
   constructor(history: string) {
     this.#history = history
   }
@@ -85,7 +106,7 @@ export class OverviewFeed {
     if (this.#rows.tasks.stale.size > STALE_TASKS_MAX) this.#isReset = true
   }
 
-  /** Returns the next line. Returns undefined if there is nothing to send yet. */
+  /** Returns the next JSON line for the client, or undefined if there is nothing to send yet. */
   take(context: RowContext, local: LocalNode, wallMs: number): string | undefined {
     const isComplete = this.#isReset
     this.#isReset = false
@@ -112,19 +133,25 @@ export class OverviewFeed {
     for (const table of TABLES) this.#rows[table].markAll(view[table].list())
   }
 
-  /** Marks the rows that depend on other objects than their own. */
+  /**
+   * Marks the rows that are outdated because of a change in another object, such as a service's row
+   * after a node has gone down.
+   */
   #markDependents(view: View, local: LocalNode, wallMs: number): void {
     const { nodes, services, tasks, secrets, configs } = this.#rows
-    // Tasks on a node that is down do not count as running.
+    // A changed node affects the rows of its tasks' services, because tasks on a node that is down
+    // do not count as running.
     for (const id of nodes.stale)
       for (const { serviceId } of view.tasks.by('node', id)) services.stale.add(serviceId)
-    // The leader and the reachability of managers are not part of the store.
+    // The rows of managers are always rechecked, because leadership and reachability change without
+    // any change in the store.
     for (const { id } of view.nodes.by('manager', 'manager')) nodes.stale.add(id)
     for (const { nodeId } of local.managers) nodes.stale.add(nodeId)
     for (const id of this.#changedServices)
       for (const task of view.tasks.by('service', id)) tasks.stale.add(task.id)
     this.#changedServices.clear()
-    // A new version hides the one before it.
+    // If one secret or config has changed, all are rechecked, because a new version hides the row
+    // of the previous version.
     if (secrets.stale.size > 0) secrets.markAll(view.secrets.list())
     if (configs.stale.size > 0) configs.markAll(view.configs.list())
     if (Math.abs(wallMs - this.#explainedMs) < EXPLAIN_MS) return

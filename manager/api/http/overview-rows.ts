@@ -1,6 +1,6 @@
 /**
- * Converts stored objects to the rows of the overview (`proto/overview.ts`). `overview-feed.ts`
- * decides which rows a client gets.
+ * Converts stored objects to the table rows of the dashboard's overview (`proto/overview.ts`).
+ * `overview-feed.ts` decides which rows a client gets.
  */
 import type { Config, Network, Node, Secret, Service, Task } from '../../../proto/gen/objects.ts'
 import type { Annotations } from '../../../proto/gen/specs.ts'
@@ -25,10 +25,10 @@ import type { View } from '../../store/view.ts'
 import type { KnownManager } from '../backend.ts'
 import { countTasks } from './service-status.ts'
 
-/** The facts about one state of the cluster from which the rows of tasks and services are built. */
+/** The inputs for building the rows of tasks and services from one state of the cluster. */
 export type RowContext = {
   readonly view: View
-  /** Adds the reason why a task waits to its error. */
+  /** Returns a pending task with an error text that explains why the task is waiting. */
   readonly explain: (task: Task) => Task
 }
 
@@ -139,15 +139,18 @@ function findRollout(view: View, service: Service, active: readonly Task[]): Rol
   }
 }
 
-/** Returns a function that says whether a task lacks the current spec of the service. */
+/**
+ * Returns a predicate that tells whether a task is outdated: it differs from the service's current
+ * spec, or is from an earlier run of the job.
+ */
 export function newOldTest(view: View, service: Service): (task: Task) => boolean {
   const isDirty = newDirtyTest(service, (id) => view.nodes.get(id))
   return (task) => isOfOldIteration(task, service) || isDirty(task)
 }
 
 /**
- * Returns whether a task belongs to the present state of its service, and not to its history. A
- * failed task does so until it is replaced.
+ * Returns whether a task is current, as opposed to part of its service's history. A failed task
+ * stays current until it is replaced.
  */
 export function isPresent(task: Task): boolean {
   const state = getState(task)

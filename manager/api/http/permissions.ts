@@ -1,6 +1,7 @@
 /**
- * Lists the permission that each route of the Docker Engine API needs. Other routes declare theirs
- * in the field `permission`. A route without a permission is only for administrators.
+ * Lists the permission that each route of the Docker Engine API needs. tsswarm's own routes declare
+ * their permission in the field `permission` instead. A route without a permission is only for
+ * administrators.
  */
 import type { Route, RoutePermission } from './route.ts'
 
@@ -43,7 +44,8 @@ const ROUTES_BY_PERMISSION: readonly (readonly [RoutePermission, ...string[]])[]
   ['container:logs', 'GET /containers/:id/logs'],
   ['container:create', 'POST /containers/create', 'POST /build'],
   ['container:create', 'POST /grpc', 'POST /session'],
-  // Both requests change what a container can reach or use, as its creation does.
+  // Connecting a container to a network and updating it need the permission `container:create`,
+  // because they change what the container can reach or use.
   ['container:create', 'POST /networks/:id/connect', 'POST /containers/:id/update'],
   ['container:update', 'POST /containers/:id/start', 'POST /containers/:id/restart'],
   ['container:update', 'POST /containers/:id/stop', 'POST /containers/:id/kill'],
@@ -53,7 +55,8 @@ const ROUTES_BY_PERMISSION: readonly (readonly [RoutePermission, ...string[]])[]
   ['container:exec', 'POST /containers/:id/exec', 'POST /exec/:id/start'],
   ['container:exec', 'POST /exec/:id/resize', 'GET /exec/:id/json'],
   ['container:exec', 'POST /containers/:id/attach', 'POST /containers/:id/resize'],
-  // Access to the files of a container is as powerful as a shell in it.
+  // Access to a container's files needs the permission `container:exec`, because it is as powerful
+  // as a shell in the container.
   ['container:exec', 'GET /containers/:id/archive', 'HEAD /containers/:id/archive'],
   ['container:exec', 'PUT /containers/:id/archive', 'GET /containers/:id/export'],
   ['container:exec', 'GET /containers/:id/changes'],
@@ -65,7 +68,9 @@ const PERMISSIONS: ReadonlyMap<string, RoutePermission> = new Map(
   ),
 )
 
-/** The part of a route or of a takeover that decides who may call it. */
+/**
+ * The fields that decide who may call a route. Routes that upgrade the connection have them too.
+ */
 export type Guarded = Pick<Route, 'method' | 'path' | 'permission'>
 
 /** Returns the permission that was declared for the route, or undefined if there is none. */

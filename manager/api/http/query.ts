@@ -32,9 +32,9 @@ export function getVersion(query: URLSearchParams): number {
 }
 
 /**
- * Returns the API version of the client. It determines which fields of a spec the client knows. If
- * an update omits a field that the client does not know, this field keeps its value. tsswarm's own
- * client knows all fields.
+ * Returns the client's API version, which determines the fields of a spec that the client knows. If
+ * an update omits a field that the client cannot know, the field keeps its value. tsswarm's own
+ * client counts as knowing all fields.
  */
 export function getKnownVersion({ version, headers }: Pick<Ask, 'version' | 'headers'>): number {
   const isOwn = headers['user-agent'] === 'tsswarm' || headers['host'] === 'tsswarm'
@@ -107,16 +107,15 @@ export function passes(
 }
 
 /**
- * The maximum number of repetitions, such as `*` and `+`, in a regular expression. The limit
- * prevents expressions that take an extremely long time for some names.
+ * The maximum number of quantifiers, such as `*` and `+`, in a filter's regular expression. The
+ * limit prevents catastrophic backtracking.
  */
 const QUANTIFIERS_MAX = 3
 const QUANTIFIER = /(?<!\\)[*+?{]/g
 
 /**
- * Returns whether a name passes a filter. It passes if the request does not contain this filter, or
- * if one of the filter's values is the name itself or a regular expression that matches a part of
- * the name.
+ * Returns whether a name passes a filter. One of the filter's values must equal the name, or match
+ * part of it as a regular expression. If the request lacks this filter, every name passes.
  */
 export function passesPattern(filters: Filters, filter: string, name: string): boolean {
   return passes(filters, filter, (value) => {

@@ -1,7 +1,7 @@
 /**
- * Sends 20,000 random requests to the server, for all of its paths (`test/random-requests.ts`). No
+ * Fuzzes all routes of the server with 20,000 random requests (`test/random-requests.ts`). No
  * request may cause an unexpected error or a memory leak. If the test fails, it prints the request
- * and a number with which the same requests can be sent again.
+ * and the seed that reproduces it.
  */
 import type { Readable } from 'node:stream'
 import fc from 'fast-check'
@@ -18,8 +18,8 @@ import { type ApiServer, newApi } from './server/server.ts'
 
 const REQUESTS = 20_000
 /**
- * The number of requests before memory is measured for the first time. By then, the code is
- * compiled and all permanent data is in memory. If memory grows after that, there is a leak.
+ * The number of warm-up requests before the baseline memory is measured. By then, the code is
+ * compiled and all permanent data is in memory, so any later growth is a leak.
  */
 const WARM_REQUESTS = 2_000
 /**
@@ -98,8 +98,8 @@ class Swarm {
 }
 
 /**
- * Sends the request. Returns its reply if the reply shows a bug, which is an unexpected error or a
- * server error that the documentation does not allow. Otherwise returns undefined.
+ * Sends the request, and returns the reply if it reveals a bug: an unexpected error or an
+ * undocumented server error. Otherwise returns undefined.
  */
 async function findFault(api: ApiServer, request: RandomRequest): Promise<string | undefined> {
   const gone = new AbortController()

@@ -1,11 +1,10 @@
 /**
- * Each service stores its own copy of the credentials for its registry. When a user sends new
- * credentials with one service, this file also renews the copies of other services
- * (docs/containers.md). Otherwise, these services could no longer pull images after their copies
- * have expired.
+ * Each service stores its own copy of its registry credentials. When a user sends new credentials
+ * with one service, this file also renews the copies in other services, which could otherwise no
+ * longer pull images once their copies expire (docs/containers.md).
  *
- * A copy is replaced only if the registry accepts the new credentials for the service's image. If
- * the copy belongs to another user, the registry must also have refused the old credentials. This
+ * A copy is replaced only if the registry accepts the new credentials for that service's image. If
+ * the copy has a different user name, the registry must also have refused the old credentials. This
  * node contacts the registry, and the leader then changes the services
  * (`manager/api/registry-auth.ts`).
  */
@@ -19,7 +18,10 @@ import { type Copy, listCopies } from '../registry-auth.ts'
 import { toHttpError } from './errors.ts'
 import type { Api } from './route.ts'
 
-/** From this version of the cluster on, every leader can renew the credentials of services. */
+/**
+ * The minimum cluster version for renewing registry credentials. In older clusters, the leader may
+ * not support the request.
+ */
 const VERSION = 3
 /**
  * The maximum time that a client must wait for the renewal, in milliseconds. After this time, the
@@ -28,10 +30,10 @@ const VERSION = 3
 const WAIT_MS = 5_000
 
 /**
- * Called after a client has saved a service whose spec contains new credentials for a registry.
- * Stores these credentials also in other services whose credentials for the same registry are
- * outdated. Returns a warning if services keep their old credentials. An error is also returned as
- * a warning, because the client's own change has already been saved.
+ * Copies new registry credentials from a service that a client has just saved to the other services
+ * whose credentials for that registry are outdated. Returns a warning if some services keep their
+ * old credentials. Errors are returned as warnings too, because the client's own change is already
+ * saved.
  */
 export async function renewCredentials(
   api: Api,
@@ -65,9 +67,8 @@ async function renew({ backend }: Api, { registry, registryAuth, given }: Login)
   if ((cluster?.clusterVersion ?? 0) < VERSION) return
   const others = listCopies(view, registry).filter((copy) => !isEqual(findOwner(copy), given))
   if (others.length === 0) return
-  // First checks whether the registry accepts the new user name and password at all. If it refuses
-  // them, they are not tried for each image, because some registries lock users after several
-  // refused requests.
+  // One login checks the new credentials first. If it fails, they are not tried for each image,
+  // because some registries lock an account after several failed attempts.
   await backend.images.login(registry, registryAuth)
   const outdated = await Promise.all(
     others.map(async (copy) => {

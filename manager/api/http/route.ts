@@ -26,11 +26,16 @@ export type Api = {
   readonly specs: SpecHistory
   readonly execs: ExecTable
   readonly sessions: BrowserSessions
-  /** Serves the API on a connection until it closes. Each request on it needs credentials. */
+  /**
+   * Serves the API on an untrusted connection until it closes. Every request on it must bring its
+   * own credentials.
+   */
   readonly serveUntrusted: (connection: Duplex) => Promise<void>
   readonly audit: AuditLog
   readonly signer: ApiSigner
-  /** Returns the address at which this node accepts tokens, as `tcp://HOST:PORT`. */
+  /**
+   * Returns the address (`tcp://HOST:PORT`) at which clients can call this node's API with a token.
+   */
   readonly findTokenAddress: () => string | undefined
   readonly wallMs: () => number
   /** The oldest API version that clients may use. 140 stands for 1.40. */
@@ -93,8 +98,8 @@ export type Operation = {
     readonly schema?: JsonObject
   }
   /**
-   * The reasons for error replies, by HTTP status. Errors that are possible for every request are
-   * not included.
+   * The documented error replies of the route, by HTTP status. Errors that every route can return
+   * are not listed.
    */
   readonly refusals?: Readonly<Record<number, string>>
 }
@@ -113,7 +118,10 @@ export type Route = {
    * without a permission is only for administrators.
    */
   readonly permission?: RoutePermission
-  /** `api.backend` is limited to the rights of the caller (`scoped-backend.ts`). */
+  /**
+   * Handles a request. The `api.backend` that it gets is restricted to the caller's permissions
+   * (`scoped-backend.ts`).
+   */
   readonly answer: (api: Api, ask: Ask) => Promise<Answer>
   /**
    * The description for the OpenAPI document. It is required for all routes that Docker's API does
@@ -121,8 +129,8 @@ export type Route = {
    */
   readonly operation?: Operation
   /**
-   * If true, the request has no time limit. This is necessary for requests that can take a long
-   * time, such as joining a swarm. All other requests get an error after a time limit.
+   * If true, the request has no timeout, unlike all other requests. This is for slow operations,
+   * such as joining a swarm.
    */
   readonly isPatient?: boolean
   /**
@@ -133,11 +141,11 @@ export type Route = {
 }
 
 /**
- * Describes how to continue after a request has turned its connection into a two-way stream, for
+ * Describes how to serve a connection after a request has upgraded it to a two-way stream, for
  * example for `docker exec`.
  */
 export type Takeover = {
-  /** The protocol that the reply confirms. The default is tcp. */
+  /** The value of the `Upgrade` header in the reply. The default is `tcp`. */
   readonly protocol?: 'h2c'
   readonly contentType: string
   /**
@@ -153,7 +161,9 @@ export type TakeoverRoute = {
   readonly permission?: RoutePermission
   /** If true, the request is a WebSocket handshake instead of a POST with `Upgrade: tcp`. */
   readonly isWebSocket?: boolean
-  /** The value of the header `Upgrade` with which a client asks for the route. The default is tcp. */
+  /**
+   * The value of the `Upgrade` header that a client must send for this route. The default is `tcp`.
+   */
   readonly protocol?: 'h2c'
   readonly take: (api: Api, ask: Ask) => Promise<Takeover>
 }

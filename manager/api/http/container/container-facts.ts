@@ -1,8 +1,8 @@
 /**
- * Collects data about containers that clients expect but that tasks do not contain: the
- * configuration of the image, the names of networks, and the paths of volumes. The data is read
- * once for a whole list of containers. Images and volumes are those of the node that answers the
- * request.
+ * Collects data that Docker's clients expect in a container's JSON, but that tasks do not contain:
+ * the configuration of the image, the names of networks, and the paths of volumes. The data is read
+ * once for a whole list of containers. Images and volumes are looked up on the node that answers
+ * the request.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { Network, Task } from '../../../../proto/gen/objects.ts'
@@ -19,8 +19,8 @@ export type FactsReader = {
 }
 
 /**
- * The configurations of images, by image ID. They are kept for later requests. The ID is computed
- * from the configuration, so a stored configuration is never outdated.
+ * A cache of image configurations by image ID. It never goes stale, because the ID is a hash of the
+ * configuration.
  */
 type Configs = Map<string, ImageDetails>
 const CONFIGS_MAX = 500
@@ -73,8 +73,8 @@ async function readConfigs(from: LocalImages, images: readonly NodeImage[]): Pro
 }
 
 /**
- * Returns the networks that belong only to this node, and networks of the swarm. A manager knows
- * all networks of the swarm, but a worker knows only those that its tasks use.
+ * Returns this node's local networks and the swarm networks that it knows. A manager knows all
+ * swarm networks, but a worker knows only those that its tasks use.
  */
 export async function listKnownNetworks({ backend }: Api): Promise<readonly Network[]> {
   const own = backend.standalone.listNetworks()

@@ -36,8 +36,7 @@ export async function converse<T>(
   talk: Talk<T>,
 ): Promise<T> {
   const late = Promise.withResolvers<never>()
-  // If the time limit is reached while no code waits for this promise, Node.js would report an
-  // unhandled error. This line prevents that.
+  // Prevents an unhandled rejection if the timeout fires while nothing awaits this promise.
   late.promise.catch(() => undefined)
   const giveUpAfter = (ms: number) => (): void =>
     late.reject(new SwarmError('unavailable', `no answer within ${ms / 1_000} s`))

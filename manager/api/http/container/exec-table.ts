@@ -1,9 +1,8 @@
 /**
- * Stores the commands that clients run in containers with `docker exec`. A client sends several
- * requests for one command, for example to create it, to start it and to read its exit code. This
- * table keeps the command between these requests. As in Docker, only the daemon that has created a
- * command knows it. A command is kept for some minutes after its end. If it is never started, it is
- * deleted.
+ * Stores the exec instances of `docker exec` between the requests that create one, start it and
+ * read its exit code. As in Docker, only the daemon that has created an instance knows it. An
+ * instance is kept for some minutes after its command has ended. An instance that is never started
+ * expires too.
  */
 import { randomBytes } from 'node:crypto'
 import { SwarmError } from '../../../../lib/errors.ts'

@@ -1,8 +1,7 @@
 /**
- * Writes the output of a container in Docker's format, which combines standard output and standard
- * error on one connection. The output is divided into frames. A frame consists of one byte for the
- * kind of output, three zero bytes, four bytes for the length, and the data. The output of a
- * terminal is sent without frames.
+ * Writes the output of a container in Docker's multiplexed format, which carries stdout and stderr
+ * on one connection. Each frame consists of one byte for the stream, three zero bytes, four bytes
+ * for the length, and the data. The output of a terminal is sent without frames.
  */
 
 export const STREAMS = { stdout: 1, stderr: 2, error: 3 } as const
@@ -11,8 +10,8 @@ export const STREAMS = { stdout: 1, stderr: 2, error: 3 } as const
 export const HEADER_BYTES = 8
 
 /**
- * From this API version on, the content type of a reply shows whether the output is divided into
- * frames. 142 stands for 1.42.
+ * From this API version on (142 means 1.42), the Content-Type of a reply shows whether stdout and
+ * stderr are multiplexed.
  */
 const MULTIPLEXED_VERSION = 142
 
@@ -24,8 +23,8 @@ export function frame(stream: number, payload: Uint8Array): Uint8Array {
 }
 
 /**
- * Writes the first eight bytes of a frame into the buffer. `length` is the number of data bytes
- * that follow. The buffer must contain zeros at this position.
+ * Writes the 8-byte header of a frame into the buffer. `length` is the number of data bytes that
+ * follow. The buffer must be zeroed at this position.
  */
 export function writeHeader(
   buffer: Buffer,

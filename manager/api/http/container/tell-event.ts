@@ -1,7 +1,7 @@
 /**
- * Reports requests of clients as events of this node, as a Docker Engine does. `GET /events` sends
- * them. The changes of standalone containers themselves, such as their start, are reported by
- * `StandaloneContainers`.
+ * Emits Docker's events for the actions that clients request on this node. Clients read them with
+ * `GET /events`. Life cycle events of standalone containers, such as `start`, come from
+ * `StandaloneContainers` instead.
  */
 import type { Api } from '../route.ts'
 import { findStandalone } from './standalone-task.ts'

@@ -1,8 +1,8 @@
 /**
  * Visitor represents a client that is connected to a process in a container, for example through
- * `docker exec` or `docker attach`. The client gets the output of the process, as fast as it can
- * read it. What the client sends becomes the input of the process, until the client ends its input
- * or the user types the keys for detaching.
+ * `docker exec` or `docker attach`. The process's output is sent to the client with backpressure.
+ * The client's input goes to the process until the client closes its input or the user types the
+ * detach key sequence.
  */
 import { once } from 'node:events'
 import type { Duplex } from 'node:stream'
@@ -14,8 +14,8 @@ import { newRefusal } from './container-messages.ts'
 import { frame, STREAMS } from './frame.ts'
 
 /**
- * The interval, in milliseconds, at which the server checks whether a client that has ended its
- * input is still connected.
+ * How often, in milliseconds, the server checks whether a client that has half-closed its
+ * connection is still there.
  */
 const BEAT_MS = 5_000
 const NOTHING = new Uint8Array()
@@ -60,8 +60,8 @@ export class Visitor {
   }
 
   /**
-   * When the client disconnects, the connection to the container is closed too. This does not
-   * happen if the client has detached, because the process then continues.
+   * Closes the stream to the container when the client disconnects. If the client has detached
+   * instead, the stream stays open, so that the process keeps running.
    */
   endWith(stream: ContainerStream): void {
     const onGone = (): void => {
@@ -101,8 +101,8 @@ export class Visitor {
         this.#leave()
         return
       }
-      // The client has ended its input, so the input of the process ends too. If the connection to
-      // the client was lost instead, the input of the process must stay open.
+      // If the client has only closed its input, the process's stdin is closed too. If the whole
+      // connection was lost, stdin must stay open.
       if (await this.#isThere())
         await stream.send({ body: { kind: 'input', input: { data: NOTHING, end: true } } })
     } catch {
@@ -114,9 +114,9 @@ export class Visitor {
   }
 
   /**
-   * Returns whether a client that has ended its input is still connected. On a Unix socket, a write
-   * without data fails if the client has disconnected. On a TCP connection, Linux notices the lost
-   * client after some time, because `server/takeover.ts` has enabled keepalive.
+   * Returns whether a client that has half-closed its connection is still there. On a Unix socket,
+   * an empty write fails if the client has gone. On TCP, the keepalive that `server/takeover.ts`
+   * enables detects a lost client after some time.
    */
   async #isThere(): Promise<boolean> {
     if (this.gone.aborted || this.#connection.writableEnded) return false

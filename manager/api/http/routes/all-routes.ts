@@ -79,8 +79,7 @@ const DESCRIBED_ROUTES: readonly Route[] = [
 
 export const ROUTES: readonly Route[] = [...DESCRIBED_ROUTES, newOpenApiRoute(DESCRIBED_ROUTES)]
 /**
- * All routes that turn the connection of a request into a two-way stream, such as those for `docker
- * exec`.
+ * All routes that upgrade the HTTP connection to a two-way stream, such as those for `docker exec`.
  */
 export const TAKEOVERS: readonly TakeoverRoute[] = [
   ...execTakeovers,

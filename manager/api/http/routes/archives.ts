@@ -1,8 +1,8 @@
 /**
  * Copies files from and to containers as tar archives (`docker cp` and `docker export`), and lists
- * the files that a container has changed (`docker diff`). The data is passed on as fast as the
- * receiver can read it, and is not stored on this node. The container's node finds the files and
- * decides which of them can be written.
+ * the files that a container has changed (`docker diff`). The data is streamed with backpressure,
+ * and is not stored on this node. The node that runs the container finds the files and decides
+ * which of them can be written.
  */
 
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -38,9 +38,8 @@ export const archiveRoutes: readonly Route[] = [
 const KINDS: readonly FileChange['kind'][] = ['modified', 'added', 'deleted']
 const STAT_HEADER = 'X-Docker-Container-Path-Stat'
 /**
- * Linux describes the type and the permissions of a file with certain bits. Docker's clients expect
- * the bits that the language Go uses. These tables contain both forms, so that one can be converted
- * to the other.
+ * These constants convert Linux's file mode bits (type and permissions) to the bits of Go's
+ * `os.FileMode`, which Docker's clients expect.
  */
 const TYPE_MASK = 0o170000
 const TYPES: ReadonlyMap<number, number> = new Map([
@@ -120,14 +119,14 @@ async function writeFiles(api: Api, ask: Ask): Promise<Answer> {
     const order = { kind: 'writeFiles', writeFiles: { taskId: task.id, folder } } as const
     await stream.send({ body: order })
     const sending = sendInput(stream, ask.body)
-    // Sending the archive fails if the container's node refuses it. This error is ignored, because
-    // the node also sends the reason, which is a better message for the client.
+    // An error from sending the archive is ignored here. If the container's node refuses the
+    // archive, its reply gives the client a better explanation.
     sending.catch(() => undefined)
     const messages = stream[Symbol.asyncIterator]()
     const ended = awaitEnd(messages)
-    // If the client disconnects, the archive stays incomplete, and the container's node waits for
-    // the rest. So this function must not only wait for the node's answer. It must also end when
-    // sending the archive fails, which closes the stream to the node.
+    // The wait must also end if sending the archive fails, for example because the client has
+    // disconnected. Otherwise this code would wait for the node's answer while the node waits for
+    // the rest of the archive.
     await Promise.race([ended, sending.then(() => ended)])
     tellContainer(api, task.id, 'extract-to-dir')
     return done()
@@ -138,7 +137,10 @@ async function writeFiles(api: Api, ask: Ask): Promise<Answer> {
   }
 }
 
-/** Words the error for a missing file like Docker, because clients show it to their users. */
+/**
+ * Rewrites the error for a missing file in Docker's wording, because clients show it to their
+ * users.
+ */
 function toMissingFile(error: unknown, ask: Ask): unknown {
   if (!(error instanceof SwarmError && error.code === 'not-found')) return error
   const message = `Could not find the file ${pathOf(ask)} in container ${ask.params['id']}`

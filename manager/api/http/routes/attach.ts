@@ -56,8 +56,8 @@ export const attachRoutes: readonly Route[] = [
 export const attachTakeovers: readonly TakeoverRoute[] = [{ path: PATH, take: takeAttach }]
 
 /**
- * Answers a client that has sent an ordinary request instead of opening a two-way connection. An
- * ordinary request cannot carry input for the process, so the client only gets its output.
+ * Handles an attach request that does not upgrade the connection. The client then only gets the
+ * process's output, and cannot send input.
  */
 async function attachReader(api: Api, ask: Ask): Promise<Answer> {
   const { contentType, run } = await takeAttach(api, ask)
@@ -122,8 +122,8 @@ async function takeAttach(api: Api, ask: Ask): Promise<Takeover> {
 }
 
 /**
- * Returns the output that a container has written so far, if the client has asked for it. This
- * function serves clients that do not want to wait for new output.
+ * Handles an attach request that does not wait for new output. If the client has asked for the
+ * logs, it gets the output that the container has written so far.
  */
 async function takeOutput(api: Api, ask: Ask, { spec }: Task): Promise<Takeover> {
   const { query, version } = ask
@@ -204,8 +204,8 @@ async function followTask(
 async function resizeContainer(api: Api, ask: Ask): Promise<Answer> {
   const size = getSize(ask.query)
   const { id: taskId, nodeId } = await getRunning(api, ask.params['id'] ?? '')
-  // To change the size of the terminal, a new connection with the new size is opened. As soon as
-  // the container's node answers, the size has changed.
+  // The terminal is resized by sending a short-lived attach request with the new size. The resize
+  // is complete when the container's node answers.
   await askOnce(api, nodeId, { kind: 'attach', attach: { ...emptyContainerAttach, taskId, size } })
   const { height, width } = size
   tellContainer(api, taskId, 'resize', { height: String(height), width: String(width) })
@@ -247,9 +247,8 @@ function waitForStandalone(api: Api, id: string, given: string): Answer {
   if (condition === undefined)
     throw new SwarmError('invalid-argument', `invalid condition: "${given}"`)
   const over = new AbortController()
-  // The server starts to wait for the end of the container before it sends the headers of the
-  // reply. If it started later, the container could already have ended, and the server would not
-  // notice this.
+  // The wait for the container's exit is registered before the reply's headers are sent. Otherwise
+  // the container could exit in between, and the server would miss it.
   const ended = api.backend.standalone.wait(id, condition, over.signal)
   ended.catch(() => undefined)
   return {

@@ -22,10 +22,16 @@ import { parseTime } from '../time.ts'
 const PATH = '/tsswarm/v1/audit'
 const TAIL_DEFAULT = 1_000
 const TAIL_MAX = 100_000
-/** The number of nodes that are asked at the same time. It limits the entries in memory. */
+/**
+ * The maximum number of nodes whose audit logs are fetched concurrently. It bounds the number of
+ * entries in memory.
+ */
 const ASKED_MAX = 8
 const ANSWER_MS = 10_000
-/** How often new nodes, and nodes whose connection was lost, are asked for their entries. */
+/**
+ * How often a followed audit stream connects to new nodes, and reconnects to nodes that it has
+ * lost.
+ */
 const RECONNECT_MS = 2_000
 
 export const auditRoute: Route = {
@@ -51,7 +57,10 @@ export const auditRoute: Route = {
 }
 
 type Line = { readonly timeMs: number; readonly text: string }
-/** The time of the newest entry that a node has sent, and its entries with exactly this time. */
+/**
+ * A cursor in one node's audit log: the timestamp of the newest entry received, and the entries
+ * with exactly that timestamp, which must not be sent again.
+ */
 type Position = { timeMs: number; seen: string[] }
 
 async function showAudit(api: Api, { query, caller }: Ask): Promise<Answer> {
@@ -78,7 +87,8 @@ async function* readCluster(api: Api, query: AuditQuery): AsyncGenerator<Uint8Ar
   const readPast = async (node: Node): Promise<void> => {
     const position = { timeMs: query.sinceMs, seen: [] }
     const signal = AbortSignal.any([query.signal, AbortSignal.timeout(ANSWER_MS)])
-    // At least one entry is read, because it tells where to continue.
+    // Even with `tail=0`, one entry is read from each node, because it sets the position from which
+    // the log is followed.
     const past = { ...query, tail: Math.max(1, query.tail), follow: false, signal }
     try {
       const lines: Line[] = []
@@ -109,7 +119,8 @@ function followCluster(
 ): AsyncIterable<Uint8Array> {
   const { positions, startMs, signal } = from
   const output = new PassThrough({ signal })
-  // The reader of each node listens to both.
+  // Removes the limit on event listeners, because the reader of each node adds its own to `output`
+  // and `signal`.
   setMaxListeners(0, output, signal)
   const followed = new Set<string>()
   const follow = async (node: Node): Promise<void> => {
@@ -124,7 +135,8 @@ function followCluster(
       for (const node of (await api.backend.read('stale')).nodes.list()) {
         if (followed.has(node.id)) continue
         followed.add(node.id)
-        // After a failure, the next round continues at the node's last entry.
+        // When a node's stream ends or fails, the node is unmarked, so that the next iteration
+        // reconnects and resumes after its last entry.
         const forget = (): boolean => followed.delete(node.id)
         follow(node).then(forget, forget)
       }

@@ -1,7 +1,7 @@
 /**
- * Signs browsers in to the web dashboard (docs/dashboard-login.md). `tsswarm ui` creates a link,
- * and relays the browser's connections to this manager. The browser exchanges the link for a
- * session. `browser-sessions.ts` keeps the links and the sessions.
+ * Signs browsers in to the web dashboard (docs/dashboard-login.md). `tsswarm ui` creates a
+ * single-use login link, and relays the browser's connections to this manager. The browser
+ * exchanges the link for a session. `browser-sessions.ts` keeps the links and the sessions.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { narrow } from '../../../model/access.ts'
@@ -92,11 +92,12 @@ export const browserLoginTakeovers: readonly TakeoverRoute[] = [
 ]
 
 async function createLink(api: Api, { caller, headers, query }: Ask): Promise<Answer> {
-  // Otherwise, a session could renew itself forever.
+  // A browser session must not create login links, because it could then renew itself forever.
   if (findSessionSecret(headers) !== undefined)
     throw new SwarmError('permission-denied', 'a session cannot create links: run "tsswarm ui"')
   const identity = narrow(caller, query.get('role') ?? '')
-  // This call fails on a node that is no manager, and its error says so.
+  // The read only checks that this node is a manager. On any other node it throws an error that
+  // says so.
   await api.backend.read('stale')
   const { id, code, expiresMs } = api.sessions.newLink(identity)
   return json({ ID: id, Code: code, ExpiresAt: new Date(expiresMs).toISOString() }, 201)
@@ -108,8 +109,9 @@ async function signIn({ sessions }: Api, { body }: Ask): Promise<Answer> {
 }
 
 /**
- * Serves HTTP inside the client's connection. Every local user can connect to the port of `tsswarm
- * ui`, so the inner requests do not get the client's rights. They need their own credentials.
+ * Serves the browser's HTTP requests that `tsswarm ui` tunnels through its own connection. Any
+ * local user can connect to that command's port, so the tunnelled requests do not inherit its
+ * permissions and need their own credentials.
  */
 async function takeRelayed({ serveUntrusted }: Api): Promise<Takeover> {
   return { contentType: 'application/http', run: serveUntrusted }

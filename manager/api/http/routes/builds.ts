@@ -1,7 +1,7 @@
 /**
  * `docker build`: reads the parameters of the request and sends the output as JSON objects, one per
- * line. `LocalBuilds` builds the image on this node. The connections of the plugin buildx are
- * handed over to `LocalBuilds` as they are.
+ * line. `LocalBuilds` builds the image on this node. It also takes over the raw connections of the
+ * plugin buildx.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { formatFamiliar, parseReference } from '../../../../lib/image-reference.ts'
@@ -30,7 +30,7 @@ import {
 import { newUntilTest } from '../time.ts'
 import { lineOf } from './image-transfers.ts'
 
-/** For each parameter that is a whole number, the member of `HostConfig` that it sets. */
+/** Maps each integer parameter of a build request to the field of `HostConfig` that it sets. */
 const AMOUNTS: Readonly<Record<string, string>> = {
   ...{ memory: 'Memory', memswap: 'MemorySwap', cpushares: 'CpuShares' },
   ...{ cpuperiod: 'CpuPeriod', cpuquota: 'CpuQuota', shmsize: 'ShmSize' },
@@ -44,11 +44,17 @@ const TEXTS: Readonly<Record<string, string>> = {
  * as an experiment.
  */
 const REFUSED = ['squash', 'outputs']
-/** The values of `remote` with which docker 20.10 sends a context to BuildKit. */
+/**
+ * The values of the parameter `remote` with which docker 20.10 announces a build context for
+ * BuildKit.
+ */
 const OLD_BUILDKIT_CONTEXTS = ['client-session', 'upload-request']
 const NOTHING = ['', '0', 'false', '[]', 'null']
 const SHORT_ID_LENGTH = 12
-/** A quiet build keeps only the end of its output, which it sends if the build fails. */
+/**
+ * The maximum number of characters of output that a quiet build buffers. It keeps only the end, and
+ * sends it if the build fails.
+ */
 const HELD_CHARS_MAX = 1 << 20
 const GRPC = { protocol: 'h2c', contentType: 'application/grpc' } as const
 const HUB = 'https://index.docker.io/v1/'
@@ -58,15 +64,15 @@ export const buildRoutes: readonly Route[] = [
   { method: 'POST', path: '/build/prune', answer: prune, isPatient: true },
 ]
 
-/** buildx opens these connections, and then speaks gRPC on them. */
+/** The routes that buildx uses to upgrade a connection to gRPC. */
 export const buildTakeovers: readonly TakeoverRoute[] = [
   { path: '/grpc', protocol: 'h2c', take: takeControl },
   { path: '/session', protocol: 'h2c', take: takeSession },
 ]
 
 /**
- * As in Docker, an error before the first output determines the HTTP status, and a later error is
- * sent as a line of the output.
+ * Handles `POST /build`. As in Docker, an error before the first output sets the HTTP status, and a
+ * later error is sent as a line of the output.
  */
 async function build(api: Api, ask: Ask): Promise<Answer> {
   const leaving = new AbortController()
@@ -84,7 +90,8 @@ async function build(api: Api, ask: Ask): Promise<Answer> {
     held.push(text)
     heldChars += text.length
     while (heldChars > HELD_CHARS_MAX) heldChars -= held.shift()?.length ?? 0
-    // The reply begins now, because the server only notices afterwards that a client leaves.
+    // A quiet build sends the reply's headers even without output, because the server can detect a
+    // client's disconnect only after the reply has begun.
     lines.begin()
   }
   const work = async (): Promise<void> => {
@@ -130,8 +137,8 @@ async function prune({ backend, wallMs }: Api, { query }: Ask): Promise<Answer> 
   if (refused !== undefined)
     throw new SwarmError('unimplemented', `${refused} is not supported: use the filter until`)
   const filters = getFilters(query, ['until', 'label', 'label!'])
-  // `docker system prune --filter label=…` sends its filters here too. Images in the cache have no
-  // labels, so none of them matches.
+  // `docker system prune --filter label=…` also passes its filters to this route. Cached images
+  // have no labels, so a label filter matches none of them.
   const hasLabel = filters.has('label')
   const isOld = newUntilTest(filters, wallMs())
   const removed = hasLabel ? [] : await pruneCache(backend.images, isOld)
@@ -142,8 +149,9 @@ async function prune({ backend, wallMs }: Api, { query }: Ask): Promise<Answer> 
 }
 
 /**
- * Libraries such as dockerode ask for BuildKit with `version=2`. They send the context as an archive
- * as usual, and offer their credentials and secrets in a session.
+ * Prepares a build for libraries such as dockerode, which request BuildKit with `version=2`. They
+ * upload the build context as an archive as usual, but provide credentials and secrets through a
+ * BuildKit session.
  */
 async function withBuildKit(
   api: Api,
@@ -209,7 +217,7 @@ class LineQueue {
   #isOver = false
   #isClosed = false
 
-  /** Lets the reply begin before the first line. */
+  /** Starts the HTTP reply although there is no line of output yet. */
   begin(): void {
     if (this.isBegun) return
     this.isBegun = true
@@ -237,7 +245,7 @@ class LineQueue {
   }
 
   /**
-   * The promise `end` must resolve when the build has ended and there are no more lines. If `end`
+   * Registers the promise that settles when the build has ended and no more lines follow. If it
    * rejects, `next` throws its error.
    */
   end(end: Promise<void>): void {

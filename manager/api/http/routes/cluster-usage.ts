@@ -85,7 +85,8 @@ export const clusterUsageRoutes: readonly Route[] = [
 ]
 
 async function showUsage(api: Api): Promise<Answer> {
-  // The figures are not replicated, so this manager answers even if the cluster has no leader.
+  // A stale read is enough, because the usage data is not replicated. This manager can therefore
+  // answer even without a leader.
   const view = await api.backend.read('stale')
   const { history, nowMs } = api.backend.usage()
   const visible = [...history.listNodes(nowMs)].filter(([id]) => view.nodes.get(id) !== undefined)
@@ -111,7 +112,7 @@ async function showHistory(api: Api, { query }: Ask): Promise<Answer> {
   const points = history.read(subject, getSeconds(query) * 1_000, nowMs)
   const wallMs = api.wallMs()
   const loads = points.map(({ load }) => load && loadToJson(load))
-  // In JSON, an undefined item of a list becomes null.
+  // Points without a measurement are undefined here, and become `null` in the JSON arrays.
   return json({
     Times: points.map(({ ageMs }) => Math.round((wallMs - ageMs) / 1_000)),
     Cpu: loads.map((load) => load?.Cpu),

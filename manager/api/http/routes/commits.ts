@@ -14,7 +14,7 @@ const SETTINGS = [
   ...['StopSignal', 'Healthcheck', 'Shell', 'OnBuild'],
 ]
 
-/** Settings that consist of named members. */
+/** The settings that are maps. A commit request adds to their entries instead of replacing them. */
 const ADDED = ['ExposedPorts', 'Volumes', 'Labels']
 
 export const commitRoutes: readonly Route[] = [
@@ -42,7 +42,7 @@ async function commitContainer(api: Api, ask: Ask): Promise<Answer> {
     changes: ask.query.getAll('changes').filter((change) => change !== ''),
     config: mergeSettings(pickSettings(parseJson(held?.config ?? '')), pickSettings(ask.body)),
   }
-  // The API pauses a running container by default, so that its files do not change meanwhile.
+  // By default, a running container is paused during the commit, so that its files do not change.
   const isPaused =
     held?.status?.state === 'running' &&
     (!ask.query.has('pause') || isSet(ask.query, 'pause')) &&
@@ -55,7 +55,10 @@ async function commitContainer(api: Api, ask: Ask): Promise<Answer> {
   }
 }
 
-/** Returns false if the container has just ended, or if somebody else has just paused it. */
+/**
+ * Pauses the container. Returns false if it has just exited, or if somebody else has just paused
+ * it.
+ */
 async function pauseIfRunning({ backend }: Api, id: string): Promise<boolean> {
   try {
     await backend.standalone.pause(id)
@@ -75,14 +78,17 @@ function pickSettings(config: unknown): JsonObject {
   )
 }
 
-/** The members of `ExposedPorts` and `Volumes` are empty objects, but their names have a meaning. */
+/**
+ * Whether a setting is empty. A map counts as set if it has any key, because the values in
+ * `ExposedPorts` and `Volumes` are always empty objects.
+ */
 function isUnset(name: string, value: unknown): boolean {
   return ADDED.includes(name) && isObject(value) ? Object.keys(value).length === 0 : isBlank(value)
 }
 
 /**
- * Returns the settings of the container with those of the request. Ports, volumes, labels and
- * variables of the request are added to those of the container, as in Docker.
+ * Merges the settings of a commit request into those of the container. As in Docker, the request's
+ * ports, volumes, labels and variables are added to the container's.
  */
 function mergeSettings(container: JsonObject, request: JsonObject): JsonObject {
   const nameOf = (variable: string): string => variable.replace(/=.*$/s, '')

@@ -38,9 +38,8 @@ export async function findContainer(api: Api, given: string): Promise<Task> {
   const reference = given.replace(/^\//, '')
   const own = find(listOwn(api), reference)
   if (own !== undefined) return own
-  // The data that this manager already has is searched first, because this also works without a
-  // leader. If the container is not found, the manager first gets all recent changes and then
-  // searches again.
+  // A stale read is tried first, because it works without a leader. If it does not find the
+  // container, a linearizable read follows.
   for (const consistency of ['stale', 'linearizable'] as const) {
     if (!api.backend.local().isManager) break
     const view = await api.backend.read(consistency)
@@ -68,7 +67,8 @@ export function newestFirst(containers: readonly Task[]): readonly Task[] {
 export async function getRunning(api: Api, reference: string): Promise<Task> {
   const task = await findContainer(api, reference)
   if (containerState(task) === 'running') return task
-  // This error code results in the HTTP status 409, as in Docker.
+  // `already-exists` is used because it maps to the HTTP status 409, which Docker returns for a
+  // container that is not running.
   throw new SwarmError('already-exists', `container ${task.id} is not running`)
 }
 
@@ -94,8 +94,8 @@ async function listContainers(api: Api, ask: Ask): Promise<Answer> {
     (task) => isAll || containerState(task) === 'running',
   )
   const shown: JsonObject[] = []
-  // The containers are measured one after another, because each measurement reads many files from
-  // the disk.
+  // The disk usage of the containers is measured sequentially, because each measurement reads many
+  // files.
   for (const task of limit > 0 ? tasks.slice(0, limit) : tasks)
     shown.push({
       ...summaryToJson(task, { ...facts.factsOf(task), nowMs: api.wallMs() }),
@@ -140,8 +140,8 @@ async function inspectContainer(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Returns the data about the container's node, such as its host name, that replaces placeholders in
- * the container's settings.
+ * Returns the facts about a container's node, such as its host name, that are needed to expand the
+ * templates in the container's settings.
  */
 async function findHost(api: Api, nodeId: string): Promise<TemplateHost> {
   const local = api.backend.local()

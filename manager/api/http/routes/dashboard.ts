@@ -1,6 +1,6 @@
 /**
- * Serves the web dashboard under `/ui/` (docs/dashboard.md). Its files contain no data of the
- * cluster: the page gets all data through the API, with the rights of its user.
+ * Serves the web dashboard under `/ui/` (docs/dashboard.md). Its files contain no cluster data. The
+ * page fetches all data through the API, with the permissions of its user.
  */
 import { randomBytes } from 'node:crypto'
 import { Readable } from 'node:stream'
@@ -32,7 +32,8 @@ async function showFile(_api: Api, ask: Ask): Promise<Answer> {
   const file = await findDashboardFile(path)
   if (file === undefined) throw new SwarmError('not-found', 'page not found')
   const { contentType, text, gzipped, etag } = file
-  // With `no-cache`, browsers check their copy at each visit, so they notice an upgrade.
+  // With `no-cache`, browsers revalidate their cached copy on each visit, so they pick up a new
+  // version after an upgrade.
   const headers = { ...HEADERS, ETag: etag, 'Cache-Control': 'no-cache', Vary: 'Accept-Encoding' }
   if (ask.headers['if-none-match'] === etag)
     return { kind: 'text', status: 304, contentType, text: '', headers }
@@ -59,20 +60,25 @@ async function showPage(): Promise<Answer> {
   }
 }
 
-/** The nonce permits the import map and the style elements of the terminal. */
+/**
+ * Returns the Content-Security-Policy. The nonce allows the page's inline import map and the style
+ * elements of the web terminal.
+ */
 function formatPolicy(nonce: string): string {
   return [
     "default-src 'none'",
     `script-src 'self' 'nonce-${nonce}'`,
     `style-src 'self' 'nonce-${nonce}'`,
-    // The terminal sets style attributes for 24-bit colours. They cannot load or run anything.
+    // The web terminal needs inline style attributes for 24-bit colours. They are safe here,
+    // because they cannot load or run anything.
     "style-src-attr 'unsafe-inline'",
     "img-src 'self'",
     "connect-src 'self'",
     "base-uri 'none'",
     "form-action 'none'",
     "frame-ancestors 'none'",
-    // Browsers then refuse `innerHTML` and all other functions that turn a string into markup.
+    // Trusted Types make browsers refuse `innerHTML` and all other functions that turn a string
+    // into markup.
     "require-trusted-types-for 'script'",
     "trusted-types 'none'",
   ].join('; ')

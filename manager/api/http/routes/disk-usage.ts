@@ -18,8 +18,9 @@ import { listShared } from './images.ts'
 
 const TYPES = ['image', 'container', 'volume', 'build-cache']
 /**
- * From this API version on, clients can ask for a single kind of data. They also calculate the
- * total size of the build cache themselves, so the reply does not contain it. 142 stands for 1.42.
+ * From this API version on (142 means 1.42), clients can request the disk usage of a single type of
+ * object. The reply also omits the total size of the build cache, which these clients compute
+ * themselves.
  */
 const API_VERSION_TYPES = 142
 
@@ -68,7 +69,10 @@ function showImages(images: readonly NodeImage[], version: number): JsonObject {
   }
 }
 
-/** Containers are measured one after another, because each measurement reads many files. */
+/**
+ * Returns the disk usage of the containers. They are measured sequentially, because each
+ * measurement reads many files.
+ */
 async function showContainers(
   api: Api,
   images: readonly NodeImage[],

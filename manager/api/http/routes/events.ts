@@ -1,13 +1,13 @@
 /**
- * `GET /events` sends events as a stream of JSON objects, one per line. The stream starts at the
- * time or event in the parameter `since`, provided that these events are still in memory. It ends
- * at the time in `until`, or when the client disconnects.
+ * `GET /events` streams events as JSON objects, one per line. The stream starts at the time or
+ * event in `since`, if these events are still in memory. It ends at the time in `until`, or when
+ * the client disconnects.
  *
- * The stream contains Docker's events of the swarm and of the containers on all nodes. tsswarm also
- * has events of tasks, but Docker's clients do not know them. So they are sent only if a filter
- * selects the type `task`. Each event has an `EventID`. A client that sends it as `since`, to any
- * manager, gets the events after it. If some of these events are no longer available, the first
- * event says so. Filters for objects that a swarm does not have are accepted and match nothing.
+ * The stream contains Docker's events for the swarm and for the containers on all nodes. tsswarm's
+ * own task events are sent only if a filter selects the type `task`, because Docker's clients do
+ * not know them. A client can resume on any manager by sending an event's `EventID` as `since`. If
+ * events have been lost in between, the first event reports the gap. Filters for objects that a
+ * swarm does not have are accepted and match nothing.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { type ApiCaller, isScoped, may } from '../../../model/access.ts'
@@ -23,8 +23,8 @@ const OBJECT_FILTERS = ['service', 'node', 'secret', 'config', 'container'] as c
 const OTHER_FILTERS = ['daemon', 'image', 'network', 'plugin', 'volume']
 const FILTERS = ['type', 'event', 'scope', 'label', ...OBJECT_FILTERS, ...OTHER_FILTERS]
 /**
- * The number of events that are processed without a pause for other requests. This takes one or two
- * milliseconds.
+ * The maximum number of events that are processed before the server yields to other requests. Such
+ * a batch takes one or two milliseconds.
  */
 const CHUNK_EVENTS_MAX = 250
 const NO_LABELS: ReadonlyMap<string, string> = new Map()
@@ -51,22 +51,22 @@ type Told = {
 type Wanted = {
   readonly caller: ApiCaller
   /**
-   * The number of the next event that the client must get from this node's standalone containers.
-   * The node numbers these events.
+   * The sequence number of the next node-local event, such as one of a standalone container, to
+   * send to the client.
    */
   readonly nextLocal: number
   readonly filters: Filters
   /**
-   * The client gets only events after this one. If undefined, the stream starts at a certain time
-   * or with the next new event.
+   * The ID of the event after which the stream resumes. If undefined, the stream starts at the time
+   * in `since` or with the next new event.
    */
   readonly after: EventId | undefined
   /** The sequence number of the next event of the swarm that the client must get. */
   readonly next: number
   readonly sinceMs: number | undefined
   /**
-   * The sequence number of the first event after the client's request. Only events with a lower
-   * number are compared with the time in `since`.
+   * The sequence number of the first event that happened after the client's request. The time in
+   * `since` filters only the events before it.
    */
   readonly oldEnd: number
   readonly untilMs: number | undefined
@@ -84,8 +84,8 @@ async function listEvents(api: Api, ask: Ask): Promise<Answer> {
       'invalid-argument',
       `\`since\` time (${Math.floor(sinceMs / 1_000)}) cannot be after \`until\` time (${Math.floor(untilMs / 1_000)})`,
     )
-  // Throws an error if this node is not a manager. Such a node gets no events of the swarm, so the
-  // client would wait forever.
+  // The read only serves to throw an error if this node is not a manager. Such a node gets no swarm
+  // events, so the client would wait forever.
   if (after !== undefined) await api.backend.read('stale')
   const { begin, end, last } = api.events
   const next = after !== undefined ? api.events.find(after) : sinceMs !== undefined ? begin : end
@@ -187,8 +187,8 @@ function setTimer(onTime: () => void, delayMs: number): NodeJS.Timeout | undefin
 function listTold(event: LoggedEvent): readonly Told[] {
   const { container, labels, attributes, eventId } = event
   if (container === undefined) return [event]
-  // Attributes whose names end with `.old` or `.new` contain the values of the task before and
-  // after the change. They are part of the task's event, but not of the events of its container.
+  // The attributes `….old` and `….new` describe how the task has changed. They are left out of the
+  // container's events.
   const named = Object.entries(attributes).filter(([name]) => !/\.(?:new|old)$/.test(name))
   const containers = container.actions.map((action, at) => ({
     ...event,
@@ -221,8 +221,8 @@ function matches(filters: Filters, told: Told): boolean {
 }
 
 /**
- * Returns whether an event is about an object. An event of a task is also about its service and its
- * node. `value` is the name of the object or the beginning of its ID.
+ * Returns whether an event concerns the object that `value` names, by name or by ID prefix. A
+ * task's event also concerns its service and its node.
  */
 function isAbout(
   { type, id, attributes }: Told,

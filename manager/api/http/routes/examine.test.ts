@@ -112,7 +112,7 @@ async function examine(): Promise<readonly string[]> {
 test('each node gets the managers’ tables, and tests its connection to reachable nodes', async () => {
   const found = await examine()
 
-  // The server's clock stands still in this test, so the clock of node b seems to be wrong.
+  // The server's clock is frozen in this test, so the clock of node b appears to be skewed.
   expect(found).toContain('b clock problem')
   expect(found).toContain('b tables ok')
   expect(found).toContain('a network ok')

@@ -119,7 +119,8 @@ export const examineRoutes: readonly Route[] = [
       },
     },
     answer: async (api, { caller }): Promise<Answer> => {
-      // The findings name the networks and addresses of all stacks.
+      // Callers that are limited to certain stacks or labels are refused, because the findings
+      // reveal the networks and addresses of all stacks.
       checkUnscoped(caller, 'examine the cluster')
       return {
         kind: 'stream',
@@ -174,8 +175,8 @@ async function* examine(api: Api, signal: AbortSignal): AsyncGenerator<Uint8Arra
   const examined = present.map(async (node) => {
     const findings = await examineHost(api, toAsked(node), signal)
     const isSilent = findings.some(({ check, result }) => check === 'node' && result === 'problem')
-    // If a node does not answer, no further checks are made with it. So users see only one problem
-    // for this node.
+    // A node that does not answer is excluded from further checks, so that users see only one
+    // problem for it.
     if (isSilent) answering.delete(node)
     return {
       id: node.id,
@@ -218,9 +219,9 @@ async function examineQuorum(
 }
 
 /**
- * Returns the node to examine, together with the addresses of managers to which it must be able to
- * connect. Managers that do not answer (`silent`) are left out. They have already been reported as
- * a problem, which should not appear again for each node.
+ * Returns the node to examine, with the managers' addresses that it must be able to reach. Managers
+ * that do not answer (`silent`) are left out, so that their failure is not reported again for every
+ * node.
  */
 function toExamined(view: View, node: Node, silent: ReadonlySet<string>): Examined {
   const ways = [...view.nodes.by('manager', 'manager')].flatMap((manager) => {
@@ -286,7 +287,9 @@ function examineTables(api: Api, nodeId: string, signal: AbortSignal): Promise<r
   return orFailure('tables', async () => judgeTables(await readHeldNetworks(api, nodeId, wanted)))
 }
 
-/** Runs a check and returns its results. If the check fails, returns the reason as the result. */
+/**
+ * Runs a check and returns its findings. If the check throws, the error is returned as a finding.
+ */
 async function orFailure(
   check: Check,
   look: () => Promise<readonly Finding[]>,

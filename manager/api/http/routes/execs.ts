@@ -67,7 +67,8 @@ export const execTakeovers: readonly TakeoverRoute[] = [
     path: '/tsswarm/v1/exec/:id/ws',
     permission: 'container:exec',
     isWebSocket: true,
-    // A WebSocket handshake has no body, so the settings of the command apply.
+    // A WebSocket handshake has no request body, so `Tty` is taken from the settings with which the
+    // exec was created.
     take: (api, ask) => {
       const { config } = api.execs.get(ask.params['id'] ?? '')
       return takeExec(api, { ...ask, body: { Tty: config.isTerminal } })
@@ -209,7 +210,8 @@ async function visit(
     if (visitor.gone.aborted) return undefined
     return visitor.show('stderr', Buffer.from(`${toHttpError(error, api.log).message}\r\n`))
   })
-  // If the user detaches from the command, the connection ends although the command continues.
+  // Also stops waiting if the user detaches. The connection then closes, but the command keeps
+  // running.
   await Promise.race([ended, visitor.left])
 }
 

@@ -174,8 +174,8 @@ async function searchImages({ backend }: Api, ask: Ask): Promise<Answer> {
     throw new SwarmError('invalid-argument', `invalid filter 'stars=${text}'`)
   })
   const isOfficial = findFlag(filters, 'is-official')
-  // With the filter `is-automated`, clients ask for images that their registry has built
-  // automatically. Registries no longer do this, so there are none.
+  // The filter `is-automated` asks for automated builds. Registries no longer offer them, so the
+  // result is empty.
   if (findFlag(filters, 'is-automated') === true) return json([])
   const found = await backend.images.search({ term, limit, registryAuth: getAuth(ask) })
   return json(
@@ -251,8 +251,8 @@ function streamed(leaving: AbortController, open: () => AsyncIterable<Uint8Array
 }
 
 /**
- * If a registry refuses access to an image, the client gets the status 404, as in Docker. A
- * registry does not say whether an image is missing or private.
+ * Converts a registry's "access denied" to the status 404, as in Docker, because registries do not
+ * reveal whether an image is missing or private.
  */
 function refuseMissing(error: unknown): never {
   if (error instanceof SwarmError && error.code === 'permission-denied')

@@ -29,8 +29,8 @@ import { pushImage, withTag } from './image-transfers.ts'
 
 const FILTERS = ['reference', 'dangling', 'label', 'before', 'since', 'until']
 /**
- * The API version in which each of these parameters was added. As in Docker, the parameter is
- * ignored for older clients. 142 stands for 1.42.
+ * The API version in which each query parameter was introduced (142 means 1.42). As in Docker, a
+ * parameter is ignored for older clients.
  */
 const SINCE = {
   sharedSize: 142,
@@ -44,8 +44,8 @@ const SINCE = {
 const NAME_FILTER_VERSION_MAX = 140
 
 /**
- * The name of an image can contain slashes. Therefore, in a path such as
- * `/images/ghcr.io/x/web/json`, only the part after the last slash says what to do with the image.
+ * The routes for images. An image's name can contain slashes, so in a path such as
+ * `/images/ghcr.io/x/web/json` the last segment is the action and everything before it is the name.
  */
 export const imageRoutes: readonly Route[] = [
   { method: 'GET', path: '/images/json', answer: listImages },
@@ -137,8 +137,8 @@ async function removeImage(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Removes unused images. Images that this node keeps ready for services are not removed, nor are
- * images that it has loaded from the airgap folder, which is for nodes without internet.
+ * Removes unused images. It spares the images that this node keeps for services, and those that it
+ * has loaded from its airgap folder for offline use.
  */
 async function pruneImages(api: Api, ask: Ask): Promise<Answer> {
   const { backend, wallMs } = api
@@ -190,10 +190,7 @@ function removedToJson({ names, ids }: RemovedImages): readonly JsonObject[] {
   ]
 }
 
-/**
- * Reports an event of an image. As in Docker, the event contains the image's ID in place of its
- * name if no name is given.
- */
+/** Emits an image event. As in Docker, the event's name attribute defaults to the image's ID. */
 function tellImage(api: Api, action: string, id: string, name: string = id): void {
   tellObject(api, 'image', { action, id, attributes: { name } })
 }
