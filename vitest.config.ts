@@ -6,12 +6,18 @@
 import { join } from 'node:path'
 import type { ViteUserConfig } from 'vitest/config'
 
-/** Settings of both projects. `test/patience.ts` sets the same time limit for `vi.waitFor`. */
+/**
+ * The settings that the `unit` and `e2e` projects share. `test/patience.ts` applies the same
+ * timeout to `vi.waitFor`.
+ */
 const common = {
   setupFiles: ['test/patience.ts'],
   expect: { poll: { timeout: 30_000 } },
 }
-/** Random values of tests come from a fixed seed. */
+/**
+ * Replaces `fast-check` with a wrapper that has a fixed seed, so that tests always get the same
+ * random values.
+ */
 const alias = [
   {
     find: /^fast-check$/,

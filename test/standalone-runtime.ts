@@ -40,8 +40,8 @@ export class TestStandaloneRuntime implements StandaloneRuntime {
   readonly containers: Map<string, Container> = new Map()
   readonly tasks: Map<string, Task> = new Map()
   /**
-   * The addresses that the managers assign to containers on networks of the swarm, by the id or
-   * name of the network.
+   * The addresses that the managers would assign to a container, by the id or name of the swarm
+   * network.
    */
   readonly given: Map<string, NetworkAddress> = new Map()
   /** If this is set, every start of a container fails with this error. */

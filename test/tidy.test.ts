@@ -1,8 +1,8 @@
 /**
- * Tests the rules of STYLE.md. They limit which files may import each other and each library, and
- * what pure code may use. They also concern file headers, unused files and file names. Each rule is
- * first tried on a small example that it must reject. Files are read as text, because all imports
- * are static, relative and end in `.ts`.
+ * Enforces the rules of STYLE.md: which files may import which files and libraries, what pure code
+ * may use, and the rules for file headers, unused files and file names. Each rule is first tried on
+ * a small example that it must reject. Files are read as plain text, which is enough because all
+ * imports are static, relative and end in `.ts`.
  */
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { join, posix } from 'node:path'
@@ -14,9 +14,9 @@ const TOP = ['lib', 'proto', 'manager', 'agent', 'node', 'cli', 'test', 'bench',
 type Source = { readonly path: string; readonly text: string }
 
 /**
- * Maps the path prefix of a folder to the prefixes that its files may import in addition to their
- * own. If several prefixes match a file, the longest one applies. A prefix that ends in `/` stands
- * for the files directly in that folder.
+ * Maps each folder to the other folders and files that it may import. All are given as path
+ * prefixes, and the longest prefix that matches a file applies. A prefix that ends in `/` covers
+ * only the files directly in that folder.
  */
 const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
   lib: [],
@@ -116,8 +116,8 @@ const NODE_MODULES_ALLOWED = [
  */
 const SPAWN_ALLOWED = [
   'node/keeper/',
-  // This file may start a process, because it does so in a separate thread and does not block the
-  // event loop.
+  // The following file may start a process, because it does so in a separate thread and does not
+  // block the event loop.
   'node/log-shipping/unix-datagrams.ts',
   'cli/',
   'test/',
@@ -148,14 +148,15 @@ const IMPURE = [
   'proto/grpc.ts',
   'lib/crypto.ts',
   'lib/linear-regexp.ts',
-  // This file may use asynchronous code, because it reads and writes archives as streams.
+  // The following file may use asynchronous code, because it reads and writes archives as streams.
   'lib/tar.ts',
   'manager/api/http/',
   'manager/api/rpc.ts',
   'manager/api/backend.ts',
   'manager/api/local-builds.ts',
   'proto/rpc-stream.ts',
-  // These files may use `Promise`, because they declare interfaces with asynchronous functions.
+  // The following files may use `Promise`, because they declare interfaces with asynchronous
+  // functions.
   'proto/rpc.ts',
   'proto/node-stores.ts',
   'agent/runtime/',

@@ -84,7 +84,10 @@ export class TokenWorld {
     return String(member(await this.succeed('POST /tsswarm/v1/tokens', body), 'Token'))
   }
 
-  /** The replies are not compared with Docker's definition, which has no status 401 or 403. */
+  /**
+   * Returns a function that sends requests with this token. Their replies are not validated against
+   * Docker's API definition, because it lacks the statuses 401 and 403.
+   */
   as(token: string): Asker {
     return (operation, body) =>
       this.#client.askUnchecked(operation, body, { authorization: `Bearer ${token}` })

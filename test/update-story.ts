@@ -1,8 +1,7 @@
 /**
- * Simulates a rolling update of the service `web`, whose tasks run on three nodes. Tests play the
- * roles of the user and of the nodes' agents. With `isNewLeader`, a new leader takes over after
- * every event. It must find nothing to do, because otherwise the previous leader would have left
- * work undone.
+ * Simulates a rolling update of the service `web`, whose tasks run on three nodes. Tests act as the
+ * user and as the nodes' agents. With `isNewLeader`, a new leader takes over after every event. It
+ * must find nothing to do, which proves that the previous leader left no work undone.
  */
 import { expect } from 'vitest'
 import { getState } from '../manager/model/task.ts'
@@ -83,8 +82,8 @@ export class UpdateStory {
   }
 
   /**
-   * Starts an update that replaces all tasks. `config` contains changes of the update config, and
-   * `task` contains changes of the tasks' other settings.
+   * Starts an update that replaces all tasks. `config` overrides fields of the update config, and
+   * `task` overrides fields of the task spec.
    */
   update(config?: Partial<UpdateConfig>, task?: Partial<TaskSpec>): void {
     this.#setForce((this.world.getService('web').spec?.task?.forceUpdate ?? 0) + 1, config, task)

@@ -1,4 +1,6 @@
-/** The frame around all screens: navigation, search, connection state and notices. */
+/**
+ * The layout around all screens of the dashboard: navigation, search, connection state and notices.
+ */
 import { useEffect, useErrorBoundary, useRef, useState } from 'preact/hooks'
 import { isSignedOut } from './data/api.js'
 import { caller, may } from './data/caller.js'
@@ -23,7 +25,10 @@ const Node = lazy(async () => (await import('./screens/node.js')).NodeScreen)
 const Resources = lazy(async () => (await import('./screens/resources.js')).ResourcesScreen)
 const Events = lazy(async () => (await import('./screens/events.js')).EventsScreen)
 
-/** `list` is the screen for the path itself, and `item` the one for the paths below it. */
+/**
+ * The sections of the dashboard. `list` is the screen for a path such as `#/services`, and `item`
+ * is the screen for a single object, such as `#/services/web`.
+ */
 const SECTIONS = [
   { path: 'cluster', label: 'Cluster', list: ClusterScreen, item: ClusterScreen },
   { path: 'services', label: 'Services', list: Services, item: Service, needs: 'service:read' },
@@ -42,7 +47,8 @@ export function App() {
   const section = SECTIONS.find((each) => each.path === path)
   const main = useRef(/** @type {HTMLElement | null} */ (null))
   const isFirst = useRef(true)
-  // Screen readers and the Tab key continue at the beginning of a new screen.
+  // After a navigation, the focus moves to the main element, so that screen readers and the Tab key
+  // start at the top of the new screen.
   useEffect(() => {
     if (!isFirst.current) main.current?.focus({ preventScroll: true })
     isFirst.current = false

@@ -1,6 +1,7 @@
 /**
- * The template tag of all components. Preact never treats a string as markup. In addition, this tag
- * makes control characters visible, so that a name or a log line cannot hide or reorder other text.
+ * The `html` template tag with which all components are written. Preact never treats an
+ * interpolated string as markup. This tag also makes control characters visible, so that a name or
+ * a log line cannot hide or reorder other text.
  */
 import htm from 'htm'
 import { h } from 'preact'

@@ -1,6 +1,6 @@
 /**
- * Keeps the state of the view in the fragment of the URL, such as `#/services/web/logs?find=error`.
- * So links can be shared, and the back button works.
+ * Keeps the current screen and its options in the URL fragment, such as
+ * `#/services/web/logs?find=error`, so that links can be shared and the back button works.
  */
 import { signal } from '@preact/signals'
 
@@ -36,7 +36,8 @@ export function readQuery(name) {
 }
 
 /**
- * Changes a parameter without a new entry in the browser's history. An empty value removes it.
+ * Sets a query parameter in the URL without adding an entry to the browser's history. An empty
+ * value removes the parameter.
  * @param {string} name
  * @param {string} value
  */

@@ -1,7 +1,7 @@
 /**
- * Signs the browser in with the single-use link of `tsswarm ui`, and keeps the session. The session
- * is a bearer token in local storage and not a cookie. A browser sends cookies to every port of a
- * host and with requests of other sites, but local storage belongs to this origin alone.
+ * Signs the browser in with the single-use link from `tsswarm ui`, and stores the session as a
+ * bearer token in local storage. A cookie would be less safe: browsers send cookies to every port
+ * of a host and with cross-site requests, whereas local storage is private to this origin.
  */
 const STORAGE_KEY = 'tsswarm.session'
 const SESSIONS = '/tsswarm/v1/ui/sessions'
@@ -22,7 +22,8 @@ export async function signIn() {
       headers: { 'Content-Type': 'application/json' },
       body: JSON.stringify({ Code: code }),
     })
-    // A refused link also ends the earlier session, which may have other rights than the link.
+    // If the sign-in link is refused, any earlier session is dropped too, because it may have
+    // different permissions than the link.
     if (reply.ok) localStorage.setItem(STORAGE_KEY, (await reply.json()).Session)
     else localStorage.removeItem(STORAGE_KEY)
   }
@@ -49,8 +50,9 @@ export async function signOut() {
 }
 
 /**
- * Starts a command that was created with `POST /containers/{id}/exec`. Binary messages carry its
- * input and output. A browser cannot add headers to a WebSocket, so the session is a subprotocol.
+ * Opens a WebSocket that starts a command created with `POST /containers/{id}/exec`. Binary
+ * messages carry its input and output. Browsers cannot add headers to a WebSocket, so the session
+ * token is sent as a subprotocol.
  * @param {string} execId
  * @returns {WebSocket}
  */

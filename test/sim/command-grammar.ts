@@ -1,8 +1,8 @@
 /**
- * Rejects network commands that the tools of a real host reject before they call the kernel: `ip`
- * and `bridge` commands with a missing, empty or malformed part, and invalid rulesets
- * (`ruleset-grammar.ts`). It only accepts the forms of commands that tsswarm uses. If tsswarm
- * starts to use another command, its form must be added here.
+ * Validates the syntax of network commands in the simulator, as the tools of a real host would. It
+ * rejects `ip` and `bridge` commands with a missing, empty or malformed part, and invalid rulesets
+ * (`ruleset-grammar.ts`). It knows only the forms of commands that tsswarm uses, so any new form
+ * must be added here.
  */
 import type { NetworkCommand } from '../../agent/network/command.ts'
 import { findAddress, findSubnet } from '../../lib/cidr.ts'
@@ -84,7 +84,7 @@ export function findCommandFault(command: NetworkCommand): string | undefined {
   return wrong === undefined ? undefined : `${program}: "${wrong}" is no command`
 }
 
-/** Removes `nsenter --net=… --` from commands for a namespace. */
+/** Strips the prefix `nsenter --net=… --` from a command that runs in a network namespace. */
 function dropNamespace(argv: readonly string[]): readonly string[] {
   return argv[0] === 'nsenter' ? argv.slice(argv.indexOf('--') + 1) : argv
 }

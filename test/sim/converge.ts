@@ -1,10 +1,12 @@
 /**
- * Checks that the cluster reaches a correct and stable state within a bounded time after the faults
- * are over. If it does not, the first remaining problem is reported as a violation. The check
+ * Checks that the cluster converges to a correct and stable state within a bounded time after the
+ * faults end. If it does not, the first remaining problem is reported as a violation. The check
  * compares the hosts with the committed state, adds a host if tasks wait for resources, and finally
- * checks the clients' history. If only some of the nodes were healed (the core), all other nodes
- * must be marked as down and are not examined further. The codes of rules, such as L4, are
- * explained in docs/simulator.md.
+ * checks the clients' history.
+ *
+ * Some runs heal only a subset of the nodes, called the core. All other nodes must then be marked
+ * as down and are not examined further. docs/simulator.md explains the codes of the rules, such as
+ * L4.
  */
 
 import { isCertifiedBy, trustedRoots } from '../../manager/model/root-ca.ts'
@@ -52,8 +54,8 @@ function settle(world: World, workload: Workload, limitMs: number): void {
   const strangers = new StrangerWatch(world)
   let missing: string | undefined = 'L6: not checked yet'
   while (world.violations.length === 0 && world.schedule.nowMs < untilMs) {
-    // Requests that were sent during the faults may still be committed now, and may for example
-    // drain a node. So all nodes are activated again in each pass of this loop.
+    // A request that was sent during the faults, such as a drain, may still be committed now. So
+    // each pass of this loop sets all nodes to active again.
     workload.settle()
     strangers.look()
     world.run(world.schedule.nowMs + QUIET_STEP_MS)
@@ -106,8 +108,8 @@ function findWrongNode(world: World, view: View, leader: SimNode): string | unde
 }
 
 /**
- * Checks that a rotation of the root certificate has ended (class I2). It must end as soon as every
- * node has a certificate of the new root. Afterwards, all nodes must trust the same roots.
+ * Checks that a rotation of the root certificate has completed once every node has a certificate
+ * from the new root. All nodes must then trust the same roots.
  */
 function findWrongRoot(world: World, view: View, hosts: readonly SimNode[]): string | undefined {
   const [cluster] = view.clusters.list()

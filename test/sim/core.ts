@@ -1,8 +1,8 @@
 /**
- * Chooses the core, the nodes that are healed permanently in the second phase of a run: a random
- * quorum of the managers and some workers. All other nodes stay broken. The core must be able to
- * make progress without them. So it is chosen while no membership change is pending, from managers
- * with undamaged logs.
+ * Chooses the core: the nodes that are healed when the faults of a run end, while all others stay
+ * broken. It consists of a random quorum of the managers and some workers. The core must be able to
+ * make progress alone, so it includes only managers with undamaged logs and is chosen while no
+ * membership change is pending.
  */
 import type { SeededRandom } from '../../lib/random.ts'
 import type { SimNode } from './sim-node.ts'
@@ -29,8 +29,8 @@ export function chooseCore(world: World, random: SeededRandom): ReadonlySet<stri
 }
 
 /**
- * Returns the managers that vote. Returns undefined if there is no leader, if a membership change
- * is in progress, or if a node does not have the role that its spec requests yet.
+ * Returns the voting managers. Returns undefined while the membership is unsettled: there is no
+ * leader, a membership change is in progress, or a node's role differs from its spec.
  */
 export function findVoters(world: World): readonly SimNode[] | undefined {
   const leader = world.findLeader()

@@ -1,7 +1,7 @@
 /**
- * Counts how often the runs of a range of seeds reached each class of faults and each landmark.
- * Landmarks are important events, such as an election or a snapshot. A range passes only if every
- * required count is above 0, because its success would otherwise prove little.
+ * Counts how often a range of simulator seeds has covered each class of faults and each landmark
+ * (an important event, such as an election or a snapshot). The range fails if a required count is
+ * 0, because passing would then prove little.
  */
 import { FAULT_CLASSES, type FaultClass } from './faults/fault.ts'
 import type { RunOutcome } from './simulator.ts'

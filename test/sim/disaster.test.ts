@@ -1,8 +1,8 @@
 /**
- * Tests `--force-new-cluster` in the simulator: the quorum of the managers is lost for good, and
- * one survivor continues alone. Tasks must keep running, and agents must accept the new Raft group.
- * Managers of the old group that return must be excluded. They return one at a time, or as a quorum
- * that answers clients until it learns of the new group.
+ * Tests `--force-new-cluster` in the simulator: the managers permanently lose their quorum, and one
+ * survivor continues alone. Tasks must keep running, and agents must accept the new Raft group.
+ * Returning managers of the old group must be excluded. They return either one at a time, or
+ * together as an old quorum that serves clients until it learns of the new group.
  */
 import { expect, test } from 'vitest'
 import { localCaller } from '../../manager/manager.ts'
@@ -118,8 +118,8 @@ test.for(SEEDS)('one survivor continues alone and stops no task (seed %s)', (see
   const worker = world.nodes.get('w1')
   until(world, () => worker?.agent?.status().mark.epoch === 2)
   const kept = worker?.runtime.listRunning().map((task) => task.id) ?? []
-  // After a while, all nodes except two are marked as down. These two then also run the tasks of
-  // the others.
+  // The lost managers are eventually marked as down, and the two remaining nodes take over their
+  // tasks.
   until(world, () => running(world).length === REPLICAS)
 
   expect(kept.length).toBeGreaterThan(0)
@@ -226,8 +226,8 @@ test.for(SEEDS)(
     until(world, () => world.findLeader() === survivor)
     watchOverRest(world, 1, gone)
 
-    // The node was demoted before the quorum was lost, and the simulated operator demotes it once
-    // more. Each time, it is promoted again before it notices that it was demoted.
+    // The node is demoted twice: once before the loss of the quorum, and once by the simulated
+    // operator. Both times, the test promotes it again before it can notice the demotion.
     setRole(world, id, { role: 'manager' })
     until(world, () => stored()?.spec?.role === 'manager')
     world.network.heal()

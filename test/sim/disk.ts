@@ -1,9 +1,12 @@
 /**
- * A simulated disk with files in memory, which behave as on a faulty machine. A crash can undo
- * writes that were not synced, completely or sector by sector, and can remove the names of new
- * files. Reads, writes and syncs fail when a test requests it or at a given rate. Bits flip, and a
- * directory can be reset to an older copy. If a sync fails, its data is lost at the next crash,
- * even if another sync succeeds, as with Linux's page cache. All randomness comes from the seed.
+ * A simulated disk that keeps files in memory and behaves like faulty hardware. All randomness
+ * comes from the seed.
+ * - A crash can undo unsynced writes, completely or sector by sector, and can lose the names of new
+ *   files.
+ * - Reads, writes and syncs fail on request or at a given rate.
+ * - Bits flip, and a directory can be reset to an older copy.
+ * - As with Linux's page cache, the data of a failed sync is lost at the next crash, even if a
+ *   later sync succeeds.
  */
 import { assert, defined } from '../../lib/assert.ts'
 import { type Disk, type DiskErrorKind, newDiskError } from '../../lib/disk.ts'
@@ -27,7 +30,7 @@ export type SimDiskOptions = {
   readonly random: SeededRandom
   /** Maximum size of all files together. The default is unlimited. */
   readonly capacityBytes?: number
-  /** Called before each operation that changes something, even if the operation then fails. */
+  /** Called before each operation that modifies the disk, even if the operation then fails. */
   readonly observe?: (operation: DiskOperation, path: string, bytes?: Uint8Array) => void
 }
 
@@ -65,7 +68,7 @@ class Inode {
   }
 }
 
-/** A change of file names that is not synced yet. */
+/** A change of directory entries, such as a rename, that has not been synced yet. */
 type NameChange = {
   readonly directory: string
   /** Maps each changed path to its new file, or to undefined if the path was removed. */
@@ -78,8 +81,8 @@ export class SimDisk implements Disk {
   readonly #random: SeededRandom
   readonly #observe: NonNullable<SimDiskOptions['observe']>
   /**
-   * Whether operations are reported to `observe`. This is false while a fault changes the disk,
-   * because the host itself does not run these operations.
+   * Whether disk operations are reported to the `observe` callback. It is false while an injected
+   * fault modifies the disk, because those operations are not the host's own.
    */
   #isObserved = true
   capacityBytes: number
@@ -94,8 +97,8 @@ export class SimDisk implements Disk {
   #faults: (DiskFault & { skip: number })[] = []
   #rates: Partial<Record<DiskOperation, number>> = {}
   /**
-   * Number of operations that can still change the disk before the process dies. It is infinite if
-   * no death is planned.
+   * The number of modifying disk operations left before the simulated process dies. It is infinite
+   * if no crash is planned.
    */
   #operationsLeft = Number.POSITIVE_INFINITY
   #isDead = false
@@ -176,8 +179,8 @@ export class SimDisk implements Disk {
       this.#change('sync', path, () => settle(inode))
     } catch (error) {
       if (this.#isDead) throw error
-      // After a failed sync, all sectors count as written, even those that have not reached the
-      // disk. Linux's page cache behaves in the same way.
+      // As in Linux's page cache, a failed sync marks all dirty sectors as clean, even those that
+      // never reached the disk.
       for (const [sector, old] of inode.dirty) {
         if (this.#random.integer(2) === 0) inode.lost.set(sector, old)
       }
@@ -229,8 +232,8 @@ export class SimDisk implements Disk {
   }
 
   /**
-   * For each kind of operation, sets the fraction of calls that fail with the error EIO, from 0 to
-   * 1. Operations without a rate never fail.
+   * Sets the probability (between 0 and 1) that each kind of operation fails with EIO. Operations
+   * without a rate never fail.
    */
   setFaultRates(rates: Partial<Record<DiskOperation, number>>): void {
     this.#rates = rates
@@ -259,8 +262,8 @@ export class SimDisk implements Disk {
   }
 
   /**
-   * Simulates a power failure. `keep` decides how much of the data that was not synced survives.
-   * Returns whether something was lost.
+   * Simulates a power failure. `keep` decides how much unsynced data survives. Returns whether
+   * anything was lost.
    */
   crash(keep: CrashKeep): boolean {
     // Changes of different file names may reach the disk in any order, but changes of the same name

@@ -19,7 +19,7 @@ import type { World } from './world.ts'
 const KEYS = { currentId: 1, keys: new Map([[1, new Uint8Array(32).fill(7)]]) }
 const SEGMENT_BYTES = 32 * 1024
 
-/** The content of the surviving manager's log. */
+/** The contents of the log of the one manager that survives a loss of the quorum. */
 export type Surviving = {
   readonly hardState: HardState
   readonly snapshot: Snapshot

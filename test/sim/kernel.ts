@@ -1,9 +1,9 @@
 /**
- * Simulates the kernel's network functions and keeps the network state of a host in memory. Like
- * the real kernel, it rejects changes with a network link name or a VNI that is in use, or with a
- * missing namespace. It also rejects commands and rulesets that the host's tools cannot parse.
- * `failNext` makes the next change of a kind fail. `flush` and `dropLink` remove state as other
- * programs on the host might.
+ * A simulated kernel that keeps the network state of a host in memory. Like Linux, it rejects a
+ * change if a link name or VNI is already in use, or if a namespace is missing. It also rejects
+ * commands and rulesets that the real tools could not parse. Tests can make the next change of a
+ * kind fail (`failNext`), or remove state as other programs on the host might (`flush`,
+ * `dropLink`).
  */
 import type { NetworkCommand } from '../../agent/network/command.ts'
 import {
@@ -68,9 +68,8 @@ export class SimKernel implements Kernel {
   readonly #tables: Map<string, SimTable> = new Map()
   readonly #gateways: Set<string> = new Set()
   /**
-   * The host's network links on which macvlan networks can be created, by name. A link that was
-   * created only for macvlan networks has a group number as its value. The value of all other links
-   * is undefined.
+   * The host's interfaces that can be the parent of a macvlan network, by name. The value is a
+   * group number if the interface was created only for macvlan networks, and otherwise undefined.
    */
   readonly #parents: Map<string, number | undefined> = new Map([['uplink', undefined]])
   #isForwarding = false

@@ -1,6 +1,5 @@
 /**
- * Tests what happens to an ordered stream between two hosts when the network link between them is
- * cut.
+ * Tests what happens to a simulated TCP stream between two hosts when their network link is cut.
  */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'

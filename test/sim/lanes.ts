@@ -1,8 +1,7 @@
 /**
- * Simulates ordered streams between two hosts, as with TCP. A message that is lost because the
- * network link is cut is sent again until it arrives, and later messages wait behind it. After a
- * while the stream breaks, and nothing more arrives. So a message never arrives without all earlier
- * ones.
+ * Simulates ordered streams between two hosts, like TCP. A message that is lost on a cut link is
+ * retransmitted, and later messages wait behind it. If the link stays cut for too long, the stream
+ * breaks and delivers nothing more. So a message never arrives before an earlier one.
  */
 import type { SimNetwork } from './network.ts'
 import type { Schedule } from './schedule.ts'

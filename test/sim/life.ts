@@ -1,9 +1,9 @@
 /**
  * Manages the certificate, the role and the Raft membership of a simulated node, and answers the
- * requests that nodes send to managers about them. It corresponds to `node/node.ts`,
- * `node/membership/join.ts` and the CA calls of `manager/api/rpc.ts`, and uses their production
- * code for all decisions. A `Life` ends with the node's process. SimNode keeps the data that is on
- * disk: certificate, Raft id and log.
+ * related requests to managers. It mirrors `node/node.ts`, `node/membership/join.ts` and the CA
+ * calls of `manager/api/rpc.ts`, and uses their production code for all decisions. A `Life` object
+ * lasts as long as the node's process. The data on disk (certificate, Raft id and log) is kept in
+ * `SimNode`.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { SeededRandom } from '../../lib/random.ts'
@@ -59,8 +59,8 @@ export class Life {
   }
 
   /**
-   * Accepts new root certificates as a daemon does: only if they can verify the node's own
-   * certificate.
+   * Accepts a new set of root certificates only if it can verify the node's own certificate, as a
+   * real daemon does.
    */
   #trust(roots: string): void {
     const { claims } = this.#node
@@ -114,7 +114,8 @@ export class Life {
       case 'forget-member':
         node.raftId = 0
         node.shutOutBy = 0
-        // The process may die while it removes the log. Then the next process repeats the removal.
+        // The process may crash while it removes its Raft log. After a restart, it repeats the
+        // removal.
         node.guard(() => {
           node.removeLog()
           done(true)
@@ -192,7 +193,8 @@ export class Life {
   }
 
   #join(claims: CertificateClaims, done: (isDone: boolean) => void): void {
-    // If the node still has a log, it is from an earlier membership that no longer exists.
+    // Any Raft log that the node still has is left over from an earlier membership, so it is
+    // removed before the join.
     this.#node.guard(() => this.#node.removeLog())
     if (this.#isOver) return
     let epoch = 0
@@ -351,7 +353,7 @@ function joinAt(
   })
 }
 
-/** Runs `work`. If it throws a SwarmError, this error is the reply. */
+/** Runs `work`, and sends any SwarmError that it throws as the reply. */
 function refusing<T>(reply: Caller<T>, work: () => void): void {
   try {
     work()

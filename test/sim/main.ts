@@ -1,11 +1,14 @@
 /**
- * The simulator's command line: `npm run -s sim -- --seed S [--trace] | --seeds N [--from S]`. It
- * replays one seed, or searches a range for failures on all cores. Every tenth seed of a range runs
- * twice, and both traces must be equal. A hash of all traces allows a comparison between machines.
+ * The simulator's command line, `npm run -s sim -- OPTIONS`:
+ * - `--seed S [--trace]` replays one seed.
+ * - `--seeds N [--from S]` searches a range for failures on all cores. Every tenth seed runs twice
+ *   and must give the same trace. A hash of all traces lets you compare machines.
+ * - `--mutant NAME --seeds N [--from S]` and `--mutants [--quick]` search for seeds that detect
+ *   planted bugs (`mutants/hunt.ts`).
+ * - `--solo` simulates a single leader without Raft (`solo/solo.ts`).
+ *
  * The last line is `N passed, N failed`. The exit code is 1 if a seed failed, or if a range of 100
- * seeds or more did not reach every required class of faults. `--mutant NAME --seeds N [--from S]`
- * and `--mutants [--quick]` search for seeds that find a planted bug (`mutants/hunt.ts`). `--solo`
- * runs seeds of a single leader without Raft (`solo/solo.ts`).
+ * seeds or more missed a required class of faults.
  */
 import { createHash } from 'node:crypto'
 import { parseArgs } from 'node:util'
@@ -17,8 +20,8 @@ import { runSolo, type SoloOutcome } from './solo/solo.ts'
 
 const TWICE_EVERY = 10
 /**
- * Minimum number of seeds for which coverage is required: the runs must reach every required class
- * of faults. Smaller ranges may miss a class by chance.
+ * A range with at least this many seeds must cover every required class of faults. Smaller ranges
+ * may miss a class by chance.
  */
 const COVERAGE_SEEDS_MIN = 100
 const USAGE =

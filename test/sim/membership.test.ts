@@ -59,8 +59,8 @@ test.for([1, 2, 3])(
 test('a node that did not receive its new certificate asks again', () => {
   const world = calmCluster(1)
   setRole(world, 'w1', { role: 'manager' })
-  // The cluster's state already says that the node has a certificate with the new role. But the
-  // node's process dies before the answer with this certificate arrives.
+  // The managers have already recorded that the node has a certificate for its new role. The node
+  // then crashes before this certificate reaches it.
   until(world, () => stored(world, 'w1')?.certificateRole === 'manager')
   const isLost = nodeOf(world, 'w1').role === 'worker'
   nodeOf(world, 'w1').crash('all')
@@ -218,7 +218,7 @@ test('a demoted manager without a session learns of its demotion by asking for i
   cutOff(world, [node])
   setRole(world, node.id, { role: 'worker' })
   until(world, () => stored(world, node.id)?.member === undefined)
-  // Until its runtime answers, an agent opens no session.
+  // The test hangs the container runtime, which keeps the restarted agent from opening a session.
   node.crash('all')
   node.runtime.hungUntilMs = Number.POSITIVE_INFINITY
   world.restart(node)

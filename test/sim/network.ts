@@ -33,7 +33,10 @@ export class SimNetwork {
   #schedule: Schedule
   #random: SeededRandom
   #reached: (event: NetworkEvent) => void
-  /** Maps each cut network link, written as `from>to`, to the number of faults that cut it. */
+  /**
+   * Maps each cut network link, written as `from>to`, to the number of faults that currently keep
+   * it cut.
+   */
   #cut = new Map<string, number>()
   /** Maps each clogged network link, written as `from>to`, to the messages that wait in it. */
   #clogged = new Map<string, Waiting[]>()

@@ -18,15 +18,15 @@ const NODES_MAX = 9
 const LOOK_MS = 500
 
 /**
- * Whether the cluster is healthy enough to lose the log of one manager. No log may be damaged, and
- * every manager except `missed` must be up and follow the leader. No change of a node's role may be
- * in progress, and no host may be leaving.
+ * Whether the cluster is healthy enough to lose the log of one manager. This requires that no log
+ * is damaged, no role change is in progress and no host is leaving. Every manager except `missed`
+ * must be up and follow the leader.
  */
 export function isWhole(world: World, missed?: SimNode): boolean {
   const leader = world.findLeader()
   const voters = findVoters(world) ?? []
-  // If the cluster has lost its quorum before, the surviving manager may be the only one with the
-  // newest state. Its log must then not be lost as well.
+  // While managers are still missing after a loss of the quorum, the survivor may hold the only
+  // copy of the newest state. No further log may be lost then.
   if (voters.length < 3 || world.lost.size > 0) return false
   return voters.every(
     (node) =>
@@ -52,8 +52,8 @@ export function bringIn(world: World, role: NodeRole): SimNode | undefined {
     const id = `${role === 'manager' ? 'm' : 'w'}${number}`
     const isKnown = world.checkers.reference.view().nodes.get(id) !== undefined
     if (isKnown || world.nodes.has(id) || world.retired.has(id)) continue
-    // `world.core` contains the nodes that work again after the faults. A host that is added later
-    // works too, so it is included.
+    // If only some nodes were healed after the faults (`world.core`), the new host is added to
+    // them, because it is healthy too.
     if (world.core !== undefined) world.core = new Set([...world.core, id])
     return world.join(id, role)
   }
@@ -83,8 +83,8 @@ export function setRole(
 }
 
 /**
- * Removes a host that is lost for good: first its manager role, then the node. The removal is also
- * recorded in the clients' history.
+ * Removes a permanently lost host from the cluster: it demotes the node if it is a manager, and
+ * then removes it. The removal is recorded in the clients' history.
  */
 export function takeOut(world: World, node: SimNode): void {
   const { id } = node

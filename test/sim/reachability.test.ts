@@ -1,6 +1,6 @@
 /**
- * Tests managers with a closed control port: the other managers can reach them only over the port
- * for Raft messages. The tests check which manager leads, and which states the nodes get.
+ * Tests managers whose control port is unreachable while their Raft port stays open. The tests
+ * check which manager leads and which states the nodes get.
  */
 import { expect, test } from 'vitest'
 import { calmCluster, leaderOf, until } from './calm.ts'

@@ -110,8 +110,8 @@ function findRuleFault(rule: string, chains: ReadonlySet<string | undefined>): s
 }
 
 /**
- * Returns the first element of an nftables map whose key already occurs in an earlier element.
- * Returns undefined if all keys are different.
+ * Returns the first element of an nftables map that has a duplicate key, or undefined if all keys
+ * are unique.
  */
 function findTwice(elements: readonly string[]): string | undefined {
   const keys = elements.map((each) => each.split(' : ')[0])

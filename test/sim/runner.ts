@@ -1,8 +1,8 @@
 /**
- * Runs a range of seeds with one worker thread per core and reports the results in order of the
- * seeds. Some seeds run twice, in different workers, and both traces must be equal. A run that does
- * not depend on its seed alone cannot be replayed, so it counts as a failure. If a worker ends or
- * does not finish a seed, the seed fails and the worker is replaced.
+ * Runs a range of simulator seeds with one worker thread per core, and reports the results in seed
+ * order. Some seeds run twice, in different workers, and fail if the two traces differ: a
+ * nondeterministic run cannot be replayed. If a worker crashes or hangs, its seed fails and the
+ * worker is replaced.
  */
 import { availableParallelism } from 'node:os'
 import { Worker } from 'node:worker_threads'
@@ -16,8 +16,8 @@ import type { RunOutcome } from './simulator.ts'
 const SEED_CPU_MAX_MS = 120_000
 const LOOK_EVERY_MS = 20_000
 /**
- * Size of V8's memory for young objects. Most objects of a run live briefly, so with a large size
- * the garbage collector copies fewer of them.
+ * The size of V8's young generation. Most objects of a run are short-lived, so a large size means
+ * that the garbage collector copies fewer of them.
  */
 const NURSERY_MB = 64
 
@@ -53,8 +53,8 @@ export function runRange(seeds: readonly number[], options: RangeOptions): Promi
 type Job = { readonly seed: number; readonly isSecond: boolean; readonly notBy: Lane | undefined }
 
 /**
- * A place for a worker thread, with its present job and the timer that limits the job. If the
- * thread ends, a new one takes its place.
+ * One slot of the worker pool: its thread, its current job and the job's watchdog timer. If the
+ * thread exits, a new one takes over the slot.
  */
 type Lane = { worker: Worker | undefined; job: Job | undefined; timer: NodeJS.Timeout | undefined }
 
@@ -110,7 +110,7 @@ class Range {
   }
 
   /**
-   * Gives up the simulation of a seed if it does not finish. Only its CPU time counts, because
+   * Aborts the simulation of a seed that exceeds its time limit. The limit counts CPU time, because
    * other programs may slow this machine down.
    */
   #watch(lane: Lane, worker: Worker): void {

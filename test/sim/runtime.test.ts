@@ -1,7 +1,7 @@
 /**
- * Tests the simulated runtime after the death of a daemon: which of the daemon's requests does it
- * still complete? In production, a request may already be on its way to containerd, and the next
- * daemon finds the resulting process.
+ * Tests which pending requests the simulated runtime still completes after its daemon has died. In
+ * production, a request may already be on its way to containerd, and the restarted daemon then
+ * finds the resulting process.
  */
 import { expect, test } from 'vitest'
 import type { OperationKind } from '../../agent/task.ts'
@@ -69,7 +69,7 @@ test.each([
 
   end(host)
   runtime.abandon()
-  // Simulates the next daemon, which finds a container that was not started and stops it.
+  // Acts as the restarted daemon, which finds a container that was not started and stops it.
   operate('stop')
   run(20_000)
 

@@ -67,8 +67,8 @@ const GRACE_MS = 10_000
 const HOST = { hostname: 'simulated', platform: { architecture: 'x86_64', os: 'linux' } }
 const PULL_LOOK_MS = 500
 /**
- * Containers of jobs run for one of these times. Most of them end soon, and some only after further
- * faults.
+ * The possible run times of a job's container. Most are short, and some are long enough to overlap
+ * with further faults.
  */
 const JOB_MS = [1_000, 4_000, 15_000] as const
 const EPHEMERAL_MIN = 32_768
@@ -225,9 +225,9 @@ export class SimRuntime {
   }
 
   /**
-   * Called when the daemon has died. Image pulls stop, and operations that the runtime has not
-   * begun are dropped. Otherwise a container could still start after the next daemon has stopped
-   * it.
+   * Called when the daemon has died. It cancels image pulls and drops the operations that the
+   * runtime has not begun. A leftover start could otherwise run after the restarted daemon has
+   * stopped the container.
    */
   abandon(): void {
     this.#probes.clear()
@@ -242,9 +242,8 @@ export class SimRuntime {
   }
 
   /**
-   * Called after the quorum was lost for good and one surviving manager continues alone. If this
-   * manager has no record of a task's start and the task's container is gone, the task may start
-   * again.
+   * Called after `--force-new-cluster`. A task may start a second time if the surviving manager has
+   * no record of its start and its container is gone.
    */
   restored(hasBegun: (taskId: string) => boolean): void {
     for (const taskId of this.#started)
@@ -252,8 +251,8 @@ export class SimRuntime {
   }
 
   /**
-   * Called when the agent is about to forget a task whose assignment the managers have lost. The
-   * task may be assigned and started again.
+   * Allows a task to start a second time, because the managers have lost its assignment and may
+   * assign it again. Called just before the agent forgets the task.
    */
   startLost(taskId: string): void {
     this.#started.delete(taskId)

@@ -55,9 +55,14 @@ const STOP_MAX_MS = 10_000
 const LEAVE_MAX_MS = 40_000
 /** The time that a simulated kernel needs to apply new network tables. */
 const KERNEL_MS = 100
-/** Number of ticks between two checks of the node's role and certificate, as in `node/node.ts`. */
+/**
+ * The number of ticks between two checks of the node's role and certificate, as in `node/node.ts`.
+ */
 const LOOK_TICKS = 1_000 / TICK_MS
-/** Number of ticks between two descriptions that a node sends to its manager, as in `node/main.ts`. */
+/**
+ * The number of ticks between two reports of a node's description to its manager, as in
+ * `node/main.ts`.
+ */
 const DESCRIBE_TICKS = 20 * LOOK_TICKS
 /**
  * A node takes a snapshot of its state when its log has grown by this much since the last snapshot.
@@ -83,8 +88,8 @@ type Daemon = {
   manager: Manager | undefined
   persister: Persister | undefined
   /**
-   * The messages between the consensus thread and the main thread; undefined if the node is not a
-   * manager.
+   * The simulated message channel between the consensus thread and the main thread; undefined if
+   * the node is not a manager.
    */
   threads: Threads | undefined
   /**
@@ -116,14 +121,11 @@ export class SimNode {
   readonly raftAddr: string
   readonly disk: SimDisk
   readonly runtime: SimRuntime
-  /**
-   * The Raft id of the member to which the data directory belongs; 0 if the node is not a manager
-   * yet.
-   */
+  /** The node's Raft id, as stored in its data directory; 0 if the node is not a manager yet. */
   raftId = 0
   /**
-   * The addresses of the managers, as stored on disk. At first they come from the answer to the
-   * join, later from the log or the sessions.
+   * The manager addresses that the node has stored on disk. They first come from the reply to its
+   * join request, and later from the Raft log or its sessions.
    */
   managers: readonly ManagerAddress[] = []
   /**
@@ -136,9 +138,8 @@ export class SimNode {
    */
   epoch = 1
   /**
-   * If a newer Raft group has excluded this member, this is the epoch of that group, and otherwise
-   * 0. The epoch increases each time a surviving manager continues alone as a new group. The value
-   * is stored on disk.
+   * The epoch of the newer Raft group that has excluded this member, or 0 if there is none. Each
+   * `--force-new-cluster` starts a group with a higher epoch. The value is stored on disk.
    */
   shutOutBy = 0
   /** The certificate on disk; undefined before the node has joined. */
@@ -154,10 +155,7 @@ export class SimNode {
   #reads = new Map<number, Caller<number>>()
   #isPumping = false
   #relayCalls = new Map<number, Caller<RelayReply>>()
-  /**
-   * The sessions between agents and this manager. The keys are the numbers that the manager has
-   * given to the sessions.
-   */
+  /** This manager's sessions with agents, by session number. */
   #held = new Map<number, Held>()
   /** Whether this host is a clone: a second host with the identity of another one. */
   isClone = false
@@ -170,16 +168,17 @@ export class SimNode {
   #lastAt: SimNode | undefined
   #isJoint = false
   /**
-   * Work that must wait because the process is paused, in order. It is undefined if the process is
-   * not paused.
+   * The work that is queued while the process is paused, in order; undefined if the process is not
+   * paused.
    */
   #stopped: (() => void)[] | undefined
   /**
-   * Number of pauses so far. It prevents the end of an earlier pause from resuming the process
-   * during a later one.
+   * The number of pauses so far. It keeps the timer of an earlier pause from ending a later one.
    */
   #pauses = 0
-  /** Whether other nodes cannot reach the node's control port, although its Raft port is open. */
+  /**
+   * Whether the node's control port is unreachable for other nodes, while its Raft port stays open.
+   */
   isControlClosed = false
   /**
    * The simulated time until which the main thread makes no progress. The consensus thread
@@ -204,8 +203,8 @@ export class SimNode {
   /** Called with each state that the agent saves. */
   onAgentSaved: ((state: Uint8Array) => void) | undefined
   /**
-   * If a fault slows this node's disk down, this is the mean duration of a sync in milliseconds.
-   * Values below the usual mean duration of the run have no effect.
+   * The mean duration of a sync, in milliseconds, while a fault slows this node's disk down. Values
+   * below the run's normal mean have no effect.
    */
   diskSlowMs = 0
   /** Whether the agent cannot save its state, because the disk is full. */
@@ -223,8 +222,8 @@ export class SimNode {
    */
   wallOffsetMs = 0
   /**
-   * The speed of the host's clock, the time at which the speed last changed, and the time that the
-   * clock showed then.
+   * The host's drifting clock: its speed, the simulated time at which the speed last changed, and
+   * the clock's reading at that time.
    */
   #clock = { speed: 1, setMs: 0, showedMs: 0 }
 
@@ -277,7 +276,7 @@ export class SimNode {
     return this.#daemon?.consensus
   }
 
-  /** The name of the agent's process. If no process runs, this is the name of the next one. */
+  /** The unique name of the agent's current process, or of its next process if none is running. */
   get instance(): string {
     return this.#instanceName(this.#daemon?.instance ?? this.#starts + 1)
   }
@@ -298,7 +297,7 @@ export class SimNode {
     return this.#daemon?.tickedMs ?? 0
   }
 
-  /** Starts the daemon from the content of the disk. If that fails, the daemon ends at once. */
+  /** Starts the daemon from the state on its disk. If the start fails, the daemon exits at once. */
   boot(): void {
     this.guard(() => this.#boot())
   }
@@ -471,8 +470,8 @@ export class SimNode {
 
   restoreContainers(copy: ContainersCopy): void {
     const { tasks } = this.#world.checkers.reference.view()
-    // A task must never start twice. If the managers have already removed a task, it therefore
-    // counts as started.
+    // A task that the managers have already removed counts as started, so that a second start is
+    // reported as a violation.
     const isStartKnown = (taskId: string): boolean =>
       TaskStateNumber[tasks.get(taskId)?.status?.state ?? 'remove'] >= TaskStateNumber.starting
     this.runtime.restoreContainers(copy, isStartKnown)
@@ -502,8 +501,8 @@ export class SimNode {
   }
 
   /**
-   * Kills the daemon as with SIGKILL. `keep` decides how much of the data survives that was not
-   * synced. Containers keep running.
+   * Kills the daemon as with SIGKILL. `keep` decides how much unsynced data survives. Containers
+   * keep running.
    */
   crash(keep: 'none' | 'some' | 'all'): void {
     if (this.#daemon === undefined) return
@@ -589,7 +588,10 @@ export class SimNode {
     })
   }
 
-  /** Records that a newer Raft group has excluded this member. The node then ends its manager. */
+  /**
+   * Records that a newer Raft group has excluded this member. The node then shuts down its manager
+   * component.
+   */
   shutOut(epoch: number): void {
     if (this.isPaused || this.shutOutBy > 0 || this.consensus === undefined) return
     this.#world.trace(`${this.id} of epoch ${this.epoch} is shut out by epoch ${epoch}`)
@@ -684,9 +686,9 @@ export class SimNode {
       daemon.consensus?.tick()
       if (daemon.persister?.isFull === true) this.#writeLog(daemon)
       if (!isStalled) daemon.agent.tick(this.#now())
-      // A daemon checks regularly whether its role must change. Daemons that are stopping or
-      // leaving the cluster do not check this. Neither do clones, which are copies of another host
-      // with the same identity.
+      // A daemon regularly checks whether its role must change. The check is skipped while the
+      // daemon is stopping or leaving the cluster, and on clones (copies of another host with the
+      // same identity).
       const isLookDue = !isStalled && !this.isClone && daemon.ticks++ % LOOK_TICKS === 0
       if (isLookDue && !daemon.isStopping) {
         daemon.life.look()
@@ -701,7 +703,8 @@ export class SimNode {
   }
 
   #now(): { nowMs: number; wallMs: number; bootMs: number } {
-    // The clock belongs to the host, so it continues when the process restarts.
+    // The monotonic clock belongs to the simulated host, so a restart of the process does not reset
+    // it.
     const nowMs = this.#monotonicMs()
     return { nowMs, wallMs: this.wallMs(), bootMs: nowMs }
   }
@@ -715,13 +718,12 @@ export class SimNode {
   }
 
   /**
-   * Carries out everything that consensus, manager and agent have requested, until none of them
-   * requests anything more.
+   * Carries out the effects that consensus, the manager and the agent have requested, until none is
+   * left.
    */
   #pump(): void {
-    // While a request is carried out, this function may be called again. The inner call returns at
-    // once, and the loop of the outer call handles the new requests. So all requests are carried
-    // out in order.
+    // Guards against reentrancy. A nested call returns at once, and the outer call's loop handles
+    // the new effects, so all effects are carried out in order.
     if (this.#isPumping) return
     this.#isPumping = true
     this.guard(() => {
@@ -866,7 +868,8 @@ export class SimNode {
       const consensus = daemon?.consensus
       this.#world.schedule.after(20, () => {
         if (this.#daemon !== daemon || daemon?.consensus !== consensus) return
-        // The leader always learns whether the snapshot was sent, as with the real transport.
+        // As with the real transport, the leader always gets a report of whether sending the
+        // snapshot succeeded or failed.
         const isCut = this.#world.network.isCut(this.id, to.id)
         const outcome = isSent && !isCut ? 'finished' : 'failed'
         this.#daemon?.consensus?.step({ kind: 'snapshot-sent', raftId: message.to, outcome })
@@ -876,8 +879,8 @@ export class SimNode {
   }
 
   /**
-   * Saves changes of the log. If a write is in progress, they go into the next write together and
-   * in order.
+   * Queues changes of the Raft log for writing. If a write is in progress, they are batched into
+   * the next write, in order.
    */
   #persist(daemon: Daemon, effects: readonly Persist[]): void {
     daemon.unwritten = [...daemon.unwritten, ...effects]
@@ -1038,7 +1041,7 @@ export class SimNode {
     this.#daemon?.threads?.push(input)
   }
 
-  /** Answers another manager that checks whether it can reach this one. */
+  /** Answers a reachability probe from another manager. */
   probed(raftId: number, reply: Caller<undefined>): void {
     const { manager } = this.#daemon ?? {}
     this.#whenAwake(() => {
@@ -1110,9 +1113,9 @@ export class SimNode {
   }
 
   /**
-   * Receives a message of a session. `stream` identifies the session by the manager's number for
-   * it. The agent's own number is not enough, because an earlier process of this node may have used
-   * the same one.
+   * Receives a session message from a manager. `stream` identifies the session by the number that
+   * the manager gave it. The agent's own session number is ambiguous, because it may repeat after a
+   * restart.
    */
   sessionReceived(stream: Stream, message: SessionMessage): void {
     this.#whenAwake(() => this.#sessionReceived(stream, message))
@@ -1185,7 +1188,7 @@ export class SimNode {
 
   /**
    * Stops the daemon as with SIGTERM: the manager hands over its leadership, the agent announces
-   * its return, and the process ends soon after.
+   * when it will be back, and the process exits soon after.
    */
   stop(returnMs: number): void {
     const daemon = this.#daemon
@@ -1302,9 +1305,9 @@ export class SimNode {
       case 'operation': {
         const daemon = this.#daemon
         const { operation } = output
-        // A node that is leaving the cluster may stop tasks that the cluster still wants there, and
-        // so may a clone (a second host with the same identity). The checkers therefore ignore the
-        // operations of such hosts.
+        // The checkers ignore container operations on leaving nodes and on clones (second hosts
+        // with the same identity). Both may legitimately stop tasks that the cluster still wants to
+        // run.
         const isOwn = !this.isClone && daemon?.left === undefined
         if (isOwn) this.#world.checkers.operation(this, operation)
         const { cancel } = this.runtime.operate(operation, (result) => {

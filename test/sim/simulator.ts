@@ -14,8 +14,8 @@ import { World } from './world.ts'
 const FORMING_MS = 20_000
 const CHAOS_MS = 600_000
 /**
- * Minimum numbers of clients' operations and of faults in a run. A run with fewer of them proves
- * too little, so it fails.
+ * The minimum numbers of client operations and of faults in a run. A run with fewer proves too
+ * little, so it fails.
  */
 const OPERATIONS_MIN = 300
 const FAULTS_MIN = 20
@@ -146,9 +146,9 @@ function play(world: World, workload: Workload, chaos: Chaos): void {
 }
 
 /**
- * Waits until the core can be chosen, which is the group of nodes that will be healed. No new
- * faults and requests begin during this time, and those in progress end. If no core can be chosen
- * within the time limit, all nodes are healed instead.
+ * Chooses the core, the subset of nodes that will be healed, and waits until such a choice is
+ * possible. Meanwhile, no new faults or requests begin, and those in progress end. After a timeout,
+ * all nodes are healed instead.
  */
 function findCore(world: World): void {
   const random = world.random.split('core of nodes')

@@ -24,8 +24,8 @@ export class SnapshotWatch {
   /** Faults that wait for the next snapshot. */
   #waiting: ((to: SimNode, from: SimNode) => void)[] = []
   /**
-   * Some nodes will die while they install their next snapshot. Maps each of them to the number of
-   * disk operations before its death.
+   * Maps each node that is set to crash while installing its next snapshot to the number of disk
+   * operations before the crash.
    */
   #dying = new Map<string, number>()
 

@@ -1,4 +1,4 @@
-/** Tests that the deployment of a stack continues, at whichever step its leader is killed. */
+/** Tests that the deployment of a stack completes, no matter at which step the leader is killed. */
 import { expect, test } from 'vitest'
 import { localCaller } from '../../manager/manager.ts'
 import { calmCluster, isFormed, leaderOf, until } from './calm.ts'
@@ -6,13 +6,16 @@ import { findUnrest } from './checkers/rest.ts'
 import { newDeployment } from './workload/stacks.ts'
 import type { World } from './world.ts'
 
-/** Sends the deployment until a leader confirms it, as a user would repeat the command. */
+/** Sends the deployment request, and retries until a leader confirms it, as a user would. */
 function deploy(world: World, number: number): void {
   const body = newDeployment({ number, db: `db:${number}`, app: `web:${number}` })
   world.retry(() => world.findLeader(), { caller: localCaller, body })
 }
 
-/** Returns a test that looks at the cluster only once for each log entry, because that takes time. */
+/**
+ * Returns a predicate that tells whether the deployment is complete. The check is slow, so its
+ * result is cached until the next log entry.
+ */
 function newDeployedTest(world: World, number: number): () => boolean {
   let known = { index: -1, isDeployed: false }
   return () => {
@@ -39,7 +42,8 @@ test('a deployment keeps its order and ends, after whichever log entry the leade
   deploy(world, 0)
   until(world, newDeployedTest(world, 0))
 
-  // Each deployment loses its leader one log entry later than the deployment before it.
+  // Each iteration deploys again and kills the leader one log entry later than the previous
+  // iteration did.
   let entries = 0
   for (; ; entries++) {
     const [first, number] = [index(), entries + 1]

@@ -1,9 +1,11 @@
 /**
- * Handles strangers: hosts that are up but know none of the current managers, because all managers
+ * Handles strangers: running hosts that know none of the current managers, because all managers
  * were replaced while these hosts were away (docs/disasters.md, "A node finds no manager"). After
- * the faults, the simulated operator removes such a host and lets it join again. This file keeps
- * its own record of the manager addresses that each host has received. A host that wrongly forgets
- * a manager is therefore not treated as a stranger, and the simulator finds the bug.
+ * the faults, the simulated operator removes each stranger and lets it join again.
+ *
+ * This file keeps its own record of the manager addresses that each host has received. So a host
+ * that forgets a manager because of a bug is not rescued as a stranger, and the simulator finds the
+ * bug.
  */
 import { decodeAgentState } from '../../proto/gen/agent.ts'
 import { takeInAnew } from './operator.ts'
@@ -11,9 +13,8 @@ import type { SimNode } from './sim-node.ts'
 import type { World } from './world.ts'
 
 /**
- * If a host has known no current manager for this time, in milliseconds, it must join the cluster
- * again. It does not join earlier, because one of the nodes that it knows may still become a
- * manager.
+ * How long a host must know no current manager before the simulated operator lets it rejoin. The
+ * operator waits, because a node that the host knows may still become a manager.
  */
 const STRANGE_MS = 30_000
 
@@ -92,8 +93,8 @@ export class StrangerWatch {
       if (nowMs - sinceMs < STRANGE_MS) continue
       const spec = this.#world.checkers.reference.view().nodes.get(node.id)?.spec
       this.#world.trace(`${node.id} knows no present manager and joins again`)
-      // At this point of the run, no more faults may occur. The host has just joined again with a
-      // new container runtime, so faults are turned off for this runtime too.
+      // The fault phase is over, so faults are also turned off in the new container runtime that
+      // the host gets when it rejoins.
       takeInAnew(this.#world, node, spec?.role ?? node.role)?.runtime.heal()
     }
   }

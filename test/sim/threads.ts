@@ -1,9 +1,8 @@
 /**
  * Simulates the messages between the consensus thread and the main thread of a manager. It uses the
  * production code of `node/manager/consensus-thread.ts` and `node/manager/consensus-port.ts`, which
- * collects messages for a short time before it sends them. Messages in the same direction keep
- * their order. The receiving thread reads all waiting messages at once, after a short random time
- * or at the end of a stall.
+ * batches messages. Messages in the same direction keep their order. The receiving thread reads all
+ * waiting messages at once, after a short random delay or at the end of a stall.
  */
 import type { SeededRandom } from '../../lib/random.ts'
 import { AppliedNotifier } from '../../manager/consensus/applied-notifier.ts'
@@ -94,8 +93,8 @@ export class Threads {
   }
 
   /**
-   * Called when the manager ends while its process continues. Messages to other managers that were
-   * held back for a moment, to be sent together, are sent now.
+   * Called when the manager shuts down while its process continues. It flushes the batched messages
+   * to other managers.
    */
   close(): void {
     this.#transmit(this.#coalescer.flush())

@@ -1,8 +1,8 @@
 /**
- * Chooses the requests that users send to the managers of a simulated cluster. They create, update,
- * scale and remove services, also during updates, and reuse the names of removed ones. They drain,
- * pause, label, promote, demote and remove nodes. They also manage secrets and configs, and list
- * the objects that they wrote. Every request is recorded (`checkers/history.ts`).
+ * Generates the user requests for a simulated cluster. Simulated users create, update, scale and
+ * remove services, even during updates, and reuse the names of removed ones. They drain, pause,
+ * label, promote, demote and remove nodes. They also manage secrets and configs, and list the
+ * objects that they wrote. Every request is recorded (`checkers/history.ts`).
  */
 import type { SeededRandom } from '../../lib/random.ts'
 import { localCaller } from '../../manager/manager.ts'
@@ -59,8 +59,8 @@ const JOB_OF = 4
 const REINSTALL_MS = 30_000
 
 /**
- * The manager `at` gets the client's next request. `view` is the cluster state on which the client
- * bases this request. The client may have read it from another manager.
+ * The context of a client's next request: `at` is the manager that receives it, and `view` is the
+ * cluster state that the client has seen, possibly at another manager.
  */
 type Turn = { readonly at: SimNode; readonly view: View }
 
@@ -123,7 +123,8 @@ export class Workload {
   }
 
   /**
-   * Sends another request. Sometimes it sends two requests at the same time to different managers.
+   * Sends the next random request. Sometimes it sends two concurrent requests to different
+   * managers.
    */
   next(): void {
     this.#stacks.next()
@@ -267,8 +268,8 @@ export class Workload {
   }
 
   /**
-   * Starts a job again, even while it is running. Otherwise, most jobs would end before a fault
-   * affects them.
+   * Reruns a job, even if it is still running. Without reruns, most jobs would finish before a
+   * fault could affect them.
    */
   #runJobAnew(turn: Turn): void {
     const edit = this.#jobRandom.integer(3) === 0 ? scale : force
@@ -363,8 +364,8 @@ export class Workload {
     if (node?.spec === undefined) return
     const edited = edit(node.spec)
     const from = labelOf(node)
-    // All labels of an object begin with the label from its creation. Clients do not create nodes,
-    // so a node has no such label. The labels of a node begin with its id instead.
+    // Each write stores a unique label in the object, prefixed with the label from the object's
+    // creation. Clients do not create nodes, so a node's id serves as its prefix.
     const to = this.#world.history.nextLabel(from === '' ? node.id : from)
     const version = node.meta?.version ?? 0
     this.#client.write(

@@ -105,16 +105,16 @@ test.for([1, 2, 3, 4, 5])(
     until(world, () => running(world) === 8)
     const before = worker.runtime.listRunning().map((task) => task.id)
     const started = worker.agent?.status().mark.index ?? 0
-    // The test later makes one manager forget log entries. So it first waits until the two other
-    // managers have these entries. Otherwise, committed entries would be lost.
+    // The test is about to make one manager forget log entries. It first waits until the other two
+    // managers have them, so that no committed entry is lost.
     const lastOf = (node: SimNode): number => world.checkers.durable(node).lastIndex
     until(world, () => new Set(world.listManagers().map(lastOf)).size === 1)
 
     follower.crash('all')
     follower.disk.restore('raft', copy)
     world.checkers.replaced(follower)
-    // The worker can only reach the manager that has lost log entries. At first, this manager
-    // cannot reach any other node.
+    // Isolates the worker together with the manager that has lost log entries, so that the two can
+    // reach only each other.
     for (const node of world.listManagers()) {
       for (const other of [follower, worker]) {
         world.network.cut(node.id, other.id)
@@ -124,16 +124,16 @@ test.for([1, 2, 3, 4, 5])(
     follower.boot()
     world.run(world.schedule.nowMs + 9_000)
     const alone = worker.runtime.listRunning().map((task) => task.id)
-    // The follower has lost entries that it had acknowledged to the old leader. If the old leader
-    // continued to rely on them, the follower would stop with an error. A new leader knows nothing
-    // of these acknowledgements, so the test restarts the leader.
+    // The follower has lost entries that it had acknowledged, and would stop with an error if the
+    // leader kept relying on them. So the test restarts the leader: a new leader knows nothing of
+    // these acknowledgements.
     const leader = leaderOf(world)
     leader.crash('all')
     world.run(world.schedule.nowMs + 500)
     world.restart(leader)
     until(world, () => world.findLeader() !== undefined)
-    // The follower now has contact with the leader and forwards the worker's messages. But it
-    // receives no log entries, so its state stays old.
+    // The follower has contact with the leader and forwards the worker's messages. But the test
+    // drops its log entries and snapshots, so its state stays stale.
     const isEntries = (type: string): boolean => type === 'append' || type === 'snapshot'
     world.drops = (message) => message.to === follower.raftId && isEntries(message.type)
     world.network.heal()
@@ -186,8 +186,7 @@ test.for([1, 2, 3])('an agent leaves a manager that receives no entries (seed %s
   world.run(world.schedule.nowMs + 60_000)
 
   expect(tookMs).toBeLessThanOrEqual(25_000)
-  // The agent must not return to the manager that receives no log entries. The agent's node must
-  // count as alive all the time.
+  // The agent must not reconnect to the lagging manager, and its node must never be marked as down.
   expect(isAtLaggard()).toBe(false)
   expect(worker.agent?.status()).toMatchObject({ session: 'running' })
   expect(worker.agent?.status().sessionStarts).toBeLessThanOrEqual(4)

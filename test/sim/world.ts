@@ -36,9 +36,8 @@ import { SimNode } from './sim-node.ts'
 import { SnapshotWatch } from './snapshot-watch.ts'
 
 /**
- * How often faults occur in a simulated run, how long delays are, and how large some data may
- * become. Each seed draws its own values, so that the runs test very different conditions (swarm
- * testing).
+ * The random parameters of a simulated run: fault rates, delays and size limits. Each seed draws
+ * its own values, so that the runs test very different conditions.
  */
 export type Rates = {
   readonly loss: number
@@ -70,16 +69,13 @@ export type Rates = {
   readonly committedBytes: number
   /** Mean time between two faults. */
   readonly faultEveryMs: number
-  /**
-   * A manager has two threads. This is the mean time until one of them reads the messages that the
-   * other one has sent.
-   */
+  /** The mean latency of a message between a manager's main thread and its consensus thread. */
   readonly threadTurnMeanMs: number
 }
 
 /**
- * The role that a new certificate contains, and the time at which it is signed, by the clock of the
- * manager that signs it.
+ * The inputs for signing a certificate: the node's role, and the time on the signing manager's
+ * clock.
  */
 type Signing = { readonly role: 'worker' | 'manager'; readonly wallMs: number }
 
@@ -115,8 +111,8 @@ export class World {
    */
   readonly lost: Set<string> = new Set()
   /**
-   * A counter for the simulated `--force-new-cluster`, the recovery after a permanent loss of the
-   * quorum. It ensures that each use gets different random numbers.
+   * The number of simulated `--force-new-cluster` recoveries so far. It gives each recovery its own
+   * random numbers.
    */
   forces = 0
   /** Nodes that were removed and will not return. */
@@ -132,8 +128,8 @@ export class World {
   #clones = 0
   readonly snapshots: SnapshotWatch
   /**
-   * Called once, with the first node that sees a membership change in progress (a joint
-   * configuration).
+   * A one-shot callback that receives the first node that enters a joint configuration during a
+   * membership change.
    */
   onJoint: ((node: SimNode) => void) | undefined
   /** Services whose containers end right after their start. */
@@ -310,8 +306,8 @@ export class World {
   }
 
   /**
-   * Creates the first manager, as `tsswarm init` does: a log with one voter, and then the cluster
-   * object.
+   * Creates the first manager, as `tsswarm init` does. It writes a Raft log with one voter, and
+   * then creates the cluster object.
    */
   init(id: string, certLifeMs: number = this.rates.certLifeMs): SimNode {
     const node = this.addNode(id)
@@ -365,10 +361,9 @@ export class World {
   }
 
   /**
-   * Lets a node join the cluster with a token. A manager signs the node's certificate by its own
-   * clock, which may be wrong. If the certificate is not valid at the correct time, a real node
-   * would join again under another id. The simulator instead repeats the attempt later under the
-   * same id.
+   * Lets a node join the cluster with a token. The manager that signs its certificate may have a
+   * wrong clock, so that the certificate is invalid. A real node would then join again under a new
+   * id; the simulator instead retries later under the same id.
    */
   join(id: string, role: 'worker' | 'manager'): SimNode {
     const node = this.addNode(id)
@@ -489,8 +484,8 @@ export class World {
   }
 
   /**
-   * Connects a manager to the address of another member of its Raft group. If a newer Raft group
-   * now uses this address, the manager learns that it is excluded.
+   * Simulates a manager's connection attempt to a peer's Raft address. If a member of a newer Raft
+   * group answers there, the manager learns that it is excluded.
    */
   #meet(node: SimNode, raftAddr: string): void {
     for (const peer of this.nodes.values()) {

@@ -1,6 +1,6 @@
 /**
- * Decides whether the page may talk to the manager. A hidden tab closes its streams, because a
- * browser opens only six connections to a server, and all tabs share them.
+ * Decides whether the page may keep connections to the manager. A hidden tab closes its streams,
+ * because a browser allows only six connections to a server across all tabs.
  */
 import { computed, effect, signal } from '@preact/signals'
 import { isSignedOut } from './api.js'
@@ -14,7 +14,7 @@ document.addEventListener('visibilitychange', () => {
 export const isActive = computed(() => isVisible.value && !isSignedOut.value)
 
 /**
- * Runs `work` now and then at an interval, while the page is active.
+ * Runs `work` immediately and then at an interval, as long as the page is active.
  * @param {number} intervalMs
  * @param {() => Promise<void>} work
  */

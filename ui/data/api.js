@@ -61,7 +61,7 @@ export async function* readChunks(response) {
 }
 
 /**
- * Reads a reply with one JSON value per line. Yields the values that arrived together.
+ * Reads a reply with one JSON value per line. Yields the values in batches, as they arrive.
  * @template T
  * @param {Response} response
  * @returns {AsyncGenerator<T[]>}
@@ -78,7 +78,8 @@ export async function* readJsonLines(response) {
 }
 
 /**
- * Runs `follow` again whenever it ends, with growing pauses, until `signal` is aborted.
+ * Keeps a stream open: whenever `follow` ends, it is called again after a backoff, until `signal`
+ * is aborted.
  * @param {AbortSignal} signal
  * @param {() => Promise<void>} follow
  * @param {(reason: string) => void} onEnd

@@ -1,4 +1,7 @@
-/** Knows what the user may do, so that screens hide other actions. The server checks them anyway. */
+/**
+ * Tracks the signed-in user's permissions, so that screens can hide forbidden actions. The server
+ * enforces the permissions in any case.
+ */
 import { signal } from '@preact/signals'
 import { STACK_LABEL } from '../model/cluster-state.js'
 import { poll } from './activity.js'
@@ -17,14 +20,15 @@ export const caller = signal(/** @type {Caller | undefined} */ (undefined))
 
 export function followCaller() {
   poll(10_000, async () => {
-    // After an error, the last answer stays valid. The page reports a lost connection elsewhere.
+    // If the request fails, the last known permissions are kept. A lost connection is reported
+    // elsewhere.
     caller.value = await ask('GET /tsswarm/v1/whoami').catch(() => caller.peek())
   })
 }
 
 /**
- * Returns whether the user has a permission such as `service:update`, for an object with these
- * labels if they are given.
+ * Returns whether the user has a permission such as `service:update`. If `labels` is given, the
+ * permission must cover an object with these labels.
  * @param {string} permission
  * @param {Readonly<Record<string, string>>} [labels]
  */

@@ -10,15 +10,20 @@ import { findings } from './doctor.js'
 /** @import { OverviewLine } from '../../proto/overview.ts' */
 /** @import { ClusterState } from '../model/cluster-state.js' */
 
-/** The manager sends a line every 5 s, so a longer silence means that the connection is dead. */
+/**
+ * The manager sends a line at least every 5 s, so a stream that is silent for this long is
+ * considered dead.
+ */
 const SILENCE_MS = 15_000
 
 export const cluster = signal(/** @type {ClusterState | undefined} */ (undefined))
-/** Set while there is no connection. `sinceMs` is the time of the last known state. */
+/**
+ * Set while the connection to the manager is down. `sinceMs` is the time of the last known state.
+ */
 export const outage = signal(
   /** @type {{ sinceMs: number, reason: string } | undefined} */ (undefined),
 )
-/** The time by the manager's clock, which may differ from that of the browser. */
+/** The current time on the manager's clock, which may differ from the browser's. */
 export const nowMs = signal(Date.now())
 export const problems = computed(() =>
   cluster.value ? listProblems(cluster.value, findings.value, nowMs.peek()) : [],
@@ -28,7 +33,10 @@ let offsetMs = 0
 let lastLineMs = Date.now()
 let lastService = ''
 
-/** The service whose ended tasks are needed. It stays set, to avoid needless reconnects. */
+/**
+ * The service for which the overview stream should also include ended tasks. It keeps its value
+ * when the user leaves the service's screen, because each change reopens the stream.
+ */
 const history = computed(() => {
   const [section, name] = route.value.parts
   if (name !== undefined && (section === 'services' || section === 'jobs')) lastService = name

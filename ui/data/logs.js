@@ -6,7 +6,10 @@ import { keepFollowing, readChunks, send } from './api.js'
 
 /** @import { Line, LogLine } from '../model/log-lines.js' */
 
-/** New lines are shown in groups, so that a talkative service does not block the page. */
+/**
+ * New log lines are rendered in batches at this interval, so that a chatty service does not block
+ * the page.
+ */
 const SHOW_MS = 150
 const FORMAT = 'stdout=1&stderr=1&timestamps=1&details=1'
 
@@ -22,13 +25,16 @@ function newParser(response) {
 }
 
 /**
- * @param {string} path such as `/services/ID`
+ * Follows a log, and returns its newest lines and any error.
+ * @param {string} path the service or task, such as `/services/ID`
  * @param {number} tail how many old lines of each task are read
  */
 export function useLogs(path, tail) {
   const [lines, setLines] = useState(/** @type {Line[]} */ ([]))
   const [error, setError] = useState('')
-  /** The time of each task's newest line. A new connection continues there. */
+  /**
+   * The timestamp of each task's newest log line. After a reconnect, the log resumes from there.
+   */
   const newest = useRef(/** @type {Map<string, string>} */ (new Map()))
   useEffect(() => {
     if (!isActive.value) return undefined
@@ -54,7 +60,7 @@ export function useLogs(path, tail) {
         for (const { task, time } of fresh) newest.current.set(task, time)
         arrived = [...arrived, ...fresh].slice(-LINES_MAX)
       }
-      // The log of a task that has ended is complete.
+      // A single task's log stream ends when the task has ended, so there is no need to reconnect.
       if (path.startsWith('/tasks/')) stop.abort()
     }
     void keepFollowing(stop.signal, follow, setError)

@@ -7,10 +7,11 @@ const ROWS_MAX = 2_000
 const SHOW_MS = 250
 
 /**
- * Returns the rows, the newest first. They are undefined until the manager has answered.
+ * Follows a stream and returns its rows, the newest first. They are undefined until the manager has
+ * answered.
  * @template Line, Row
- * @param {string} key another key starts a new list
- * @param {(newest: Row | undefined) => string} request asks for the lines after this row
+ * @param {string} key changing the key starts a new list
+ * @param {(newest: Row | undefined) => string} request builds the request for newer lines
  * @param {(line: Line) => Row | []} toRow
  */
 export function useNewestRows(key, request, toRow) {

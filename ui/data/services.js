@@ -16,7 +16,8 @@ export function readService(id, query = '') {
 }
 
 /**
- * Saves a new spec, or rolls the service back if there is none. Returns the server's warnings.
+ * Saves a new spec for the service, or rolls the service back if `spec` is undefined. Returns the
+ * server's warnings.
  * @param {Stored} stored @param {Spec | undefined} spec
  */
 export async function writeService({ ID, Version, Spec }, spec) {
@@ -43,7 +44,8 @@ export async function pinImage(spec) {
     )
     const tagged = /:[^/]+$/.test(Image) ? Image : `${Image}:latest`
     const Platforms = found.Platforms.filter(({ os }) => os !== 'unknown').map(
-      // Nodes report `armv7l` where images say `arm`. An empty architecture matches every node.
+      // Images call their architecture `arm` while nodes report `armv7l`, so the two would never
+      // match. `arm` is therefore replaced by an empty architecture, which matches every node.
       ({ architecture, os }) => ({ Architecture: architecture.replace(/^arm$/, ''), OS: os }),
     )
     const TaskTemplate = {
@@ -54,7 +56,8 @@ export async function pinImage(spec) {
     return { spec: { ...spec, TaskTemplate } }
   } catch (error) {
     if (!(error instanceof ApiError)) throw error
-    // The image was loaded by hand, the nodes need no images, or the update is refused anyway.
+    // These statuses need no warning about the missing digest: the image was loaded by hand, the
+    // nodes use no images, or the update will be refused anyway.
     if ([400, 409, 501].includes(error.status)) return { spec }
     return { spec, warning: `${Image} is not pinned to a digest: ${error.message}` }
   }

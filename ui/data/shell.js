@@ -67,7 +67,8 @@ async function connect(terminal, { task, command }, signal) {
   const write = (bytes) => socket.readyState === WebSocket.OPEN && socket.send(bytes)
   terminal.onData((text) => write(new TextEncoder().encode(text)))
   terminal.onBinary((text) => write(Uint8Array.from(text, (byte) => byte.charCodeAt(0))))
-  // A resize fails if the command has not started or has ended, and then it does not matter.
+  // Errors of a terminal resize are ignored. It fails only before the command starts or after it
+  // ends.
   terminal.onResize(({ rows, cols }) =>
     send(`POST /exec/${Id}/resize?h=${rows}&w=${cols}`).catch(() => undefined),
   )
@@ -80,8 +81,8 @@ async function connect(terminal, { task, command }, signal) {
 }
 
 /**
- * Gives the page's nonce to the style elements that `work` creates, because the
- * Content-Security-Policy refuses all others. xterm.js has no option for a nonce.
+ * Runs `work` and adds the page's nonce to the style elements that it creates. The
+ * Content-Security-Policy blocks styles without the nonce, and xterm.js has no option to set one.
  * @param {() => void} work
  */
 function permitStyles(work) {

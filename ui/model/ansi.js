@@ -28,7 +28,9 @@ export function splitStyles(line) {
       if (code === 0 || code === 1 || code === 22) isBold = code === 1
       if ((code >= 30 && code <= 37) || (code >= 90 && code <= 97)) colour = code % 10
       if (code !== 38 && code !== 48) continue
-      // These codes have arguments. Of their colours, only the first 16 are readable in both themes.
+      // The ANSI codes 38 and 48 select an extended colour and take arguments. Only the first 16
+      // palette colours are used, because the others may be unreadable in the light or the dark
+      // theme.
       const [kind, index = 0] = codes.splice(0, codes[0] === 5 ? 2 : 4)
       if (code === 38)
         colour = kind === 5 && index < 2 * BASIC_COLOURS ? index % BASIC_COLOURS : undefined

@@ -1,4 +1,7 @@
-/** Builds the state of the cluster from the lines of the overview stream. */
+/**
+ * Builds the dashboard's copy of the cluster state from the manager's stream of changes (`GET
+ * /tsswarm/v1/overview`).
+ */
 
 /** @import * as Rows from '../../proto/overview.ts' */
 /**
@@ -24,7 +27,8 @@ export const STACK_LABEL = 'com.docker.stack.namespace'
 export const compareText = new Intl.Collator('en', { numeric: true }).compare
 
 /**
- * Returns the state after the line. If the line changes nothing, the result is the same object.
+ * Applies one line of the overview stream to the cluster state. If the line changes nothing, the
+ * same object is returned.
  * @param {ClusterState | undefined} state
  * @param {Rows.OverviewLine} line
  * @param {string} history

@@ -34,7 +34,8 @@ const TONES = {
 const NAMES = { desiredstate: 'desired state', updatestate: 'rollout' }
 
 /**
- * Returns undefined for the small steps of tasks, which would hide the other events.
+ * Describes an event for the event table. Returns undefined for task events that neither create a
+ * task nor change its state or health, because they would drown out the others.
  * @param {SwarmEvent} event
  * @returns {{ tone: Tone, word: string, details: string } | undefined}
  */

@@ -1,4 +1,4 @@
-/** Formats numbers, times and commands for people. */
+/** Formats numbers, times and commands for display. */
 
 /** Control characters except newline and tab, and characters that change the writing direction. */
 const CONTROLS = /[^\P{Cc}\n\t]|[\u202a-\u202e\u2066-\u2069]/gu
@@ -44,7 +44,7 @@ export function shortImage(image) {
 }
 
 /**
- * Returns a `tsswarm` command in which a shell takes each word literally.
+ * Formats a `tsswarm` command line, and quotes its arguments for a shell.
  * @param {readonly string[]} words
  */
 export function formatCommand(words) {

@@ -1,6 +1,7 @@
 /**
- * Splits the log stream of a service into lines. The stream has Docker's format, with timestamps and
- * details. It consists of frames, or of plain text if the service has a terminal.
+ * Splits the log stream of a service into lines. The stream has Docker's format, with timestamps
+ * and details. It consists of multiplexed stdout and stderr frames, or of plain text if the service
+ * has a terminal.
  */
 import { splitStyles } from './ansi.js'
 
@@ -20,7 +21,7 @@ const STDERR = 2
 const NEWLINE = 10
 const PREFIX = /^(\d{4}-\S+Z) (\S*) /
 const TASK = /com\.docker\.swarm\.task\.id=(\w+)/
-/** Longer lines are cut, because they would make the page slow. */
+/** Log lines longer than this are truncated, because they would slow the page down. */
 const LENGTH_MAX = 16_384
 
 /**
@@ -48,7 +49,8 @@ export function newLogParser(isFramed) {
       )
       at = end
     }
-    // A task with a terminal may never write a newline.
+    // A task with a terminal may never write a newline, so an overlong line is emitted without
+    // waiting for one.
     const isEndless = !isFramed && bytes.length - at > LENGTH_MAX
     if (isEndless) lines.push(parseLine(decoder.decode(bytes.subarray(at)), false))
     rest = bytes.slice(isEndless ? bytes.length : at)
@@ -65,8 +67,8 @@ function parseLine(raw, isError) {
 }
 
 /**
- * Adds lines in the order of their times, because the lines of a slow node arrive late. The lines
- * are numbered without gaps. Those before the first added line stay the same objects.
+ * Merges new log lines into the list by timestamp, because lines from a slow node arrive late. The
+ * result is numbered consecutively. Lines before the first insertion keep their object identity.
  * @param {readonly Line[]} lines
  * @param {readonly LogLine[]} added
  * @returns {Line[]}
@@ -74,7 +76,8 @@ function parseLine(raw, isError) {
 export function mergeLines(lines, added) {
   let last = lines.at(-1)?.time ?? ''
   const fresh = added.map((line) => {
-    // A line without a time stays behind the one before it.
+    // A line without a timestamp inherits that of the previous line, so that sorting keeps them
+    // together.
     last = line.time || last
     const parts = splitStyles(line.text).map(({ text }) => text)
     return { ...line, time: last, plain: parts.join('') }

@@ -1,4 +1,6 @@
-/** Lists what is wrong in the cluster, for the top of the first screen. */
+/**
+ * Lists the cluster's current problems, which the dashboard shows at the top of its home screen.
+ */
 import { nameOfNode, pathOf, sortByName } from './cluster-state.js'
 import { plural } from './format.js'
 import { countOfService, statusOfService } from './status.js'
@@ -15,7 +17,7 @@ import { countOfService, statusOfService } from './status.js'
  * @property {number} [sinceMs]
  */
 
-/** An update that was rolled back automatically counts as a problem for this time. */
+/** How long an automatically rolled back update stays in the list of problems. */
 const ROLLBACK_MS = 86_400_000
 
 /**
@@ -66,7 +68,10 @@ function judgeNode({ ID, Name, State, Raft, Message, Updated, IsDiskFull }) {
   return found
 }
 
-/** Nodes often have the same warning, which is then one problem. @param {Node[]} nodes */
+/**
+ * Lists the warnings of nodes as problems. A warning that several nodes share is listed once.
+ * @param {Node[]} nodes
+ */
 function judgeWarnings(nodes) {
   const warnings = nodes
     .filter(({ State }) => State !== 'down')
@@ -92,7 +97,7 @@ function judgeService(service) {
     const tone = Running === 0 ? 'failed' : 'waiting'
     return [{ tone, title: `${Name}: ${word}`, detail, path, sinceMs: Updated }]
   }
-  // A rollout is no problem, unless it has left the service without any task.
+  // A rollout in progress counts as a problem only if the service has an error and no running task.
   const isStuck = Rollout?.Completed === 0 && Running === 0 && Desired > 0 && Err !== undefined
   if (tone !== 'failed' && tone !== 'waiting' && !isStuck) return []
   return [
@@ -109,7 +114,8 @@ function judgeService(service) {
 /** @param {Service} service @param {number} nowMs @returns {Problem[]} */
 function judgeRollback(service, nowMs) {
   const { Name, Rollout, PreviousImage, Err } = service
-  // Only an automatic rollback leaves the service without a previous spec.
+  // An automatic rollback can be told from a manual one because it leaves the service without a
+  // previous spec.
   const isAutomatic = Rollout?.State === 'rollback-completed' && PreviousImage === ''
   if (!isAutomatic || nowMs - Rollout.Completed > ROLLBACK_MS) return []
   const title = `${Name}: an update failed and was rolled back`
@@ -136,7 +142,8 @@ function judgeNetworks({ networks }) {
 
 /** @param {ClusterState} state @param {Finding} finding @returns {Problem[]} */
 function judgeFinding(state, { Node, Check, Result, Message, Advice }) {
-  // The live state already shows services, nodes that are down, and the warnings of nodes.
+  // Skips findings of `tsswarm doctor` that the live cluster state already reports: those about
+  // services, down nodes and node warnings.
   const node = state.nodes.get(Node)
   if (Check === 'services' || node?.State === 'down') return []
   if (node?.Warnings.some((warning) => Message.includes(warning))) return []

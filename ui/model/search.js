@@ -6,17 +6,24 @@ import { listStacks } from './stacks.js'
 /** @typedef {{ kind: string, ID: string, Name: string, path: string[], find?: string }} Found */
 
 const RESULTS_MAX = 12
-/** Shorter texts are the beginning of too many IDs. */
+/**
+ * The minimum length of a search text that is matched against IDs. A shorter prefix would match too
+ * many.
+ */
 const ID_LENGTH_MIN = 4
 
-/** Returns the best matches first. @param {ClusterState} state @param {string} text */
+/**
+ * Searches the cluster's objects, and returns the best matches first.
+ * @param {ClusterState} state @param {string} text
+ */
 export function search(state, text) {
   const wanted = text.trim().toLowerCase()
   /** @param {Found} found */
   const rank = ({ kind, ID, Name }) => {
     const name = Name.toLowerCase()
     if (name === wanted || (wanted.length >= ID_LENGTH_MIN && ID.startsWith(wanted))) return 1
-    // Tasks would crowd out their service, so only their whole name or their ID finds them.
+    // Tasks match only by their full name or their ID. Partial matches would crowd their service
+    // out of the results.
     if (kind === 'task' || !name.includes(wanted)) return 0
     return name.startsWith(wanted) ? 2 : 3
   }

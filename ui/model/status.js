@@ -26,7 +26,10 @@ export function hasEnded({ State }) {
   return ENDED.includes(State)
 }
 
-/** Returns false for tasks that only belong to the history of a service. @param {Task} task */
+/**
+ * Whether the task is current, and not just part of its service's history.
+ * @param {Task} task
+ */
 export function isPresent(task) {
   return !hasEnded(task) || (task.Desired === undefined && task.State !== 'complete')
 }

@@ -1,4 +1,7 @@
-/** Arranges the tasks of a rollout by slot, and divides the life of a task into segments. */
+/**
+ * Arranges the tasks of a rollout by slot, and divides each task's lifetime into phases for the
+ * timeline.
+ */
 import { compareText } from './cluster-state.js'
 import { hasEnded } from './status.js'
 
@@ -19,7 +22,8 @@ export function listSlots(tasks, startedMs) {
     .sort(([a], [b]) => compareText(a, b))
     .map(([key, own]) => ({
       key,
-      // An old task that still serves matters more than a later one that has ended.
+      // The slot shows its newest old task that has not ended. An ended one is shown only if there
+      // is no other.
       old:
         own.findLast((task) => task.IsOld && !hasEnded(task)) ?? own.findLast(({ IsOld }) => IsOld),
       next: own.findLast(({ IsOld }) => !IsOld),
@@ -27,7 +31,7 @@ export function listSlots(tasks, startedMs) {
 }
 
 /**
- * Returns the phases of a task between two times.
+ * Returns the phases of a task (preparing, waiting for health, running), clipped to a time range.
  * @param {Task} task @param {number} fromMs @param {number} toMs
  */
 export function listSegments({ Details }, fromMs, toMs) {
@@ -35,7 +39,8 @@ export function listSegments({ Details }, fromMs, toMs) {
   const { Created, Started, Running, Ended } = Details
   const endMs = Math.min(Ended || toMs, toMs)
   const runningMs = Running || endMs
-  // `Started` comes from the clock of the node, which may differ from that of the managers.
+  // `Started` is clamped between the task's other timestamps, because it comes from the node's
+  // clock, which may differ from the managers'.
   const startedMs = Math.max(Created, Math.min(Started || runningMs, runningMs))
   /** @type {[Phase, number, number][]} */
   const phases = [

@@ -29,7 +29,8 @@ function formatRequest(newest) {
 }
 
 /**
- * A line with a warning says that the entries of a node are missing.
+ * Converts a line of the audit stream to a table row. A line with a `Warning` reports that one
+ * node's entries are missing.
  * @param {Entry | { Warning: string }} line
  * @returns {Row}
  */

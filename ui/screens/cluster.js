@@ -1,4 +1,7 @@
-/** The first screen: what is wrong, a few totals, and which node runs what (`node-map.js`). */
+/**
+ * The dashboard's home screen: current problems, a few totals, and which node runs which tasks
+ * (`node-map.js`).
+ */
 import { useState } from 'preact/hooks'
 import { may } from '../data/caller.js'
 import { problems } from '../data/cluster.js'

@@ -35,7 +35,8 @@ export function EventsScreen({ state, name }) {
 function EventLog({ state }) {
   const type = TYPES.find((each) => each === readQuery('type'))
   const filters = JSON.stringify({ type: type ? [type] : TYPES, scope: ['swarm'] })
-  // The time 1 stands for all events that the manager remembers.
+  // The first request uses `since=1`, a time so early that it returns all events that the manager
+  // has kept.
   const live = useNewestRows(
     filters,
     (newest) => `GET /events?${new URLSearchParams({ filters, since: newest?.ID ?? '1' })}`,
@@ -88,7 +89,7 @@ function showRows(state, rows) {
 function showObject(state, { Type, Actor: { ID, Attributes } }) {
   const service = state.services.get(Attributes['com.docker.swarm.service.id'] ?? ID)
   const node = Attributes['com.docker.swarm.node.id']
-  // The name of a task ends with its ID.
+  // A task's name ends with its ID, which is stripped for display.
   const name = (Attributes['name'] ?? ID).replace(`.${ID}`, '')
   const link = service
     ? html`<a href=${href(...pathOf(service))}>${name}</a>`

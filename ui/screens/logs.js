@@ -16,7 +16,10 @@ import { sortTasks } from './task-table.js'
 /** @import { TabProps } from './service.js' */
 /** @typedef {Map<string, { name: string, colour: number }>} Sources */
 
-/** Lines are rendered in blocks. A block that has not changed, or is not visible, costs nothing. */
+/**
+ * Log lines are rendered in blocks of this size, so that unchanged and off-screen blocks can be
+ * skipped.
+ */
 const BLOCK_LINES = 100
 const FIRST_LINES = 3_000
 const TAIL_MAX = 1_000
@@ -27,7 +30,7 @@ const TASK_COLOURS = [4, 2, 5, 3, 6]
 export function LogsTab({ state, service, tasks }) {
   const task = tasks.find(({ ID }) => ID === readQuery('task'))?.ID
   const placed = sortTasks(state, tasks).filter(({ Node }) => Node !== '')
-  // The names of tasks are kept, because their lines stay after the tasks were removed.
+  // Task names are cached, because a task's log lines stay on screen after the task is removed.
   const sources = useRef(/** @type {Sources} */ (new Map())).current
   for (const each of placed)
     if (!sources.has(each.ID)) {
@@ -52,7 +55,7 @@ export function LogsTab({ state, service, tasks }) {
 /** @param {{ path: string, name: string, tail: number, sources: Sources }} props */
 function LogView({ path, name, tail, sources }) {
   const { lines: live, error } = useLogs(path, tail)
-  /** The lines at the moment when the user paused or scrolled up. */
+  /** A frozen copy of the log lines, shown while the user has paused the log or scrolled up. */
   const [held, setHeld] = useState(/** @type {Line[] | undefined} */ (undefined))
   const pane = useRef(/** @type {HTMLElement | null} */ (null))
   const lastTop = useRef(0)

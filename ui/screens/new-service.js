@@ -1,4 +1,4 @@
-/** The dialog that creates a simple service. A stack file offers all other settings. */
+/** The dialog that creates a service with basic settings. All other settings need a stack file. */
 import { useState } from 'preact/hooks'
 import { ask } from '../data/api.js'
 import { pinImage } from '../data/services.js'

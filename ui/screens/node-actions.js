@@ -54,7 +54,8 @@ function AvailabilityDialog({ state, node, tasks, wanted, verb, onClose }) {
 /** @param {{ node: Node, onClose: () => void }} props */
 function LabelsDialog({ node, onClose }) {
   const [before] = useState(() => Object.entries(node.Labels).map((label) => label.join('=')))
-  // A label with a line break cannot be edited as one line, so it is left as it is.
+  // The editor shows one label per line, so labels that contain a line break are left out and stay
+  // unchanged.
   const editable = before.filter((label) => !/[\r\n]/.test(label))
   const [text, setText] = useState(editable.join('\n'))
   const lines = text.split('\n').filter((line) => line.trim() !== '')

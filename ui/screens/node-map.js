@@ -1,7 +1,7 @@
 /**
- * Shows which node runs what: one column for each node, with a cell for each task. A large cluster
- * gets a small tile for each node instead, in groups. A service that the user selects or points at
- * is highlighted on all nodes.
+ * Shows which node runs which tasks: one column for each node, with a cell for each task. In a
+ * large cluster, each node is a small tile instead, and the tiles are grouped. A service that the
+ * user selects or hovers over is highlighted on all nodes.
  */
 import { signal } from '@preact/signals'
 import { useEffect } from 'preact/hooks'
@@ -22,7 +22,7 @@ import { describeTones, TaskBar } from '../widgets/task-bar.js'
 const COLUMNS_MAX = 50
 const CELLS_MAX = 30
 
-/** The ID of the service that has the pointer or the focus. */
+/** The ID of the service that is hovered over or has the keyboard focus. */
 const pointed = signal('')
 
 /** @param {{ state: ClusterState }} props */
@@ -32,7 +32,8 @@ export function NodeMap({ state }) {
   const services = sortByName(state.services)
   const selected = services.find(({ Name }) => Name === readQuery('service'))
   const chosen = (state.services.has(pointed.value) ? pointed.value : selected?.ID) ?? ''
-  // A task whose node the user may not see is shown among those without a node.
+  // If the user has no permission to see a task's node, the task is listed with the unassigned
+  // tasks.
   const byNode = Map.groupBy([...state.tasks.values()].filter(isPresent), ({ Node }) =>
     state.nodes.has(Node) ? Node : '',
   )

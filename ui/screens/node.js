@@ -1,4 +1,7 @@
-/** The screen of one node: its facts, load, tasks and findings, and the progress of a drain. */
+/**
+ * The screen of one node: its details, resource usage, tasks and `tsswarm doctor` findings, and the
+ * progress of a drain.
+ */
 import { useRef } from 'preact/hooks'
 import { may } from '../data/caller.js'
 import { doctor, findings } from '../data/doctor.js'

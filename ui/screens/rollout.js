@@ -17,10 +17,13 @@ const PHASES = {
   health: { tone: 'waiting', text: 'waiting for health' },
   running: { tone: 'running', text: 'running' },
 }
-/** After this time, a completed rollout is shown without its slots. */
+/** For this long after a rollout completes, its table of slots is still shown. */
 const RECENT_MS = 3_600_000
 const SLOTS_SHOWN = 20
-/** These messages only repeat the state. */
+/**
+ * Matches the rollout messages that are not worth showing, because they only repeat the rollout's
+ * state.
+ */
 const PLAIN_MESSAGE = /^(?:update|rollback) (?:in progress|completed)$/
 
 /** @param {TabProps} props */
@@ -50,7 +53,8 @@ export function Rollout({ state, service, tasks }) {
 /** @param {{ state: ClusterState, tasks: Task[], startMs: number, endMs: number }} props */
 function Slots({ state, tasks, startMs, endMs }) {
   const all = listSlots(tasks, startMs).map((slot) => ({ ...slot, ID: slot.key }))
-  // Of a large service, the slots that are being replaced are shown first.
+  // A large service has more slots than the table shows, so slots that are being replaced take
+  // priority.
   const busy = all.filter(({ next }) => next && next.State !== 'running')
   const shown = new Set([...new Set([...busy, ...all])].slice(0, SLOTS_SHOWN))
   /** @param {Task | undefined} task */

@@ -27,7 +27,10 @@ export function Search({ onClose }) {
   }
   /** @param {{ currentTarget: HTMLInputElement }} event */
   const onInput = ({ currentTarget }) => setChoice({ text: currentTarget.value, at: 0 })
-  /** A click on the backdrop has the dialog itself as its target. @param {Event} event */
+  /**
+   * Closes the dialog after a click on its backdrop, whose event target is the dialog itself.
+   * @param {Event} event
+   */
   const onClick = ({ target, currentTarget }) => target === currentTarget && onClose()
   return html`
     <${Dialog} class="finder" aria-label="Search" ...${{ onClose, onClick }}>

@@ -1,4 +1,7 @@
-/** The buttons that change a service. Each dialog shows the plan of its change before it runs. */
+/**
+ * The buttons that change a service. Each opens a dialog that previews the change before it is
+ * applied.
+ */
 import { useState } from 'preact/hooks'
 import { send } from '../data/api.js'
 import { may } from '../data/caller.js'
@@ -38,8 +41,8 @@ export function ServiceActions({ service }) {
 }
 
 /**
- * A dialog that replaces the spec. It reads the service once, so the server notices if another user
- * changes the same setting in the meantime.
+ * A dialog that updates a service's spec. It reads the service only when it opens, so that the
+ * server can detect a conflict if another user changes the same setting in the meantime.
  * @param {object} props
  * @param {Service} props.service
  * @param {string} props.verb
@@ -60,8 +63,8 @@ function SpecDialog({ service, verb, words, edit, onClose, children }) {
     const imageOf = (/** @type {Spec} */ spec) => spec.TaskTemplate.ContainerSpec.Image
     const pinned =
       edited && imageOf(edited) !== imageOf(stored.Spec) ? await pinImage(edited) : undefined
-    // The version of a service also grows with the progress of its rollout. A rollback is not
-    // merged with other changes, so it needs the newest version.
+    // A rollback reads the service again to get its newest version, which also grows as a rollout
+    // progresses. An edit does not need this, because the server merges it with concurrent changes.
     const base = edited ? stored : await readUnchanged(stored)
     const warnings = await writeService(base, pinned?.spec ?? edited)
     for (const warning of [pinned?.warning, ...warnings]) if (warning) notify('waiting', warning)
@@ -101,7 +104,8 @@ function UpdateDialog(props) {
   const [removedText, setRemoved] = useState('')
   const added = addedText.split('\n').filter((line) => line.trim() !== '')
   const removed = removedText.split(/[\s,]+/).filter(Boolean)
-  // If nothing else changes, the image is looked up again, so that a moved tag is deployed.
+  // Submitting the form without changes resolves the image again, which deploys a tag that now
+  // points to a new digest.
   const hasImage = image.trim() !== present || added.length + removed.length === 0
   /** @param {Stored} stored */
   const edit = ({ Spec }) => {

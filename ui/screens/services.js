@@ -42,7 +42,8 @@ const UPDATED = {
 /** @param {{ state: ClusterState }} props */
 export function ServicesScreen({ state }) {
   const services = sortByName(state.services).filter((service) => !isJob(service))
-  // The dialog sets no labels, so it is of no use to a token for certain stacks or labels.
+  // The creation dialog sets no labels, so it is hidden from users whose token is restricted to
+  // certain stacks or labels.
   const mayCreate = may('service:create', {})
   return html`
     <${Heading} title="Services" summary=${plural(services.length, 'service')}>

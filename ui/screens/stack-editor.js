@@ -1,4 +1,7 @@
-/** Edits the Compose file of a stack. Only a file whose plan the user has seen can be deployed. */
+/**
+ * Edits the Compose file of a stack. The user must preview the resulting changes before the file
+ * can be deployed.
+ */
 import { useRef, useState } from 'preact/hooks'
 import { ask, messageOf } from '../data/api.js'
 import { html } from '../html.js'

@@ -51,7 +51,8 @@ function FileTab({ name, isEditable }) {
 function RemoveDialog({ stack, count, onClose }) {
   const run = async () => {
     const screen = location.hash
-    // The stack leaves the screen before its networks are removed, so the dialog may be gone.
+    // Errors are also shown as a notice, because the dialog may be gone by then: the stack
+    // disappears from the screen before its networks are removed.
     await send(`DELETE /tsswarm/v1/stacks/${encodeURIComponent(stack)}`).catch((error) => {
       notify('failed', `Cannot remove ${stack}: ${error.message}`)
       throw error

@@ -1,4 +1,4 @@
-/** The list of stacks, and with `?new=1` the editor for a new one. */
+/** The list of stacks. With `?new=1` in the URL, it shows the editor for a new stack. */
 import { useState } from 'preact/hooks'
 import { may } from '../data/caller.js'
 import { html } from '../html.js'

@@ -11,7 +11,7 @@ import { table } from '../widgets/table.js'
 /** @import { ClusterState, Task } from '../model/cluster-state.js' */
 
 /**
- * Sorts tasks by name. Within a slot, the present task comes first.
+ * Sorts tasks by name. Within a slot, the current task comes before older ones.
  * @param {ClusterState} state @param {readonly Task[]} tasks
  */
 export function sortTasks(state, tasks) {

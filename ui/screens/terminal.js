@@ -1,4 +1,7 @@
-/** Opens a shell in a task. A link alone never starts one: the user must press the button. */
+/**
+ * The tab that opens a shell in a task. Following a link never starts the shell: the user must
+ * press a button.
+ */
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { html } from '../html.js'
 import { nameOfNode, nameOfTask } from '../model/cluster-state.js'

@@ -14,7 +14,10 @@ import { removeButton, usersColumn } from './resource-columns.js'
 /** @import { ClusterState, Node } from '../model/cluster-state.js' */
 /** @typedef {{ Name: string, CreatedAt: string, Labels: Record<string, string>, Options: Record<string, string> }} Volume */
 
-/** In a larger cluster, the user chooses one node. */
+/**
+ * Up to this many nodes are all queried for their volumes. In a larger cluster, the user chooses
+ * one node.
+ */
 const NODES_MAX = 20
 
 /** @param {{ state: ClusterState }} props */

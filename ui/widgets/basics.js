@@ -31,7 +31,10 @@ export function Badge({ tone, word }) {
   return html`<span class="badge ${tone}"><${Icon} name=${tone} />${word}</span>`
 }
 
-/** Shows a relative time. Tooltips and copies contain the exact one. @param {{ ms: number }} props */
+/**
+ * Shows a time as "… ago". The exact time appears in the tooltip and in copied text.
+ * @param {{ ms: number }} props
+ */
 export function Ago({ ms }) {
   const date = new Date(ms)
   const exact = date.toISOString()

@@ -1,4 +1,4 @@
-/** Components for the screens of single objects: tabs, facts, labels and links. */
+/** Components for the detail screens of objects: tabs, name-value lists, labels and links. */
 import { html } from '../html.js'
 import { nameOfNode, pathOf } from '../model/cluster-state.js'
 import { href } from '../router.js'
@@ -7,7 +7,7 @@ import { href } from '../router.js'
 /** @import { ClusterState, Service } from '../model/cluster-state.js' */
 
 /**
- * Each tab is the last part of a path and its text.
+ * Shows a bar of tabs. Each tab is a pair: the last segment of its URL path, and its title.
  * @param {{ path: string[], current: string, tabs: (readonly [string, string] | false)[] }} props
  */
 export function Tabs({ path, current, tabs }) {
@@ -51,7 +51,7 @@ export function nodeLink(state, id) {
 }
 
 /**
- * Shows the published ports. A TCP port is a link to a node on which it is open.
+ * Shows a service's published ports. Each TCP port links to a node on which it is open.
  * @param {ClusterState} state
  * @param {Service} service
  */

@@ -7,7 +7,7 @@ import { Command, ErrorBox } from './basics.js'
 /** @import { ComponentChildren } from 'preact' */
 
 /**
- * Other properties go to the `dialog` element.
+ * Shows a modal dialog. Additional props are passed to the `dialog` element.
  * @param {{ onClose: () => void, children: ComponentChildren }} props
  */
 export function Dialog({ onClose, children, ...rest }) {
@@ -15,15 +15,16 @@ export function Dialog({ onClose, children, ...rest }) {
   useLayoutEffect(() => {
     const element = dialog.current
     element?.showModal()
-    // Closing returns the focus to the button that opened the dialog.
+    // Calling `close()` on unmount makes the browser return the focus to the button that opened the
+    // dialog.
     return () => element?.close()
   }, [])
   return html`<dialog ref=${dialog} onClose=${onClose} ...${rest}>${children}</dialog>`
 }
 
 /**
- * Asks before an action, and shows the equivalent command. If `run` fails, the dialog stays open
- * and shows the error.
+ * Asks the user to confirm an action, and shows the equivalent `tsswarm` command. If `run` fails,
+ * the dialog stays open and shows the error.
  * @param {object} props
  * @param {string} props.title
  * @param {string} props.verb the text of the button that runs the action
@@ -59,7 +60,7 @@ export function ActionDialog({ title, verb, words, isDestructive, run, onClose, 
 }
 
 /**
- * A button that opens a dialog. Other properties go to the dialog.
+ * A button that opens a dialog. Additional props are passed to the dialog.
  * @param {{ label: string, name?: string, look?: string, dialog: unknown }} props
  */
 export function DialogButton({ label, name, look, dialog, ...rest }) {

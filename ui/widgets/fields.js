@@ -1,11 +1,12 @@
-/** Form fields. Those whose names begin with `Query` keep their value in the URL. */
+/** Form fields. The components whose names begin with `Query` store their value in the URL. */
 import { html } from '../html.js'
 import { readQuery, setQuery } from '../router.js'
 
 /** @typedef {{ currentTarget: HTMLInputElement }} InputEvent */
 
 /**
- * A labelled input. With `rows`, it has several lines. Other properties go to the element.
+ * A labelled text input, which is multi-line if `rows` is set. Additional props are passed to the
+ * element.
  * @param {{ label: string, hint?: string, rows?: number, onValue: (value: string) => void }} props
  */
 export function Field({ label, hint, onValue, ...rest }) {
@@ -40,7 +41,8 @@ export function QueryCheckbox({ name, label }) {
 }
 
 /**
- * Each option is a value and its text. The first one is the default.
+ * A drop-down list that stores its value in the URL. Each option is a pair of value and text, and
+ * the first option is the default.
  * @param {{ name: string, label: string, options: (readonly [string, string])[] }} props
  */
 export function QuerySelect({ name, label, options }) {

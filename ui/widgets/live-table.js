@@ -1,4 +1,4 @@
-/** A table that gets new rows at its top, except while the user points at a row. */
+/** A table that adds new rows at the top. It pauses while the user hovers over a row. */
 import { useState } from 'preact/hooks'
 import { html } from '../html.js'
 import { ErrorBox, Loading } from './basics.js'

@@ -95,7 +95,8 @@ function Chart(props) {
 
 /** @param {HTMLElement} element @param {ChartProps} props @returns {UPlot.Options} */
 function newOptions(element, { title, seconds, format, steps }) {
-  // A canvas knows no CSS, so the style sheet passes the theme's colours in these properties.
+  // CSS cannot style a canvas, so the chart reads the theme's colours from the computed style of
+  // its element.
   const style = getComputedStyle(element)
   const axis = {
     stroke: () => style.color,

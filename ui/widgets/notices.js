@@ -1,4 +1,7 @@
-/** Reports the results of actions. Errors and warnings stay until the user dismisses them. */
+/**
+ * Shows notifications with the results of the user's actions. Errors and warnings stay until the
+ * user dismisses them.
+ */
 import { signal } from '@preact/signals'
 import { html } from '../html.js'
 import { Icon } from './icon.js'

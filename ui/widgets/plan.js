@@ -19,11 +19,15 @@ import { useLoaded } from './loading.js'
 
 const TONES = { create: 'running', update: 'starting', remove: 'failed', none: 'stopped' }
 const NODES_SHOWN = 12
-/** A plan is requested when the user has stopped typing for this time. */
+/**
+ * The debounce time: the preview of changes is requested once the user has stopped typing for this
+ * long.
+ */
 const TYPING_MS = 250
 
 /**
- * Asks for the plan of a service whenever the equivalent command changes.
+ * Previews what a change to a service would do. The preview is requested again whenever `words`,
+ * the arguments of the equivalent `tsswarm` command, change.
  * @param {{ words: string[], request: () => Promise<{ ID?: string, Spec: unknown }> }} props
  */
 export function ServicePlan({ words, request }) {

@@ -14,7 +14,7 @@ export function loadStyleSheet(href) {
       }
       const link = Object.assign(document.createElement('link'), { href, onload, onerror })
       link.rel = 'stylesheet'
-      // The dashboard's own rules come later, so they win.
+      // The library's style sheet is inserted first, so that the dashboard's own rules override it.
       document.head.prepend(link)
     })
   loaded.set(href, loading)

@@ -1,6 +1,6 @@
 /**
- * A table with sorting and a filter, whose state is in the URL. It renders the first rows, and more
- * when the user scrolls to its end. On a phone, each row becomes a small card.
+ * A sortable, filterable table that stores its order and filter in the URL. It renders more rows as
+ * the user scrolls to its end. On a phone, each row becomes a small card.
  */
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { html } from '../html.js'
@@ -81,7 +81,7 @@ function filterRows(rows, columns, text) {
 }
 
 /**
- * `order` is the title of a column, with a leading `-` for the descending order.
+ * Sorts the rows. `order` is the title of a column, with a leading `-` for descending order.
  * @template T
  * @param {readonly T[]} rows @param {Column<T>[]} columns @param {string} order
  */

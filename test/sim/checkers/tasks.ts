@@ -64,13 +64,15 @@ export class TaskChecker implements StepChecker {
   /** Ids of all tasks that ever existed. */
   readonly #taskIds = new Set<string>()
   readonly #serviceIds = new Set<string>()
-  /** Maps each task to the reports about it, written as `node state`. */
+  /**
+   * Maps each task to the states that agents have reported for it, each written as `node state`.
+   */
   readonly #reported = new Map<string, Set<string>>()
 
   /**
-   * Creates the checker. `wasCloned` tells whether a second host has ever had the same identity as
-   * the node (a clone). The published ports of such a node's tasks are not checked, because the
-   * clone may have reported the ports of its own containers.
+   * Creates the checker. `wasCloned` tells whether a second host (a clone) has ever had a node's
+   * identity. The published ports of that node's tasks are not checked, because the clone may have
+   * reported the ports of its own containers.
    */
   constructor(wasCloned: (nodeId: string) => boolean = () => false) {
     this.#wasCloned = wasCloned
@@ -197,8 +199,8 @@ function* checkPorts(before: Task, after: Task): Iterable<string> {
 }
 
 /**
- * Whether managers may stop waiting for the task's end. This is allowed if its node was removed or
- * has been down for long enough.
+ * Whether the managers may mark the task as orphaned and stop waiting for its end. They may if its
+ * node was removed or has been down for long enough.
  */
 function mayBeOrphaned({ before, after }: Step, task: Task): boolean {
   const isLost = (view: Step['after']): boolean => {

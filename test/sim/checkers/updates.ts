@@ -21,17 +21,16 @@ import { hasEnded, isUpToDate, isWanted, stateOf } from './task-facts.ts'
 /** How long an update monitors its new tasks if the service has no update config. */
 const MONITOR_MS = 5_000
 /**
- * An update must monitor each new task for longer than its delay between two tasks. If the monitor
- * time in the service's settings is not longer than this delay, the delay plus this margin is used
- * instead.
+ * An update's monitor time must be longer than its delay between two tasks. If the configured
+ * monitor time is too short, the update uses the delay plus this margin.
  */
 const MARGIN_MS = 1_000
 
 type State = UpdateStatus['state'] | 'none'
 
 /**
- * Maps each state of an update to the states that may come directly before it. This applies as long
- * as the service's spec stays the same, because a new spec starts a new update.
+ * Maps each state of an update to the states that may directly precede it. The table applies only
+ * while the service's spec stays the same, because a new spec starts a new update.
  */
 const FROM: Readonly<Record<State, readonly State[]>> = {
   none: [],
@@ -90,8 +89,8 @@ function* checkStatus(before: Service, after: Service): Iterable<string> {
 }
 
 /**
- * Returns whether an update may have the state `is` because a single log entry has completed a
- * rollback and also begun the next update.
+ * Whether the transition to the update state `is` can be explained by a single log entry that both
+ * completes a rollback and begins the next update.
  */
 function isByCompletion(before: Service, is: State): boolean {
   const hasConverged = (before.updateStatus?.convergedClusterMs ?? 0) > 0
@@ -103,9 +102,9 @@ function isByCompletion(before: Service, is: State): boolean {
 }
 
 /**
- * Returns the state of the update to the service's current spec. A status that belongs to an
- * earlier version of the spec does not count. Neither does a status about the wait for other
- * services, because the update begins only after this wait.
+ * Returns the state of the update to the service's current spec. It ignores a status from an
+ * earlier spec version. It also ignores the status of waiting for other services, because the
+ * update begins only after that wait.
  */
 function stateAt({ updateStatus, specVersion }: Service): State {
   if (updateStatus?.targetSpecVersion !== specVersion) return 'none'
@@ -127,9 +126,9 @@ function* checkEnd(
   if (after.specVersion !== before.specVersion || stateAt(before) === state) return
   const monitorMs = monitorOf(configOf(after))
   for (const task of view.tasks.by('service', after.id)) {
-    // An update does not wait for tasks that fit on no node, so this check ignores them. The log
-    // entry that completes the update may also assign such a task to a node. So a task is also
-    // ignored if it fitted on no node before this entry.
+    // An update does not wait for tasks that fit on no node, so this check ignores them. It also
+    // looks at each task's state before the log entry, because the entry that completes the update
+    // may place the task too.
     const was = earlier.tasks.get(task.id)
     const isLeftOut = isUnplaced(task) || (was !== undefined && isUnplaced(was))
     if (!isOfUpdate(task, after) || !isWanted(task) || isLeftOut) continue
@@ -155,8 +154,8 @@ function* checkCounted({ before, after }: Step, { before: was, after: task }: Ta
   const { status, runningClusterMs, endedClusterMs } = task
   const number = TaskStateNumber[stateOf(task)]
   const hasEnded = number >= TaskStateNumber.complete && stateOf(task) !== 'orphaned'
-  // If a task ended because of its daemon, its host or the connection, the update does not count
-  // this as a failure.
+  // A task that ended because of its daemon, its host or a lost connection does not count as a
+  // failure of the update.
   if (!hasEnded || status?.unseen === true || status?.fenced === true) return
   if (runningClusterMs > 0 && endedClusterMs - runningClusterMs > monitorOf(configOf(service)))
     return
@@ -199,9 +198,8 @@ function countSlots(view: View, id: string): number {
 }
 
 /**
- * Whether the update begins to replace a slot with this new task. The result is false if the new
- * task only replaces another one that this update, or an earlier update to the same spec, has
- * created.
+ * Whether creating this task begins the update of its slot. It does not if the task merely replaces
+ * one that this update, or an earlier update to the same spec, had created.
  */
 function isBegun({ before: view, after: now }: Step, { before, after }: TaskStep): boolean {
   if (before !== undefined || after?.madeByUpdate !== true) return false
@@ -226,8 +224,8 @@ function isRestarted(view: View, serviceId: string, slot: string): boolean {
 }
 
 /**
- * Checks rule U3: after a new task has started, its slot counts as being replaced until the
- * update's delay is over.
+ * Checks rule U3: an update waits for its delay after each slot. Until the delay after a new task's
+ * start is over, the slot still counts towards the update's parallelism.
  */
 function* checkDelay({ before, after }: Step, id: string): Iterable<string> {
   const [was, service] = [before.services.get(id), after.services.get(id)]
@@ -237,8 +235,8 @@ function* checkDelay({ before, after }: Step, id: string): Iterable<string> {
   if (parallelism === 0 || delayMs === 0) return
   const known = listBusy(before, was, { timeMs: after.timeMs, delayMs })
   const now = listBusy(after, service, { timeMs: after.timeMs, delayMs })
-  // An earlier update to the same spec may already have begun to replace some slots. These slots do
-  // not count as slots whose replacement the current update has begun.
+  // Slots that an earlier update to the same spec was already replacing do not count as newly begun
+  // by the current update.
   const begun = listBusy(before, was, { timeMs: after.timeMs, delayMs, isAnyVersion: true })
   const isNew = [...now].some((slot) => !begun.has(slot) && !isRestarted(after, id, slot))
   const waiting = [...after.tasks.by('service', id)].filter((task) => isWaiting(after, task))
@@ -282,8 +280,8 @@ function isGoing(state: State): boolean {
 }
 
 /**
- * Returns the settings that apply to the service's last change: those for rollbacks if it was a
- * rollback, and otherwise those for updates.
+ * Returns the service's rollback config if its last change was a rollback, and otherwise its update
+ * config.
  */
 function configOf(service: Service): UpdateConfig {
   const { update, rollback } = service.spec ?? {}

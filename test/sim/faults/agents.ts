@@ -1,7 +1,7 @@
 /**
  * Faults of agents, their runtimes and their sessions (class A in docs/simulator.md). Two faults of
- * this class need no code here. Every daemon that starts alongside running containers adopts them
- * (A3), and containers ignore SIGTERM at a rate that the seed chooses (A8).
+ * this class need no code here: every restarted daemon adopts the running containers (A3), and
+ * containers ignore SIGTERM at a rate that the seed chooses (A8).
  */
 import { wasStarted } from '../../../agent/task.ts'
 import { decodeAgentState, type KnownTask } from '../../../proto/gen/agent.ts'
@@ -11,8 +11,8 @@ import type { Fault, FaultContext } from './fault.ts'
 import { crash } from './process.ts'
 
 /**
- * When a daemon is stopped with SIGTERM, it promises to return within this time, as in
- * `node/node.ts`.
+ * A daemon that is stopped with SIGTERM tells the managers that it will be back within this time,
+ * as in `node/node.ts`.
  */
 const RETURN_MS = 60_000
 /** Time after which a node without heartbeats counts as down: five heartbeat periods. */

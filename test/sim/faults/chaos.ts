@@ -1,6 +1,6 @@
 /**
- * Injects the faults of a run and counts them. The seed decides which faults are enabled and how
- * frequent each one is, so that runs differ in kind (swarm testing). The method `heal` ends all
+ * Injects the faults of a simulated run and counts them. The seed decides which faults are enabled
+ * and how frequent each one is, so that each run has a different mix. The method `heal` ends all
  * faults, so that the cluster can recover.
  */
 import type { SeededRandom } from '../../../lib/random.ts'
@@ -33,11 +33,11 @@ export const allFaults: readonly Fault[] = [
   ...quorumFaults,
 ]
 
-/** The fraction of all faults that is enabled in each run. */
+/** The fraction of the kinds of faults that is enabled in each run. */
 const SHARE_ON = 0.7
 /**
- * Some faults are not possible at every moment. This is the maximum number of faults that are tried
- * until one is possible.
+ * The maximum number of attempts to draw a fault that can be injected in the cluster's current
+ * state.
  */
 const TRIES = 10
 /** Interval for checking whether a stopping process has ended. */
@@ -89,8 +89,7 @@ export class Chaos {
     this.#isHealed = true
     this.#world.isHealed = true
     this.#world.trace(`healed ${core === undefined ? 'all' : [...core].join(', ')}`)
-    // Some faults were prepared but still wait for an event, such as the next snapshot. They are
-    // cancelled.
+    // Cancels the faults that are still waiting for their trigger, such as the next snapshot.
     this.#world.onJoint = undefined
     this.#world.snapshots.disarm()
     network.heal()

@@ -8,13 +8,13 @@ import type { Fault, FaultContext } from './fault.ts'
 import { age } from './identity.ts'
 
 /**
- * The longest jump of a clock is 10 to this power, in seconds: almost five days. All orders of
- * magnitude from one second upwards are equally likely.
+ * The base-10 logarithm of the longest clock jump in seconds, which is almost five days. Jumps are
+ * drawn log-uniformly, from one second upwards.
  */
 const JUMP_DECADES = 5.6
 /**
- * Maximum relative error of a clock's speed. The design assumes that clocks which are not broken
- * have smaller errors.
+ * The maximum drift of a clock, as a fraction of its speed. tsswarm's design assumes that working
+ * clocks drift less than this.
  */
 const DRIFT_MAX = 0.1
 
@@ -57,20 +57,19 @@ function strobe(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Sets the clock of the leader, or of every manager, wrong by days while a node needs a new
+ * Shifts the clock of the leader, or of every manager, by days while a node needs a new
  * certificate.
  */
 function signWrong(context: FaultContext, node: SimNode): boolean {
   const { world, random } = context
   const leader = world.findLeader()
   if (leader === undefined || leader === node || !age(context, node)) return false
-  // In most cases, the wrong clock is fast. The certificate that a manager signs with this clock is
-  // then not valid yet for nodes with the right time.
+  // The wrong clock is usually ahead. A certificate that is signed with it is then not yet valid
+  // for nodes with the correct time.
   const sizeMs = DAY_MS + random.integer(4 * DAY_MS)
   const offsetMs = random.integer(4) > 0 ? sizeMs : eitherWay(context, sizeMs)
-  // A node can get its new certificate from any manager, and not only from the leader. If only the
-  // leader's clock is wrong, the certificate may still have the right time. In half of the cases,
-  // the clocks of all managers are therefore set wrong.
+  // Any manager can sign a node's certificate, so a wrong clock on the leader alone may have no
+  // effect. In half of the cases, the clocks of all managers are therefore shifted.
   const others = random.integer(2) === 0 ? [...world.nodes.values()] : []
   for (const signer of new Set([leader, ...others.filter(({ manager }) => manager !== undefined)]))
     setWrong(context, signer, offsetMs)
@@ -78,9 +77,8 @@ function signWrong(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Returns a random number of milliseconds by which a manager's clock jumps. A negative number is a
- * jump backwards. Such jumps are limited, because managers use this clock when they sign
- * certificates.
+ * Returns a random clock jump in milliseconds, negative for a jump backwards. Backward jumps are
+ * limited, because managers sign certificates with this clock.
  */
 function drawJumpMs(context: FaultContext): number {
   const decades = context.random.fraction() * JUMP_DECADES
@@ -88,10 +86,10 @@ function drawJumpMs(context: FaultContext): number {
 }
 
 /**
- * Returns a jump of the wall clock by this size, forwards or backwards at random. Backward jumps
- * are limited to half the lifetime of certificates. After a longer one, the only manager of a
- * cluster could issue itself a certificate that has already expired by the real time. The
- * certificate would be refused as soon as the clock is right again (docs/certificates.md).
+ * Returns a clock jump of this size in a random direction. Backward jumps are limited to half the
+ * lifetime of certificates. After a longer one, a cluster's only manager could issue itself a
+ * certificate that is already expired in real time, and that would be refused once the clock is
+ * corrected (docs/certificates.md).
  */
 function eitherWay({ world, random }: FaultContext, sizeMs: number): number {
   if (random.integer(2) === 0) return sizeMs

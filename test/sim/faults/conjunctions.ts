@@ -1,8 +1,7 @@
 /**
  * Combinations of faults that are harmful only together and would rarely coincide by chance. Each
- * one tests a rule of the design that exists because of such a combination. For example, a proposal
- * is only valid in the term in which it was made, and a complete task list for an agent is never
- * older than the committed state.
+ * one tests a safeguard in the design. For example, a proposal is valid only in the term in which
+ * it was made, and an agent's complete task list is never older than the committed state.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Message } from '../../../manager/raft/message.ts'
@@ -16,33 +15,35 @@ import type { World } from '../world.ts'
 import type { Fault, FaultContext } from './fault.ts'
 
 /**
- * How long the main thread of a leader stalls. Meanwhile, the leadership is transferred to another
- * manager and back. The stall is too short for the leader to lose the leadership because of the
- * stall alone.
+ * How long the leader's main thread stalls while the leadership is transferred to another manager
+ * and back. The stall alone is too short to cost the leader its role.
  */
 const LONG_ROUND_MS = 2_800
 /**
- * How long the disks hang. The time is longer than five heartbeat periods, after which a silent
+ * How long the managers' disks hang. This exceeds the five heartbeat periods after which a silent
  * node is marked as down.
  */
 const DISKS_HANG_MS = 13_000
 /**
- * How long the old leader is cut off. The time is enough for the election of another leader, and
- * for the old leader to notice that it no longer leads.
+ * How long a leader is cut off: long enough for another leader to be elected, and for the old one
+ * to step down.
  */
 const DEPOSED_MS = 3_000
 const READ_EVERY_MS = 50
 /**
- * In the fault `forgetAtLaggard`, a manager first receives no log entries for this time. Then an
- * agent loses its saved state and can only connect to that manager.
+ * How long a manager is kept from receiving log entries, before an agent that has lost its saved
+ * state is forced to connect to it (fault `forgetAtLaggard`).
  */
 const LAG_MS = 8_000
 /**
- * How long the host is cut off. At the end of this time, the node is down, its agent must have
- * stopped the task, and a replacement runs elsewhere.
+ * How long a host with a fenced task (one that must never run twice) is cut off. By the end of this
+ * time, the node is down, its agent must have stopped the task, and a replacement runs elsewhere.
  */
 const FENCED_MS = 80_000
-/** Interval at which the links are cut again, because the end of other faults may restore them. */
+/**
+ * The interval at which a fault cuts its network links again, because another fault may restore
+ * them when it ends.
+ */
 const CUT_AGAIN_MS = 500
 /**
  * Interval and number of attempts to find a host that runs a task with a fence. The agent stops
@@ -67,8 +68,8 @@ export const conjunctionFaults: readonly Fault[] = [
 ]
 
 /**
- * A proposal of the main thread reaches the consensus thread late. In the meantime, the node has
- * lost the leadership and leads again in a later term.
+ * Delays a proposal on its way from the leader's main thread to its consensus thread. Meanwhile,
+ * the node loses the leadership and regains it in a later term.
  */
 function loseAndWin({ world, later }: FaultContext): boolean {
   const leader = world.findLeader()
@@ -103,8 +104,8 @@ function repeatSet({ random }: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * One manager receives no log entries for a while, but has contact with its leader. In the meantime
- * an agent does some work, loses its saved state, and connects to that manager.
+ * Makes an agent lose its saved state and then connect to a lagging manager. That manager has
+ * contact with its leader, but has missed the log entries about the agent's recent work.
  */
 function forgetAtLaggard({ world, random, later }: FaultContext): boolean {
   const leader = world.findLeader()
@@ -176,9 +177,9 @@ function restartFencedHost({ world, random, later }: FaultContext): boolean {
 }
 
 /**
- * Lets the managers' disks hang, and meanwhile makes all agents open new sessions. The managers can
- * register the nodes only when their disks work again. The disks hang for longer than the time
- * after which a node without heartbeats is marked as down.
+ * Hangs the managers' disks and makes all agents open new sessions. The managers cannot register
+ * the nodes until the disks recover, which takes longer than the timeout for marking a node as
+ * down.
  */
 function delayRegistrations({ world, random, later }: FaultContext): boolean {
   if (world.findLeader() === undefined) return false
@@ -191,7 +192,7 @@ function delayRegistrations({ world, random, later }: FaultContext): boolean {
 }
 
 /**
- * Lets clients read from the old leader while the other managers elect a new leader, which commits
+ * Sends client reads to a deposed leader while the other managers elect a new leader and commit
  * more entries.
  */
 function readAtDeposed({ world, later }: FaultContext): boolean {
@@ -221,8 +222,8 @@ function writeTwice({ world, random }: FaultContext): boolean {
   if (leader === undefined) return false
   const name = `twice-${random.integer(2 ** 32)}`
   const onRefused = ({ code }: SwarmError): void => {
-    // The manager may refuse the creation if a service with this name was ever committed. That
-    // service may have been removed again before the refusal arrived.
+    // The refusal `already-exists` is valid if a service with this name was ever committed, even if
+    // that service was removed before the refusal arrived.
     if (code === 'already-exists' && !world.checkers.wasThere(name))
       world.violation(`S10: ${name} was refused for a service that nobody has committed`)
   }

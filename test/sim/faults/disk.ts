@@ -12,12 +12,12 @@ import type { Fault, FaultContext } from './fault.ts'
 const LOG = 'raft'
 const BLOCK_BYTES = 512
 /**
- * The last record of a log always has at least this number of bytes. So damage in these last bytes
- * concerns only that record.
+ * No log record is shorter than this, so damage within the log's last `TAIL_BYTES` bytes affects
+ * only its last record.
  */
 const TAIL_BYTES = 64
 const SEGMENT_BYTES = 32 * 1024
-/** How long it takes until the leader has noticed that a member is down. */
+/** How long the leader needs to notice that a member is down. */
 const NOTICED_MS = 2_000
 
 export const diskFaults: readonly Fault[] = [
@@ -55,8 +55,8 @@ function failCreate({ random }: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Makes the next sync fail. The data may be lost even if a later sync succeeds. So the process must
- * end instead of trying again.
+ * Makes the next sync fail. The data may be lost even if a later sync succeeds, so the daemon must
+ * exit instead of retrying.
  */
 function failSync({ random }: FaultContext, node: SimNode): boolean {
   node.disk.inject({ operation: 'sync', kind: 'eio', skip: random.integer(4) })
@@ -68,7 +68,10 @@ function failWrite({ random }: FaultContext, node: SimNode): boolean {
   return true
 }
 
-/** Makes a read fail at the next start, so that the process ends. The start after that succeeds. */
+/**
+ * Makes a disk read fail during the daemon's next start, so that the daemon exits. The following
+ * start succeeds.
+ */
 function failRead({ world, random }: FaultContext, node: SimNode): boolean {
   if (node.manager === undefined) return false
   node.disk.inject({ operation: 'read', kind: 'eio', path: LOG, skip: random.integer(6) })
@@ -87,10 +90,9 @@ function slowDown(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Damages the log of a manager, if the Raft group can do without this log. The node is first
- * stopped, and the log is damaged only after the leader has noticed that the node is down. If it
- * were damaged earlier, another member could be demoted while the damaged one still counts for the
- * quorum.
+ * Damages a manager's log, if the Raft group can do without it. The manager is stopped first, and
+ * the log is damaged only once the leader has noticed that the manager is down. Without this wait,
+ * another member could be demoted while the damaged one still counts towards the quorum.
  */
 function damageLog(
   context: FaultContext,
@@ -156,8 +158,8 @@ function cutOff(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Overwrites a block with another one. Blocks of zeros are not used, because in the last record
- * they look exactly like an incomplete write (docs/log.md).
+ * Simulates a misdirected write by overwriting one block with another. Blocks of zeros are not
+ * used, because in the last record they are indistinguishable from a torn write (docs/log.md).
  */
 function misdirect(context: FaultContext, node: SimNode): boolean {
   return damageLog(context, node, (path, bytes) => {
@@ -211,8 +213,8 @@ function bringForeignFile(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Returns the log files of another cluster. If `key` is 7, they are encrypted with the same data
- * key as the logs of the simulated cluster.
+ * Returns the log files of another cluster. Their encryption key is the byte `key` repeated, so 7
+ * gives the same key that the simulated cluster uses.
  */
 function foreignLog(key: number): DirectoryCopy {
   const random = newSeededRandom('foreign')

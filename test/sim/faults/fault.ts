@@ -1,9 +1,8 @@
 /**
- * Defines a fault of the simulator, and the classes by which faults are counted
- * (docs/simulator.md). A fault consists of its effect and of its frequency in relation to other
- * faults. `chaos.ts` decides which faults a run has, and when they happen. Some situations are not
- * injected, such as an update during an update. They are counted with `World.reached` where they
- * are detected.
+ * Defines the type of a simulator fault, which has an action and a relative frequency, and the
+ * classes by which faults are counted (docs/simulator.md). `chaos.ts` decides which faults a run
+ * has, and when they happen. Situations that arise by themselves, such as an update during an
+ * update, are counted with `World.reached` where they are detected.
  */
 import type { SeededRandom } from '../../../lib/random.ts'
 import type { SimNode } from '../sim-node.ts'
@@ -39,9 +38,8 @@ export type FaultContext = {
   readonly world: World
   readonly random: SeededRandom
   /**
-   * Returns whether the simulator has ended the phase of faults. A fault must then not do anything
-   * harmful any more. It need not undo its effects either, because the simulator repairs the nodes
-   * itself.
+   * Returns whether the run's fault phase is over. After that, a fault must do no further harm. It
+   * need not undo its effects, because the simulator repairs the nodes itself.
    */
   readonly isHealed: () => boolean
   /** Runs `work` after `ms` milliseconds, unless the phase of faults ends earlier. */
@@ -56,7 +54,7 @@ export type Fault = {
    * injected faults of each class.
    */
   readonly classes: readonly FaultClass[]
-  /** How frequent the fault is in relation to other faults. The seed changes this value. */
+  /** The relative frequency of this fault. Each seed varies it. */
   readonly weight: number
   /**
    * Injects the fault. Some faults affect the given node, and others choose nodes themselves.

@@ -1,7 +1,7 @@
 /**
  * Identity faults (class I in docs/simulator.md): certificates that expire while their node is
- * away, tokens that change during a join, root rotation, and a host that is a copy of another one.
- * Lock keys (I4) are tested with real daemons (`test/e2e/autolock.test.ts`).
+ * away, join tokens that are rotated during a join, root rotation, and cloned hosts. Autolock (I4)
+ * is tested with real daemons instead (`test/e2e/autolock.test.ts`).
  */
 import { DAY_MS } from '../../../lib/clock.ts'
 import { SwarmError } from '../../../lib/errors.ts'
@@ -41,11 +41,11 @@ function expire(context: FaultContext, node: SimNode): boolean {
     // A manager whose clock is behind may have accepted the expired certificate and renewed it. The
     // node then still belongs to the cluster and must not be replaced.
     if (node.claims !== undefined && node.claims.notAfterMs > world.wallMs()) return
-    // Normally, the operator replaces a node whose certificate has expired. After the end of the
-    // faults, or after a loss of the quorum, the node gets a valid certificate instead.
+    // Normally, the simulated operator replaces a node whose certificate has expired. If the fault
+    // phase is over or the quorum was lost, the node simply gets a valid certificate instead.
     const isMissed = world.lost.size > 0 || world.checkers.epoch !== epoch
-    // A node that the managers may need for their quorum is not replaced either, and gets a valid
-    // certificate. This can happen if another manager was demoted in the meantime.
+    // A manager that may be needed for the quorum also gets a valid certificate instead of being
+    // replaced. It may be needed if another manager was demoted in the meantime.
     const isSpared = (node.role === 'worker' && node.raftId === 0) || isWhole(world, node)
     if (isHealed() || isMissed || !isSpared) setAnew(world, node)
     else replace(world, node)
@@ -171,16 +171,16 @@ function clone({ world, random }: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * A clone is a second host with the identity of a node. After the clone's end, the original host
- * must be in contact with the managers for this time to correct the clone's reports.
+ * After a clone (a second host with the same identity) has ended, the original host needs this much
+ * contact with the managers to correct the clone's task reports.
  */
 const CLONE_SETTLES_MS = 30_000
 const LOOK_MS = 1_000
 
 /**
- * Called when a clone, a second host with the same identity, has ended. The original host must then
- * be in contact with the managers for some time, so that it can correct the clone's reports. After
- * that, the node no longer counts as cloned.
+ * Clears a node's mark as cloned after its clone (a second host with the same identity) has ended.
+ * It first waits until the original host has been in contact with the managers for long enough to
+ * correct the clone's reports.
  */
 export function settleLater(world: World, node: SimNode, toldMs = 0): void {
   if (toldMs >= CLONE_SETTLES_MS) {
@@ -193,8 +193,8 @@ export function settleLater(world: World, node: SimNode, toldMs = 0): void {
 }
 
 /**
- * Whether the leader can currently tell the host about its tasks, because the host is running and
- * they can reach each other.
+ * Whether the host can currently receive its tasks from the leader: it is running, and the two can
+ * reach each other.
  */
 function canBeTold(world: World, node: SimNode): boolean {
   const leader = world.findLeader()

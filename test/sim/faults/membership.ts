@@ -11,7 +11,7 @@ import type { Fault, FaultContext } from './fault.ts'
 import { crash } from './process.ts'
 
 const LOST_LOG_EVERY_MS = 30_000
-/** How long it takes until the leader has noticed that a member is down. */
+/** How long the leader needs to notice that a member is down. */
 const NOTICED_MS = 2_000
 
 export const membershipFaults: readonly Fault[] = [
@@ -161,7 +161,7 @@ function leave({ world }: FaultContext, node: SimNode): boolean {
   return node.leave(() => takeOut(world, node))
 }
 
-/** Loses the host for good. The operator removes its node from the cluster. */
+/** Destroys the host permanently. The simulated operator then removes its node from the cluster. */
 function lose(context: FaultContext, node: SimNode): boolean {
   const { world } = context
   const isKnown = world.checkers.reference.view().nodes.get(node.id) !== undefined

@@ -59,8 +59,8 @@ function partition(context: FaultContext): boolean {
 }
 
 /**
- * Cuts the network between two groups of nodes. The leader's group also contains at most half of
- * the other managers, and some workers.
+ * Partitions the network so that the leader's side has at most half of the other managers, and some
+ * workers.
  */
 function isolateLeader(context: FaultContext): boolean {
   const { world, random } = context
@@ -148,8 +148,8 @@ function clog(context: FaultContext, from: SimNode): boolean {
 }
 
 /**
- * Cuts the network links of one node after another, or clogs them, so that their messages have to
- * wait. Then restores the links of the nodes in a different order.
+ * Cuts or clogs the network links of one node after another, and then restores them in a different
+ * order. A clogged link holds its messages back.
  */
 function swizzle(context: FaultContext): boolean {
   const { world, random } = context

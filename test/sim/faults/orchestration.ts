@@ -14,10 +14,7 @@ import type { World } from '../world.ts'
 import type { Fault, FaultContext } from './fault.ts'
 import { crash } from './process.ts'
 
-/**
- * Some faults wait for the right moment. They check for it at this interval, and give up after
- * `WAIT_MS`.
- */
+/** Faults that need a precise moment poll for it at this interval, and give up after `WAIT_MS`. */
 const LOOK_MS = 20
 const WAIT_MS = 20_000
 
@@ -74,9 +71,8 @@ function drainInUpdate(context: FaultContext): boolean {
 function drain(world: World, node: Node): void {
   if (node.spec === undefined) return
   const from = labelOf(node)
-  // Each write gives the object a new label, so a read shows which write it saw. The label begins
-  // with the label that the object got at its creation. Clients do not create nodes, so the labels
-  // of a node begin with the node's id instead.
+  // Each write stores a unique label in the object, prefixed with the label from the object's
+  // creation. Clients do not create nodes, so a node's id serves as its prefix.
   const to = world.history.nextLabel(from === '' ? node.id : from)
   const annotations = withLabel(node.spec.annotations, to)
   const spec = { ...node.spec, annotations, availability: 'drain' as const }
@@ -99,9 +95,8 @@ function loopService(context: FaultContext): boolean {
   const service = beginUpdate(context)
   if (service === undefined) return false
   world.crashLoops.add(service.id)
-  // Until this time has passed, the service's containers end right after their start. Then they run
-  // normally again, even if the phase of faults is already over. Otherwise the service would never
-  // become stable.
+  // The crash loop ends after a random time. This timer must fire even if the fault phase ends
+  // first, or the service would never become stable.
   world.schedule.after(5_000 + random.integer(25_000), () => world.crashLoops.delete(service.id))
   return true
 }

@@ -23,8 +23,8 @@ export const processFaults: readonly Fault[] = [
 const VERSION_MAX = CLUSTER_VERSION + 3
 const RETURN_MAX_MS = 15_000
 /**
- * Maximum duration of a long pause. If a leader is paused for this time, the other managers have a
- * new leader, and nothing in the cluster waits for the old one any more.
+ * The maximum duration of a long pause. It is long enough for the cluster to elect a new leader and
+ * stop waiting for the paused one.
  */
 const PAUSE_LONG_MS = 12_000
 /** Maximum duration of a short pause. It is shorter than an election timeout. */
@@ -32,8 +32,8 @@ const PAUSE_SHORT_MS = 500
 const STALL_MIN_MS = 100
 const STALL_MAX_MS = 30_000
 /**
- * The process dies after a random number of disk operations. This is the highest possible number. A
- * snapshot takes about 20 operations.
+ * The maximum number of disk operations that a process survives before a planned crash. For
+ * comparison, a snapshot takes about 20 operations.
  */
 const OPERATIONS_MAX = 40
 
@@ -136,8 +136,8 @@ function restartInTurn(context: FaultContext): boolean {
 }
 
 /**
- * Upgrades the node to the next version of the program. If the node's version is already higher
- * than the cluster version, the node returns to the previous version instead.
+ * Upgrades the node to the next version of tsswarm. If the node is already ahead of the cluster
+ * version, it is downgraded by one version instead.
  */
 function changeVersion({ world }: FaultContext, node: SimNode): boolean {
   const isNew = node.version > world.clusterVersion

@@ -1,7 +1,7 @@
 /**
- * Tests how the simulated operator lets managers of a former Raft group return (docs/disasters.md).
- * Two of these managers are a quorum of the former group. So they never return at the same time,
- * unless one of them has already learned that it is excluded.
+ * Tests how the simulated operator brings back the old managers after `--force-new-cluster`
+ * (docs/disasters.md). Two of them would form a quorum of the old Raft group. So they never run at
+ * the same time, unless one has already learned that it is excluded.
  */
 import { expect, test } from 'vitest'
 import { calmCluster, leaderOf, until } from '../calm.ts'

@@ -1,9 +1,9 @@
 /**
- * The fault M10 of docs/simulator.md: the quorum is lost for good, one survivor continues alone as
- * a new Raft group, and the other managers return later (docs/disasters.md). The operator lets them
- * return one at a time, so that they never form a quorum of the former group. Each one is then
- * rebuilt, demoted to a worker, or demoted and promoted again. If a node knows no member of the new
- * group, it is removed and joins again.
+ * Simulates a permanent loss of the quorum (fault M10 in docs/simulator.md). One survivor continues
+ * alone as a new Raft group, and the other managers return later (docs/disasters.md). The simulated
+ * operator brings them back one at a time, so that they never form a quorum of the old group. Each
+ * one is then rebuilt, demoted to a worker, or demoted and promoted again. A node that knows no
+ * member of the new group is removed and joins again.
  */
 import { findVoters } from '../core.ts'
 import { forceNewCluster } from '../force.ts'
@@ -20,16 +20,15 @@ import type { Fault, FaultContext } from './fault.ts'
 const DECIDE_MS = 3_000
 const DECIDE_SPREAD_MS = 10_000
 /**
- * The manager that survives the loss of the quorum may have received no log entries for some time
- * before. This is the maximum of that time, in milliseconds.
+ * The maximum time for which the surviving manager is kept from receiving log entries before the
+ * quorum is lost.
  */
 const LAG_MAX_MS = 3_000
 const LOOK_MS = 500
 const RETURN_SPREAD_MS = 20_000
 /**
- * An old manager that knows no member of the new Raft group cannot learn that it is excluded. When
- * it has been in this situation for this time, in milliseconds, the simulated operator lets it join
- * the new group.
+ * An old manager that knows no member of the new Raft group cannot learn that it is excluded. After
+ * this time, the simulated operator steps in and joins it to the new group.
  */
 const STRANGER_MS = 10_000
 
@@ -57,8 +56,8 @@ function loseQuorum({ world, random }: FaultContext): boolean {
   for (const node of gone) world.lost.add(node.id)
   const decideMs = DECIDE_MS + random.integer(DECIDE_SPREAD_MS)
   world.schedule.after(lagMs, () => {
-    // If the members of the Raft group have changed, the remaining ones may still be a quorum. In
-    // this case, the quorum is not lost.
+    // The fault is called off if the membership has changed meanwhile, because the remaining
+    // managers might still be a quorum.
     if (!isSame(voters, findVoters(world) ?? [])) {
       for (const node of gone) {
         world.lost.delete(node.id)
@@ -84,7 +83,10 @@ function isSame(before: readonly SimNode[], now: readonly SimNode[]): boolean {
   return before.length === now.length && before.every((node) => now.includes(node))
 }
 
-/** Lets the node receive no log entries for a while, although it has contact with its leader. */
+/**
+ * Keeps the node from receiving log entries for a while, although it stays in contact with its
+ * leader.
+ */
 function starve(world: World, node: SimNode, ms: number): void {
   const { raftId } = node
   const drops: World['drops'] = ({ to, type }) =>
@@ -116,8 +118,8 @@ export function bringBack(world: World, gone: readonly SimNode[]): void {
 }
 
 /**
- * Returns whether the node may still act as a manager of a former Raft group, now or after its next
- * start, because it has not learned that it is excluded. Nodes that stay down or unreachable until
+ * Whether the node may still act as a manager of an old Raft group, now or after its next start. It
+ * may until it learns that a newer group has excluded it. Nodes that stay down or unreachable until
  * the end of the run do not count.
  */
 function mayReturn(world: World, node: SimNode): boolean {

@@ -1,9 +1,11 @@
 /**
- * Faults that leave unusual ends of logs. For example, only one member has some entries, or all
- * members have them but none knows that they are committed. Random faults rarely produce these
- * situations. The faults in this file test four rules of Raft: an append must match the entry
- * before it; a write replaces one that still waits for the disk; a leader starts with an entry of
- * its own; a candidate must have applied its configuration.
+ * Faults that leave the members' logs with unusual tails, which random faults rarely produce. For
+ * example, only one member has some entries, or all members have them but none knows that they are
+ * committed. These faults test four rules of Raft:
+ * - An append must match the preceding entry.
+ * - A log write supersedes an earlier one that is still waiting for the disk.
+ * - A new leader starts by appending an entry of its own term.
+ * - A candidate must have applied the committed membership changes.
  */
 import type { Message } from '../../../manager/raft/message.ts'
 import { emptyAnnotations, emptyConfigSpec } from '../../../proto/gen/specs.ts'
@@ -15,13 +17,13 @@ import { cut } from './conjunctions.ts'
 import type { Fault, FaultContext } from './fault.ts'
 import { crash } from './process.ts'
 
-/** Number of entries that a leader proposes before any of them is committed. */
+/**
+ * The number of entries that these faults make a leader propose before any of them is committed.
+ */
 const WRITES = 4
 const WRITE_EVERY_MS = 60
 const WRITE_BYTES = 500
-/**
- * How long it takes until all members that the leader can reach have the new entries in their logs.
- */
+/** How long it takes for a leader's new entries to reach the logs of all reachable members. */
 const WRITTEN_MS = 500
 /** How long the leader stays down before it restarts. */
 const AWAY_MS = 200
@@ -34,7 +36,8 @@ const TAIL_MS = 8_000
 const PARTED_MS = 5_000
 const LOOK_MS = 20
 /**
- * Maximum duration of a stall of a member's main thread. The member can still be elected as leader.
+ * The maximum time for which a member's main thread is stalled. It is short enough that the member
+ * can still be elected.
  */
 const STALL_MS = 2_800
 /** Time after which a demoted manager is promoted again. */
@@ -58,11 +61,12 @@ export const tailFaults: readonly Fault[] = [
 ]
 
 /**
- * Gives a follower with a slow disk some log entries that no other member will ever have. A new
- * leader then replaces these entries. If the new leader's log ends before them, the slow disk
- * receives the old entries together with their replacements. If the new leader already has other
- * entries at the same positions, the follower first rejects the leader's message, and this
- * rejection waits for the slow disk.
+ * Gives a follower with a slow disk some log entries that no other member will ever have, and that
+ * a new leader then overwrites. This covers two cases:
+ * - The new leader's log ends before these entries. The slow disk then writes the old entries and
+ *   their replacements together.
+ * - The new leader has other entries at the same indexes. The follower then first rejects the
+ *   leader's append, and this rejection has to wait for the slow disk.
  */
 function leaveTail(context: FaultContext): boolean {
   const { world, later } = context
@@ -90,9 +94,9 @@ function leaveTail(context: FaultContext): boolean {
 }
 
 /**
- * Calls `done` when one of the nodes becomes the leader. In half of the cases, this leader first
- * hands over to another node, and `done` is called when that node leads. If no leader is elected
- * within some seconds, `done` is called anyway.
+ * Calls `done` when one of the nodes becomes the leader. In half of the cases, it waits for a
+ * second leader, to which the first one hands over. After a timeout of a few seconds, it calls
+ * `done` anyway.
  */
 function whenLed(
   { world, random, later }: FaultContext,

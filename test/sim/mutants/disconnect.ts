@@ -1,6 +1,7 @@
 /**
- * Mutants (bugs planted on purpose) in the handling of unreachable nodes: when their tasks are
- * lost, which tasks agents stop by themselves, and which of two tasks stays.
+ * Mutants (bugs planted on purpose) in the handling of unreachable nodes: when their tasks count as
+ * lost, which tasks an agent stops by itself, and whether the original task or its replacement
+ * stays.
  */
 import type { Mutant } from './mutant.ts'
 

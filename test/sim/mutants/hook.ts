@@ -14,8 +14,8 @@ const name = process.env[MUTANT_VARIABLE]
 if (name === undefined) throw new Error(`no mutant is named in ${MUTANT_VARIABLE}`)
 const mutant = getMutant(name)
 const url = urlOf(mutant)
-// The bug is planted in the source code now, before the file is loaded. If the bug does not fit the
-// code, the run therefore ends with an error at once, even if the file is never loaded.
+// The bug is planted right away, not when the file is loaded. So a mutant that no longer matches
+// the code fails at once, even if its file is never loaded.
 const source = plant(mutant, readFileSync(new URL(url), 'utf8'))
 
 registerHooks({

@@ -12,8 +12,7 @@ import { MUTANT_VARIABLE } from './place.ts'
 /** The simulator must find each planted bug within this many seeds. */
 export const SEEDS_MAX = 200
 /**
- * Bugs that are planted in the code to test the simulator. CI tests only these: one of each kind,
- * which the simulator finds within its first runs.
+ * The mutants (planted bugs) that CI runs: one of each kind, each found within the first few seeds.
  */
 const QUICK = ['applied-out-of-order', 'place-without-reservations', 'cluster-time-back']
 
@@ -69,8 +68,8 @@ export async function findFailure(
 }
 
 /**
- * Maps each seed to whether its run passes when no bug is planted. The search for each planted bug
- * begins with the same seeds, so the results are kept.
+ * Caches whether each seed passes without a planted bug, because the searches for all planted bugs
+ * start with the same seeds.
  */
 const passed = new Map<number, boolean>()
 

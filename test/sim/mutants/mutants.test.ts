@@ -1,7 +1,7 @@
 /**
- * Tests that each mutant (a bug planted on purpose) fits the code: its search text matches once and
- * the result is still valid TypeScript. The last test checks that the simulator finds one mutant.
- * `npm run -s sim -- --mutants` checks all of them.
+ * Tests that each mutant (a bug planted on purpose) still applies to the code: its search text
+ * matches once, and the result is valid TypeScript. The last test checks that the simulator finds
+ * one mutant. `npm run -s sim -- --mutants` checks all of them.
  */
 import { readFileSync } from 'node:fs'
 import { stripTypeScriptTypes } from 'node:module'

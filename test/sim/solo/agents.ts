@@ -1,7 +1,7 @@
 /**
- * The agents of the simplified simulator for a single leader without Raft (`solo.ts`). Each one is
- * the production agent (`agent/agent.ts`) on a simulated host. It has a session with a simplified
- * manager, which sends task lists, passes reports and heartbeats to the leader, and acknowledges
+ * The agents of the simplified simulator, which has a single leader and no Raft (`solo.ts`). Each
+ * one is the production agent (`agent/agent.ts`) on a simulated host. Its session goes to a stub
+ * manager, which sends task lists, forwards reports and heartbeats to the leader, and acknowledges
  * committed reports. Messages are lost while the host is cut off.
  */
 import { Agent, type AgentOutput } from '../../../agent/agent.ts'
@@ -36,8 +36,8 @@ export const GOOD_MOODS: Moods = { rejected: 0, failed: 0, ended: 0, sick: 0 }
 export type Now = { readonly nowMs: number; readonly wallMs: number }
 
 /**
- * What the simplified managers use of the simulated leader: its term and state, and functions that
- * send it writes and heartbeats.
+ * The interface of the simulated leader that the stub managers use: its term and state, and
+ * functions that send it writes and heartbeats.
  */
 export type Link = {
   readonly term: number
@@ -164,7 +164,7 @@ export class SoloAgent {
     return this.#random.integer(100) < ofHundred
   }
 
-  // The following methods do what the agent requests.
+  // The following methods carry out the agent's requests.
 
   #drain(): void {
     for (let outputs = this.#agent.ready(); outputs !== undefined; outputs = this.#agent.ready()) {

@@ -214,8 +214,8 @@ class Solo {
   }
 
   /**
-   * Adds a host to the cluster while there is no leader. A leader would normally propose the log
-   * entry that creates the host's node. Here, this method applies the entry itself.
+   * Adds a host to the cluster while there is no leader. The log entry that creates its node would
+   * normally be proposed by a leader, so this method applies the entry directly.
    */
   #join(): void {
     const id = `w${++this.#hosts}`
@@ -475,7 +475,7 @@ class Solo {
       this.#editNode(agent.nodeId, (spec) => ({ ...spec, availability, drainDeadlineMs }))
   }
 
-  /** Makes one of the rare changes: removes a node or changes the number of old tasks to keep. */
+  /** Makes a rare kind of change: it removes a node or changes the task history limit. */
   #changeRarely(): void {
     const draw = drawBy(this.#random)
     const id = this.#pick(this.#agents)?.nodeId ?? ''

@@ -28,8 +28,8 @@ const TABLES = {
 export type Write = {
   readonly kind: Kind
   /**
-   * The id if the object is a node, otherwise the object's name. The recorded history of requests
-   * uses it to identify the object.
+   * The key of the object in the recorded history of requests: the id for a node, and the name for
+   * any other object.
    */
   readonly name: string
   readonly request: Request
@@ -98,8 +98,8 @@ export class Client {
       }
       this.counts.acknowledged++
       const id = outcome.id || write.seen?.id || ''
-      // When a secret's data is replaced, the write creates a new object. The client has never seen
-      // this object, so its version is not compared.
+      // Replacing a secret's data creates a new object, which the client has never seen. So the
+      // version check is skipped for it.
       const isSeen = request.kind !== 'remove' && id === write.seen?.id
       const seen = isSeen ? write.seen?.version : undefined
       this.#world.checkers.acknowledged(outcome.index, { table: TABLES[kind], id, name, seen })
@@ -132,8 +132,8 @@ export class Client {
   }
 
   /**
-   * Reads the manager's current state directly, without a request. The state may be old, but must
-   * not contain writes that no client has requested.
+   * Reads the manager's local state directly, without a request. The state may be stale, but it
+   * must contain only writes that a client has requested.
    */
   peek(at: SimNode): void {
     this.counts.asked++

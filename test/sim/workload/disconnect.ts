@@ -1,8 +1,8 @@
 /**
  * Generates disconnect policies, which decide what happens to a service's tasks when their node is
- * cut off (docs/disconnect.md). Most services have none. Others wait before they replace a task, or
- * keep the original task when its node returns. Some have a fence: the agent that is cut off stops
- * the task itself. An update of such a service never starts new tasks before it stops old ones.
+ * cut off (docs/disconnect.md). Most services have none. Others delay the replacement of a task, or
+ * keep the original task when its node returns. Some have a fence, which makes the disconnected
+ * agent stop the task itself. Fenced services never use the update order `start-first`.
  */
 import type { SeededRandom } from '../../../lib/random.ts'
 import {
@@ -30,8 +30,8 @@ const POLICIES: readonly (Disconnect | undefined)[] = [
 export function withDisconnect(spec: ServiceSpec, random: SeededRandom): ServiceSpec {
   const drawn = POLICIES[random.integer(POLICIES.length)]
   const isJob = spec.mode?.kind === 'replicatedJob' || spec.mode?.kind === 'globalJob'
-  // If the node of a job's task is lost and later returns, the task cannot get its slot back. So
-  // jobs always keep the replacement.
+  // Jobs always keep the replacement, because a job's task cannot get its slot back when its lost
+  // node returns.
   const disconnect: Disconnect | undefined =
     isJob && drawn ? { ...drawn, keep: 'replacement' } : drawn
   return spec.task === undefined ? spec : fitted({ ...spec, task: { ...spec.task, disconnect } })
@@ -54,8 +54,8 @@ export function drawFencedSpec(name: string, label: string, random: SeededRandom
 }
 
 /**
- * Corrects the update order of the spec. Managers refuse the order `start-first` for services with
- * a fence, whose tasks stop when their agent loses contact.
+ * Returns the spec with an update order that the managers accept. They refuse `start-first` for
+ * fenced services, whose tasks stop when their agent loses contact.
  */
 export function fitted(spec: ServiceSpec): ServiceSpec {
   if ((spec.task?.disconnect?.stopAfterMs ?? 0) === 0) return spec

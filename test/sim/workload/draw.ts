@@ -1,6 +1,6 @@
 /**
- * Chooses one of several values at random. All have the same probability, and a value that is
- * listed twice is twice as likely.
+ * Picks one of several values uniformly at random. To make a value more likely, list it more than
+ * once.
  */
 import type { SeededRandom } from '../../../lib/random.ts'
 

@@ -1,7 +1,7 @@
 /**
- * Generates jobs, and users' changes to them. Jobs are services whose tasks run to completion,
- * either a number of times or once per node. A change starts a new iteration of the job. The
- * numbers of tasks are small, so that a job ends, fails and starts again within a run.
+ * Generates jobs (services whose tasks run to completion, either a number of times or once per
+ * node) and users' changes to them. A change reruns the job. The jobs have few tasks, so that they
+ * can finish, fail and restart within one simulated run.
  */
 import type { SeededRandom } from '../../../lib/random.ts'
 import {

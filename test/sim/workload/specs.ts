@@ -39,7 +39,10 @@ export const SERVICE_NAMES = ['web', 'api', 'db', 'cache', 'queue', 'agent', 'cr
 export const SECRET_NAMES = ['password', 'token', 'key'] as const
 export const CONFIG_NAMES = ['nginx', 'limits', 'motd'] as const
 export const ZONES = ['a', 'b'] as const
-/** Simulated clients store the unique label of their last write in each object, under this key. */
+/**
+ * The key of the label in which simulated clients store a unique id of their last write to an
+ * object.
+ */
 export const LABEL = 'op'
 
 const REPLICAS_MAX = 5
@@ -151,9 +154,9 @@ function drawRestart(random: SeededRandom): RestartPolicy | undefined {
 }
 
 /**
- * Chooses the settings for the updates or the rollbacks of a service. After too many failures, the
- * cluster pauses, continues or takes the action `last`. The caller sets `last` to `rollback` only
- * for updates, because a rollback cannot be rolled back.
+ * Chooses a service's update config or rollback config. The failure action is `pause`, `continue`
+ * or the value of `last`. Callers pass `rollback` as `last` only for updates, because a rollback
+ * cannot be rolled back.
  */
 function drawUpdate(
   random: SeededRandom,
@@ -243,7 +246,10 @@ export const force: Edit = (spec) =>
     ? undefined
     : { ...spec, task: { ...spec.task, forceUpdate: spec.task.forceUpdate + 1 } }
 
-/** This edit changes nothing, so the update differs only in the label that every update gets. */
+/**
+ * An edit that leaves the spec unchanged. The update then changes only the unique label that
+ * identifies each write.
+ */
 export const relabel: Edit = (spec) => spec
 
 export function inZone(spec: NodeSpec, zone: string): NodeSpec {

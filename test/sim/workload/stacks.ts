@@ -26,17 +26,25 @@ import { hasEnded, isWanted, stateOf } from '../checkers/task-facts.ts'
 import type { World } from '../world.ts'
 
 export const STACK = 'shop'
-/** The database has a label with this key. Its value is different in each deployment. */
+/**
+ * The key of a label on the stack's database service. Each deployment gives the label a new value.
+ */
 export const DEPLOYMENT_LABEL = 'deployment'
 
 /** One in this many seeds has a stack. */
 const STACK_OF = 3
-/** One in this many requests of the other clients is accompanied by a request about the stack. */
+/**
+ * On average, one request about the stack is sent for this many requests of the other simulated
+ * clients.
+ */
 const REQUEST_OF = 15
 
 export type Part = 'db' | 'migrate' | 'web'
 
-/** `app` is the image of both the migration and the web service. */
+/**
+ * One deployment of the stack: its number, the image of the database, and the image that the
+ * migration and the web service share (`app`).
+ */
 export type Release = { readonly number: number; readonly db: string; readonly app: string }
 
 export class StackWorkload {
@@ -63,8 +71,8 @@ export class StackWorkload {
   }
 
   /**
-   * Deploys new images if the last deployment has failed in a way that users can see. In all other
-   * cases the cluster must finish the deployment by itself.
+   * Deploys new images if the last deployment has visibly failed, as a user would. In all other
+   * cases, the cluster must finish the deployment by itself.
    */
   settle(): void {
     if (hasFailed(this.#world.checkers.reference.view()))
@@ -77,7 +85,8 @@ export class StackWorkload {
     const choose = (part: Part, isNew: boolean): string =>
       (isNew ? '' : imageOf(findPart(view, part))) || `${part}:${number}`
     const release = { number, db: choose('db', isDbNew), app: choose('web', isAppNew) }
-    // A request that arrives late would otherwise bring back an old image.
+    // The request names the revision that it expects, so that a delayed request cannot bring back
+    // an old image.
     const expectedRevision = listRevisions(view, STACK)[0]?.revision ?? 0
     this.#send(
       `deploy ${release.db} and ${release.app} in`,
