@@ -1,4 +1,4 @@
-/** Tests the metrics about single nodes and services. */
+/** Tests the per-node and per-service metrics. */
 import { expect, test } from 'vitest'
 import { node, service, storeWith, task } from '../test/build.ts'
 import { newLeaderMetrics } from '../test/leader-metrics.ts'

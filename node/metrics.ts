@@ -114,7 +114,7 @@ function managerFamilies(manager: ManagerSource | undefined): readonly Family[] 
 }
 
 /**
- * Returns the metrics about single nodes and services. Only the leader has them, so that a sum over
+ * Returns the per-node and per-service metrics. Only the leader exports them, so that a sum over
  * all managers counts each object once.
  */
 function clusterFamilies({ manager, clusterId, monotonicMs }: MetricsSource): readonly Family[] {
@@ -189,7 +189,8 @@ function perNodeFamilies({ view, history, monotonicMs }: Cluster): readonly Fami
 function perServiceFamilies({ view, history, monotonicMs }: Cluster): readonly Family[] {
   const services = [...view.services.list()]
   const usage = history.listServices(view, monotonicMs)
-  // A job is meant to end, so its number of running tasks says nothing about its health.
+  // Jobs get no task counts, because a job is meant to end and its number of running tasks says
+  // nothing about its health.
   const lasting = services.filter(({ jobStatus }) => jobStatus === undefined)
   const counts = new Map(lasting.map((service) => [service.id, countTasks(view, service)]))
   const each = newSampler(services, ({ id, spec }: Service) => ({
@@ -227,7 +228,10 @@ function perServiceFamilies({ view, history, monotonicMs }: Cluster): readonly F
   ]
 }
 
-/** Returns a function that creates one sample for each object that has a value. */
+/**
+ * Returns a function that builds the samples of a Prometheus metric, one per object. Objects
+ * without a value for the metric are skipped.
+ */
 function newSampler<T>(
   objects: readonly T[],
   getLabels: (object: T) => Readonly<Record<string, string>>,

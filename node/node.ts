@@ -1,10 +1,9 @@
 /**
- * The class Node manages the life of one node: start, creating or joining a cluster, unlocking,
- * leaving and stop. It runs the agent. While the node's certificate has the manager role, it also
- * runs a manager, without a restart of the process. The node's identity is saved on disk before
- * other nodes learn anything that depends on it (`identity/own-identity.ts`).
- * `membership/local-manager.ts` starts and stops the manager. `membership/role-changes.ts` changes
- * the node's role when the cluster wants it.
+ * The class Node manages a node's life cycle: starting, creating or joining a cluster, unlocking,
+ * leaving and stopping. It always runs the agent. It also runs a manager while the node's
+ * certificate has that role, and switches without a restart. The node's identity is saved on disk
+ * before other nodes can rely on it (`identity/own-identity.ts`). `membership/local-manager.ts`
+ * starts and stops the manager. `membership/role-changes.ts` carries out promotions and demotions.
  */
 import { join } from 'node:path'
 import type { Runtime } from '../agent/runtime/runtime.ts'
@@ -49,8 +48,8 @@ import { RoleChanges } from './membership/role-changes.ts'
 import { findApiSocket } from './runtime.ts'
 
 /**
- * The error message of a node whose secrets are locked. It is the same as Docker's, because clients
- * recognise the state by this text.
+ * The error message of a manager that autolock has locked. It is identical to Docker's, because
+ * clients recognise the locked state by this text.
  */
 export const LOCKED =
   'Swarm is encrypted and needs to be unlocked before it can be used. Please use "docker swarm unlock" to unlock it.'
@@ -87,8 +86,8 @@ export type NodeOptions = {
    */
   readonly onLeft: () => Promise<void>
   /**
-   * Returns whether the whole host shuts down, and not only this daemon. Called when the daemon
-   * stops.
+   * Returns whether the whole host is shutting down, as opposed to only the daemon. Called when the
+   * daemon stops.
    */
   readonly isHostShuttingDown: () => Promise<boolean>
   /**
@@ -113,8 +112,8 @@ export class Node {
   #lookTimer: NodeJS.Timeout | undefined
   #isRemoved = false
   /**
-   * A promise that resolves when the node has found out whether it belongs to a cluster. `init` and
-   * `join` wait for it.
+   * Resolves once the starting node knows whether it belongs to a cluster. `init` and `join` wait
+   * for it.
    */
   readonly #looked: PromiseWithResolvers<void> = Promise.withResolvers()
 
@@ -175,8 +174,8 @@ export class Node {
   }
 
   /**
-   * Whether other nodes can get images from this node. This is not the case if another program uses
-   * the port of a worker.
+   * Whether this node serves its images to other nodes. A worker cannot if another program has
+   * bound its port.
    */
   get sendsImages(): boolean {
     return this.manager !== undefined || this.#images?.isOpen === true
@@ -222,8 +221,7 @@ export class Node {
         return
       }
     } else if (this.#roles.nextStep() === 'forget-member') {
-      // This node is a worker but still has a Raft log, because it crashed while it changed from a
-      // manager to a worker. The log is removed now.
+      // Removes the Raft log that this worker still has because it crashed during its demotion.
       this.#manager.forgetMember()
     }
     await this.#startAgent()
@@ -238,8 +236,8 @@ export class Node {
     try {
       await this.#resume()
     } catch (error) {
-      // If the manager cannot start after it was unlocked, the daemon ends, as it does at a normal
-      // start.
+      // A manager that fails to start after unlocking is a fatal error, just as it is when the
+      // daemon starts.
       this.#options.onFatal(error)
       throw error
     }
@@ -271,8 +269,8 @@ export class Node {
     const raftId = newRaftId({ members: [], random: systemRandom })
     const managers = [record.advertiseAddr]
     const identity = { ...certificates, record: { ...record, raftId, managers } }
-    // The manager chooses the subnet of the ingress network before the agent is connected. It needs
-    // this description of the node, because the subnet must not overlap with the node's routes.
+    // Describes the node now, because the manager picks the ingress subnet before the agent
+    // connects, and that subnet must not overlap with the node's routes.
     const description = await this.#options.describe(identity)
     this.#identity.remove()
     this.#member.bootstrap(cluster.id, {
@@ -360,8 +358,8 @@ export class Node {
   }
 
   /**
-   * Whether a crash interrupted `init`. In this case, this node is the only manager, but the
-   * cluster object does not exist. The user got no answer, so the remains can be removed.
+   * Whether a crash interrupted `swarm init`: this node is the only manager, but the cluster object
+   * does not exist. The user never saw the command succeed, so the leftovers may be removed.
    */
   #isInitUnfinished(): boolean {
     const shell = this.manager?.shell
@@ -390,8 +388,8 @@ export class Node {
   }
 
   /**
-   * Refuses `force-new-cluster` if the cluster's managers still have a leader, because other
-   * managers can then be removed as usual.
+   * Refuses `force-new-cluster` while the cluster still has a leader. With a quorum, unwanted
+   * managers can be removed in the normal way.
    */
   #refuseToForce({ claims, record }: Identity): void {
     if (this.#manager.isShutOut) throw new SwarmError('failed-precondition', this.error)
@@ -476,9 +474,9 @@ export class Node {
   }
 
   /**
-   * Stops the node after a SIGTERM. A leader first hands over its leadership. The node tells the
-   * cluster when it will return, and its tasks keep running. If the whole host shuts down, the
-   * cluster replaces the tasks immediately, and the daemon stops their containers.
+   * Stops the node after a SIGTERM. A leader first transfers its leadership. The node tells the
+   * cluster when it expects to be back, and its tasks keep running. If the whole host is shutting
+   * down, the daemon stops the containers instead, and the cluster replaces the tasks immediately.
    */
   async stop(): Promise<void> {
     clearInterval(this.#lookTimer)
@@ -511,8 +509,8 @@ export class Node {
   }
 
   /**
-   * Returns the root certificate that will replace the current one. This is the certificate
-   * `given`, which the user supplied, or otherwise a new one.
+   * Returns the new root certificate for a root rotation: the user's certificate `given`, or a
+   * newly generated one if there is none.
    */
   newNextRoot(present: RootCa, given: KeyAndCertificate | undefined): Promise<NextRoot> {
     const { signer, loop } = this.#options
@@ -612,9 +610,8 @@ export class Node {
   }
 
   /**
-   * Waits until the agent is connected to a manager. If a user lists the nodes right after `init`
-   * or `join`, the node is then shown as ready. If this takes too long, the function returns
-   * without an error.
+   * Waits until the agent is connected to a manager, so that `node ls` shows the node as ready
+   * right after `init` or `join`. A timeout is not an error.
    */
   async #untilSession(): Promise<void> {
     for (let waited = 0; waited < SESSION_MS; waited += POLL_MS) {
@@ -639,7 +636,7 @@ export class Node {
   }
 
   #learnMembers(members: readonly MemberState[]): void {
-    // The agent gets the current list of managers, because the managers that it knows may be
+    // Passes the current Raft members to the local agent, whose own list of managers may be
     // outdated.
     this.#agent?.setManagers(members)
     const managers = members.map((member) => member.addr)

@@ -1,7 +1,7 @@
 /**
- * Opens the runtime for tasks (containerd or plain processes) that the settings name, and starts
- * the keeper for it. It also creates the description of this node for the cluster. The keeper has
- * tested which features the host supports.
+ * Opens the configured task runtime (containerd or plain processes), and starts the keeper, the
+ * daemon's helper process. It also builds the node's description for the cluster, using the host
+ * features that the keeper has detected.
  */
 import { availableParallelism, hostname, totalmem } from 'node:os'
 import { openContainerd } from '../agent/runtime/containerd/containerd.ts'
@@ -41,10 +41,7 @@ export type OpenedRuntime = {
  * of it.
  */
 const MEND_MS = 10_000
-/**
- * The maximum number of images that the node's description lists. The list contains images that
- * users have loaded from archives.
- */
+/** The maximum number of images from `docker load` that the node reports to the managers. */
 const LOADED_IMAGES_MAX = 64
 
 /**
@@ -72,9 +69,8 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
     ...(config.containerd === undefined ? {} : { containerd: withScheme(config.containerd) }),
   })
   const target = findApiSocket(config)
-  // Containers that mount the API's socket get a socket of the keeper, the daemon's helper process,
-  // which forwards connections to the API. This socket is created now, because tasks can start
-  // before the API listens.
+  // Has the keeper, the daemon's helper process, open the relay socket that containers mount to
+  // reach the API. It must exist now, because tasks can start before the API listens.
   if (target !== undefined) await keeper.relayApi(target)
   const runtime = await openContainerd({
     ...{ host, logShipping },
@@ -88,7 +84,7 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
     ...(config.imagesDirectory === undefined ? {} : { imagesDirectory: config.imagesDirectory }),
     ...(target === undefined ? {} : { apiSocket: paths.apiRelay }),
   })
-  // Removes the links and published ports of tasks that no longer have a container.
+  // Cleans up the network links and published ports of tasks whose containers are gone.
   const containers = await runtime.list()
   await host.retain(new Set(containers.map((container) => container.taskId)))
   setInterval(() => {
@@ -170,9 +166,8 @@ export function machineResources(): { readonly nanoCpus: number; readonly memory
 }
 
 /**
- * Returns the ports on this node that other nodes need, even if no program listens there at the
- * moment. They cannot be published for containers. Any other port can be published if it is free,
- * which the keeper finds out by opening it.
+ * Returns the ports that containers may not publish because the cluster needs them, even if nothing
+ * listens on them at the moment. Any other port may be published if binding it succeeds.
  */
 export function refusedPorts({
   listen,

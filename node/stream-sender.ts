@@ -1,8 +1,8 @@
 /**
- * StreamSender sends messages on a gRPC stream in order. If the receiver reads too slowly, the
- * messages wait here. A callback reports when the waiting begins and ends, so that the caller can
- * send fewer messages. If the stream ends, waiting messages are lost. The code that reads the
- * stream notices the end.
+ * StreamSender sends messages on a gRPC stream in order, and queues them if the receiver is slow. A
+ * callback signals when this backpressure begins and ends, so that the caller can slow down. If the
+ * stream ends, queued messages are dropped silently. The caller detects the end on the reading
+ * side.
  */
 import type { ServerStream } from '../proto/rpc.ts'
 

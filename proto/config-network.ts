@@ -1,8 +1,8 @@
 /**
- * Defines config-only networks, as in Docker. Such a network contains the settings that one node
- * needs for a LAN, such as the name of its interface. Tasks never connect to a config-only network
- * directly. Instead, a macvlan network of the cluster uses the settings in the config-only network
- * of each node (docs/networking.md). This file also parses the options of config-only networks.
+ * Defines Docker's config-only networks and parses their options. A config-only network holds one
+ * node's settings for a LAN, such as the name of its interface. Tasks never connect to it directly.
+ * A swarm-wide macvlan network refers to it, and so gets the right settings on each node
+ * (docs/networking.md).
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { IpamConfig } from './gen/specs.ts'
@@ -21,8 +21,9 @@ export type ConfigNetwork = WantedConfigNetwork & {
 }
 
 /**
- * Decides which tasks on the same parent link can reach each other: all (bridge), none (private),
- * or all through an external switch (vepa). With passthru, only one task can use the parent link.
+ * The macvlan mode, which decides whether tasks on the same parent interface reach each other:
+ * directly (bridge), not at all (private), or through an external switch (vepa). With passthru,
+ * only one task can use the interface.
  */
 export type MacvlanMode = 'bridge' | 'private' | 'vepa' | 'passthru'
 const MODES: readonly MacvlanMode[] = ['bridge', 'private', 'vepa', 'passthru']
@@ -31,8 +32,8 @@ const PARENT = /^[A-Za-z0-9_.@-]{1,15}$/
 
 export type MacvlanOptions = {
   /**
-   * The node's network link that leads to the physical network. `eth0.100` is VLAN 100 of `eth0`,
-   * and is created if it does not exist.
+   * The node's interface to the physical network. A name such as `eth0.100` means VLAN 100 on
+   * `eth0`, and that interface is created if it does not exist.
    */
   readonly parent: string
   readonly mode: MacvlanMode

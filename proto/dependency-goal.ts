@@ -1,4 +1,7 @@
-/** Describes in words what a service waits for, for the API and the command line. */
+/**
+ * Describes the dependencies that a service is waiting for, as text for the API and the command
+ * line.
+ */
 import type { DependencyCondition } from './gen/specs.ts'
 
 const GOALS: Readonly<Record<DependencyCondition, string>> = {

@@ -4,7 +4,7 @@ import { SwarmError } from '../lib/errors.ts'
 export type DeviceRule = {
   /** All devices, block devices or character devices. */
   readonly type: 'a' | 'b' | 'c'
-  /** If a number is absent, the rule applies to all numbers. */
+  /** The major and minor device numbers. An absent number is a wildcard. */
   readonly major?: number
   readonly minor?: number
   readonly access: string

@@ -74,7 +74,7 @@ interface FieldText {
 const LENGTH_DELIMITED = 2
 const KEY_TAG = 1 << 3
 const VALUE_TAG = 2 << 3
-/** Matches the comment lines in generated code, which `docOf` has created. */
+/** Matches the doc comment lines that `docOf` writes into generated code. */
 const COMMENT_LINE = /^(?:\/\*\*| \*).*$/gm
 
 const integer = (wire: number): Scalar => ({
@@ -83,8 +83,8 @@ const integer = (wire: number): Scalar => ({
   empty: '0',
   isSet: (value) => `${value} !== 0`,
 })
-// Negative zero and NaN differ from the default value 0, so they must be encoded. Only `Object.is`
-// distinguishes negative zero from 0.
+// Describes a floating-point type. -0 and NaN must be encoded, because they differ from the default
+// value 0. Only `Object.is` tells -0 from 0.
 const real = (wire: number): Scalar => ({ ...integer(wire), isSet: (v) => `!Object.is(${v}, 0)` })
 
 export const SCALARS: Readonly<Record<ScalarName, Scalar>> = {
@@ -217,8 +217,8 @@ default: return refuseEnumValue('${name}', value)
 function emitMessage({ name, fullName, comment, fields }: MessageType): string {
   const texts = fields.map((field) => emitField(field, name))
   const byNumber = texts.toSorted((a, b) => a.number - b.number)
-  // The fields of a oneof share one property in the generated type. This property has the position
-  // of the first of these fields.
+  // Merges the fields of a oneof into one property of the generated type, at the position of the
+  // oneof's first field.
   const members = [...new Map(texts.map((text) => [text.member, text])).values()]
   const inMembers = (line: (text: FieldText) => string): string => members.map(line).join('\n')
   const shared = fields
@@ -436,7 +436,7 @@ function scalarElement(name: ScalarName): Element {
   return calledElement(write, { ...SCALARS[name], read: `reader.${name}()` })
 }
 
-/** Describes a type whose values are written with a single call of the Writer. */
+/** Describes how to generate code for a type that is encoded with a single call of the Writer. */
 function calledElement(
   write: (value: string) => string,
   rest: Scalar & Pick<Element, 'read'>,
@@ -461,8 +461,8 @@ function messageElement(name: string): Element {
 }
 
 /**
- * Describes a field with the option `(shared)`. Its messages are often equal, so equal ones share
- * one object in memory.
+ * Describes how to generate code for a field with the option `(shared)`. Its decoded messages are
+ * interned, so equal ones share one object in memory.
  */
 function sharedElement(field: Field, message: string): Element {
   const element = elementOf(field.type)
@@ -475,8 +475,8 @@ function sharedElement(field: Field, message: string): Element {
 }
 
 /**
- * Returns the name of the variable that contains the cache for a field with the option `(shared)`.
- * Equal messages of such a field share one object in memory.
+ * Returns the name of the generated variable that holds the interning cache of a field with the
+ * option `(shared)`.
  */
 function sharedName({ name }: Field, message: string): string {
   return `shared${message}${name.charAt(0).toUpperCase()}${name.slice(1)}`
@@ -549,8 +549,8 @@ function docOf(comment: string | undefined): string {
 }
 
 /**
- * Indents generated code: two spaces for each open brace, and two for the lines of a union. It also
- * merges consecutive blank lines.
+ * Indents generated code by two spaces per open brace, and by two more for the members of a union
+ * type. It also merges consecutive blank lines.
  */
 function indent(text: string): string {
   let depth = 0

@@ -27,16 +27,15 @@ export function isPathKey({ publicKey, port, generation }: PathKey): boolean {
 }
 
 /**
- * Returns the node's IPv6 address inside the encrypted tunnels, written as the kernel does. It
- * contains 96 bits of a hash of the node's id, so two nodes practically never have the same
- * address.
+ * Returns the node's IPv6 address inside the WireGuard tunnels, in the notation that the kernel
+ * prints. It contains 96 bits of a hash of the node's id, so collisions are practically impossible.
  */
 export function pathAddressOf(nodeId: string): string {
   const digest = sha256(new TextEncoder().encode(nodeId)).subarray(0, HASH_BYTES)
   const groups = Array.from({ length: HASH_BYTES / 2 }, (_, at) => {
     const group = (digest[2 * at] ?? 0) * 256 + (digest[2 * at + 1] ?? 0)
-    // No group of the IPv6 address may be 0. The kernel shortens zeros when it prints an address,
-    // so the same address would have two notations.
+    // Avoids zero groups in the IPv6 address. The kernel abbreviates zeros when it prints an
+    // address, which would give the same address two notations.
     return (group || 1).toString(16)
   })
   return [PREFIX, ...groups].join(':')

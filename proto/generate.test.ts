@@ -1,8 +1,8 @@
 /**
  * Tests the code generator for .proto files. It encodes and decodes random values of every message
- * in the repository and in `testdata/tree`, and compares the results with those of the library
- * protobufjs. Further tests cover fields of newer versions, names, services, files that are kept or
- * removed, and all unsupported features.
+ * in the repository and in `testdata/tree`, and compares the results with protobufjs. Further tests
+ * cover unknown fields, naming, services, the cleanup of generated files, and all unsupported
+ * features.
  */
 import {
   existsSync,
@@ -99,8 +99,8 @@ describe('features', async () => {
     expect(Object.keys(value as object)).toEqual(['id', 'child'])
   })
 
-  // In an encoded message, a number called tag precedes each field. It is the field's number times
-  // eight, plus the type of the encoding.
+  // In protobuf's wire format, each field starts with a tag: the field number times eight, plus the
+  // wire type.
   test.each([
     ['cut short in a varint', 'Scalars', '1880', 'invalid-argument', /^malformed testdata/],
     ['cut short in a 64-bit varint', 'Scalars', '2880', 'invalid-argument', /cut short/],

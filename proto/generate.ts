@@ -122,9 +122,8 @@ function declarationsOf(root: protobuf.Root, path: string): Omit<Source, 'path' 
 }
 
 /**
- * Chooses the TypeScript names of the messages and enums in a file. Each gets its own simple name.
- * If that is not unique in the file, a nested declaration also gets the name of the outer message
- * as a prefix.
+ * Chooses the TypeScript names of the messages and enums in a file. Each keeps its unqualified
+ * name. If names collide, a nested declaration is prefixed with the name of its outer message.
  */
 function nameDeclarations({ path, messages, enums }: Source): Names {
   const declared = [...messages, ...enums]
@@ -172,8 +171,8 @@ function modelOf({ path, enums, messages, services }: Source, names: Names): Pro
 }
 
 /**
- * Converts an enum. The name of the enum is removed from its values: `TASK_STATE_NEW` becomes
- * `new`.
+ * Converts a protobuf enum for the code generator. Its values lose the enum's name as prefix:
+ * `TASK_STATE_NEW` becomes `new`.
  */
 function enumOf(declared: protobuf.Enum, names: Names): EnumType {
   refuseOptions(declared, [])

@@ -1,7 +1,7 @@
 /**
  * Tests gRPC calls over real connections: unix sockets, and a TLS port that passes its connections
- * to two servers. The tests also cover how calls end, how they wait, and how they are refused
- * before their messages are decoded. No message from another node may stop the process.
+ * to two servers. The tests also cover how calls end, backpressure, and the refusal of calls before
+ * their messages are decoded. No message from another node may crash the process.
  */
 import { webcrypto } from 'node:crypto'
 import { once } from 'node:events'
@@ -634,8 +634,8 @@ describe('one TLS listener for two servers', () => {
     await expect(newClient(closed, textService).ask('')).rejects.toMatchObject(UNAVAILABLE)
     closed.close()
 
-    // This second channel stays open and tries to connect three times. If the closed channel
-    // wrongly connected again, it would have done so before the last of these attempts.
+    // A second, open channel serves as a timer. By the time it has tried to connect three times,
+    // the closed channel would have reconnected if it were going to.
     const other = open(world.address, tls(world, { identity: world.member }))
     const client = newClient(other, textService)
     await expect.poll(() => client.ask('').catch(() => '')).toMatch(/^member/)

@@ -59,8 +59,8 @@ export interface ChannelOptions {
   readonly keepaliveTimeMs?: number
   readonly keepaliveTimeoutMs?: number
   /**
-   * How many bytes the server may send in advance, before the client has read them. The default is
-   * 64 KiB.
+   * The HTTP/2 flow control window: how many bytes the server may send before the client has read
+   * them. The default is 64 KiB.
    */
   readonly windowBytes?: number
 }
@@ -74,9 +74,9 @@ export type ChannelCredentials =
   | {
       readonly kind: 'tls'
       /**
-       * The root certificate that must have signed the server's certificate. If undefined, any
-       * server is accepted. This is used to get the cluster's root certificate, whose hash the
-       * caller then checks.
+       * The root certificate that must have signed the server's certificate. If undefined, the
+       * server is not verified. A joining node needs that to fetch the cluster's root certificate,
+       * which it then checks by its hash.
        */
       readonly ca: string | undefined
       readonly identity: { readonly cert: string; readonly key: string } | undefined
@@ -106,9 +106,9 @@ export interface Channel {
 // Callers get all errors as the result of their calls, so grpc-js need not write them to stderr.
 grpc.setLogVerbosity(grpc.logVerbosity.NONE)
 
-// grpc-js 1.14.7 has a bug: after a refused connection, it waits and then connects again, even if
-// the channel was closed in the meantime. Nothing could close that new connection any more. This
-// code prevents the second attempt if the channel is closed.
+// Works around a bug in grpc-js 1.14.7: after a refused connection, it reconnects when its backoff
+// ends, even if the channel was closed in the meantime. That connection would leak. This patch
+// skips the reconnect for closed channels.
 const tryAgain: unknown = Reflect.get(Subchannel.prototype, 'handleBackoffTimer')
 assert(typeof tryAgain === 'function', 'grpc-js tries again as it did')
 Reflect.set(Subchannel.prototype, 'handleBackoffTimer', function (this: Subchannel): void {
@@ -159,7 +159,8 @@ export function newInjectedServer(options: ServerOptions = {}): {
   return {
     server,
     inject: (socket) => {
-      // A broken connection ends its calls by itself, so this error needs no handling.
+      // Socket errors are ignored, because the gRPC calls on a broken connection fail by
+      // themselves.
       socket.on('error', () => undefined)
       injector.injectConnection(socket)
     },
@@ -276,13 +277,13 @@ export function newChannel(address: string, options: ChannelOptions): Channel {
       : { 'grpc-node.flow_control_window': options.windowBytes }),
     'grpc.initial_reconnect_backoff_ms': RECONNECT_MIN_MS,
     'grpc.max_reconnect_backoff_ms': RECONNECT_MAX_MS,
-    // grpc-js must not repeat failed calls. Only the callers know which calls can safely be
-    // repeated.
+    // Turns off the automatic retries of grpc-js, because only the callers know which calls are
+    // safe to retry.
     'grpc.enable_retries': 0,
     'grpc.enable_http_proxy': 0,
     'grpc.service_config_disable_resolution': 1,
-    // Each channel gets its own connection. Closing the channel then closes the connection, and no
-    // channel with another certificate uses it.
+    // Gives each channel its own connection, so that closing the channel closes the connection, and
+    // channels with different certificates never share one.
     'grpc.use_local_subchannel_pool': 1,
   })
   const channel = native.getChannel()
@@ -292,8 +293,8 @@ export function newChannel(address: string, options: ChannelOptions): Channel {
     connect: () => {
       if (!isClosed) channel.getConnectivityState(true)
     },
-    // The method `waitForReady` of grpc-js is not used, because it connects a closed channel again
-    // and leaves connections that nothing closes.
+    // Avoids `waitForReady` of grpc-js, because it reconnects a closed channel and leaks the
+    // connection.
     whenConnected: () =>
       new Promise((resolve, reject) => {
         const look = (): void => {
@@ -330,8 +331,8 @@ export function newClient<S extends Service>(channel: Channel, service: S): Clie
       (request: unknown, options?: CallOptions) => call(channel.native, method, request, options),
     ] as const
   })
-  // TypeScript cannot check this conversion. It is correct, because `requestStream` and
-  // `responseStream` determine both the function that is created here and its type.
+  // TypeScript cannot verify this cast. It is safe, because a method's flags `requestStream` and
+  // `responseStream` determine both the client function that is created and its declared type.
   return Object.fromEntries(methods) as Client<S>
 }
 
@@ -418,8 +419,8 @@ function toStatus(error: unknown, { method, options }: Served): Partial<grpc.Sta
   if (error instanceof SwarmError && error.code !== 'ok') {
     const metadata = new grpc.Metadata()
     if (error.retriable) metadata.set(RETRIABLE_KEY, 'true')
-    // The text is made valid Unicode, because grpc-js throws if it contains half of a surrogate
-    // pair.
+    // Truncating the error message may split a surrogate pair, which makes grpc-js throw.
+    // `toWellFormed` repairs that.
     const details = error.message.slice(0, DETAILS_LENGTH_MAX).toWellFormed()
     return { code: CODES.indexOf(error.code), details, metadata }
   }
@@ -451,10 +452,9 @@ function decodeResponse(method: AnyMethod, bytes: unknown): unknown {
 type Connector = ReturnType<grpc.ChannelCredentials['_createSecureConnector']>
 
 /**
- * If a channel is closed while its connection is being established, this class closes the
- * connection. Otherwise grpc-js would complete the TLS handshake and leave the connection open,
- * although nobody uses it. When thousands of agents change to another manager, such connections
- * would overload the old one.
+ * Channel credentials that can abort unfinished TLS handshakes when their channel is closed.
+ * grpc-js would otherwise complete the handshake and leak the connection. When thousands of agents
+ * switch to another manager, such connections would overload the old one.
  */
 class AbandonableCredentials extends grpc.ChannelCredentials {
   readonly #inner: grpc.ChannelCredentials
@@ -523,8 +523,8 @@ function toTarget(address: string): string {
 }
 
 /**
- * A cache of parsed certificates and keys. Parsing takes a third of the time that a client needs
- * for a connection.
+ * A cache of parsed certificates and keys. Parsing them takes a third of a client's time for
+ * setting up a connection.
  */
 const contexts = new WeakMap<ChannelCredentials, SecureContext>()
 
@@ -581,8 +581,8 @@ function toBuffer(bytes: Uint8Array): Buffer {
 }
 
 /**
- * Passes the encoded bytes on unchanged. grpc-js uses this function as its encoder and decoder, so
- * that messages are decoded and refused in this file.
+ * The identity function. grpc-js gets it as its encoder and decoder, so that this file sees the raw
+ * bytes and can refuse a call before decoding it.
  */
 function same(bytes: Buffer): Buffer {
   return bytes

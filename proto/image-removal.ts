@@ -1,8 +1,7 @@
 /**
  * Decides whether an image may be removed from a node, and which of its names are removed. The
- * rules and messages are those of `docker rmi`, with one difference. Images without a name are not
- * kept. Therefore the last name of an image cannot be removed while a container uses it, not even
- * with force.
+ * rules and messages are those of `docker rmi`, except that no dangling image is left behind. So
+ * the last name of an image cannot be removed while a container uses it, not even with force.
  */
 import { SwarmError } from '../lib/errors.ts'
 import { parseReference } from '../lib/image-reference.ts'
@@ -21,8 +20,8 @@ export function planRemoval(
 ): readonly ImageName[] {
   const isById = isImageId(image, reference)
   const meant = isById ? image.names : withDigestNames(image, listMeant(image.names, reference))
-  // An image can have a hidden name, which users do not see. When the last visible name is removed,
-  // the hidden name is removed too.
+  // When an image's last visible name is removed, its internal placeholder name, which users do not
+  // see, is removed too.
   const isLast = image.names.every((name) => meant.includes(name) || isHidden(name))
   const going = isLast && meant.length > 0 ? image.names : meant
   const id = shorten(image.id.replace('sha256:', ''))
@@ -47,8 +46,8 @@ export function planRemoval(
 }
 
 /**
- * Returns the images of build steps that are removed together with `image`. They have no name, and
- * no other image or container needs them.
+ * Returns the intermediate build images that are removed together with `image`: those that have no
+ * name and that no other image or container needs.
  */
 export function listUnneededSteps(
   images: readonly NodeImage[],
@@ -67,14 +66,17 @@ export function listUnneededSteps(
   }
 }
 
-/** Whether the image is only a step of a build. Users see such an image only on request. */
+/**
+ * Whether the image is an intermediate image of a build. Such images are listed only on request.
+ */
 export function isBuildStep(images: readonly NodeImage[], { id, names }: NodeImage): boolean {
   return names.every(isHidden) && images.some(({ parentId }) => parentId === id)
 }
 
 /**
- * Adds the names with a digest, such as `web:1@sha256:…`, if `going` contains the last tag of their
- * repository. Services use such names, and Docker removes them together with the last tag.
+ * Extends `going`, the names to remove, with digest references such as `web:1@sha256:…` whose
+ * repository loses its last tag. Services create such references, and Docker removes them with the
+ * last tag.
  */
 function withDigestNames({ names }: NodeImage, going: readonly ImageName[]): readonly ImageName[] {
   const isTag = ({ name }: ImageName): boolean => !name.includes('@')
@@ -94,8 +96,8 @@ function repositoryOf({ name }: ImageName): string {
 }
 
 /**
- * Whether the name is hidden from users. The node gives such a name to images that have no name,
- * because containerd only keeps images with names.
+ * Whether an image name is an internal placeholder that users do not see. Untagged images get one,
+ * because containerd keeps only named images.
  */
 function isHidden({ name }: ImageName): boolean {
   return name.startsWith(`${UNNAMED}@`)

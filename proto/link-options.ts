@@ -1,25 +1,24 @@
 /**
- * Parses the options that a service can set for the network links of its tasks. They are the same
- * as in Docker's `driver-opt`: the name of the link in the container, and kernel settings (sysctls)
- * for this link. Options that do not begin with Docker's prefix are ignored, as in Docker's overlay
- * driver. Managers check the options when a service is created or changed, and nodes when they
- * create a link.
+ * Parses the `driver-opt` options that a service can set for its tasks' network interfaces, as in
+ * Docker: the interface's name in the container, and its sysctls. Options without the prefix
+ * `com.docker.network.` are ignored, as in Docker's overlay driver. Managers validate the options
+ * when a service is created or changed, and nodes when they create the interface.
  */
 import { SwarmError } from '../lib/errors.ts'
 
 /**
- * Docker defines the options with this prefix. tsswarm refuses those that it does not support.
- * Options without this prefix are ignored.
+ * The prefix of Docker's own network options. Unsupported options with this prefix are refused, and
+ * options without it are ignored.
  */
 const DOCKER_OPTIONS = 'com.docker.network.'
 const NAME_OPTION = 'com.docker.network.endpoint.ifname'
 const SYSCTLS_OPTION = 'com.docker.network.endpoint.sysctls'
-/**
- * Matches names that the kernel accepts for a network link, except those that nodes assign
- * themselves.
- */
+/** Matches valid Linux interface names, except `lo` and `ethN`, which nodes assign themselves. */
 const NAME = /^(?!eth[0-9]+$|lo$|\.{1,2}$)[^\s:/,%]{1,15}$/
-/** Matches a kernel setting for one network link. IFNAME stands for the name of the link. */
+/**
+ * Matches a per-interface sysctl with its value. The literal text IFNAME is a placeholder for the
+ * interface's name.
+ */
 const SYSCTL = /^net\.(ipv[46]|mpls)\.(conf|neigh)\.IFNAME\.([a-z0-9_]+)=([^\s/]+)$/
 
 export type LinkOptions = {

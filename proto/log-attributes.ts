@@ -27,8 +27,8 @@ type Options = ReadonlyMap<string, string>
 
 const SHORT_ID_LENGTH = 12
 /**
- * The maximum cost of creating the tag of a container's log lines from its template. Each step of
- * the template and each character counts.
+ * The work budget for evaluating the template of a log tag. Each evaluation step and each character
+ * counts against it.
  */
 const WORK_MAX = 50_000
 const NOWHERE: LogOrigin = {
@@ -37,8 +37,8 @@ const NOWHERE: LogOrigin = {
 }
 
 /**
- * Checks the tag and the regular expressions. Throws a SwarmError `invalid-argument` if one of them
- * would fail on every node.
+ * Validates the log options for the tag template and the regular expressions. Throws a SwarmError
+ * `invalid-argument` for a value that would fail on every node.
  */
 export function checkAttributes(options: Options, field: string): void {
   const check = (option: string, work: (text: string) => unknown): void => {
@@ -55,8 +55,8 @@ export function checkAttributes(options: Options, field: string): void {
 }
 
 /**
- * Returns the tag of the container. The option `tag` contains its template. Without this option,
- * the template `otherwise` is used.
+ * Returns the container's log tag, from the template in the option `tag`. `otherwise` is the
+ * default template.
  */
 export function formatTag(options: Options, origin: LogOrigin, otherwise: string): string {
   const template = options.get('tag') || otherwise

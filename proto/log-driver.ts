@@ -15,8 +15,8 @@ export type LogLimits = { readonly fileBytes: number; readonly fileCount: number
 /** The limits for log files if the user sets none. */
 export const LOG_LIMITS: LogLimits = { fileBytes: 10 * 1024 * 1024, fileCount: 10 }
 /**
- * The limits for log files with the log driver `none`. An older keeper, the process that writes the
- * log files, does not support this driver. With these limits, it empties the log file after every
+ * The log file limits that stand for the log driver `none`. Older keepers (the process that writes
+ * the log files) do not know that driver, but these limits make them truncate the file after every
  * write.
  */
 const NO_LOGS: LogLimits = { fileBytes: 0, fileCount: 1 }
@@ -48,8 +48,8 @@ export const LOG_DRIVERS: readonly string[] = [
   'none',
 ].sort()
 /**
- * Drivers of Docker that are not supported, each with a supported alternative for the error
- * message.
+ * Maps each unsupported Docker log driver to a supported alternative, which the error message
+ * suggests.
  */
 const ALTERNATIVES: ReadonlyMap<string, string> = new Map([
   ['awslogs', 'use fluentd with a Fluent Bit that sends to CloudWatch'],
@@ -58,13 +58,13 @@ const ALTERNATIVES: ReadonlyMap<string, string> = new Map([
   ['loki', 'use fluentd or syslog with a Fluent Bit or Alloy that sends to Loki'],
   ['etwlogs', 'it is for Windows, use journald or syslog'],
 ])
-/** The drivers that agents of cluster version 2 support. */
+/** The log drivers that older agents (cluster version 2) support. */
 const FIRST_DRIVERS = ['', 'json-file', 'local']
 const FIRST_OPTIONS = ['max-size', 'max-file']
 
 /**
- * Smaller sizes of a log file are raised to this number of bytes. The largest amount of output that
- * is read at once must fit into half of a file (`agent/runtime/log-file.ts`).
+ * The minimum size limit of a log file in bytes. Smaller limits are raised to it, because the
+ * largest chunk of output must fit into half a file (`agent/runtime/log-file.ts`).
  */
 const SIZE_MIN = 150_000
 const FILES_MAX = 1_000
@@ -97,8 +97,8 @@ export function isServerDriver(name: string): boolean {
 }
 
 /**
- * Whether the log driver needs a thread of its own, because it sends the lines to a server or
- * compresses the log files.
+ * Whether the log driver needs the log shipping thread, because it sends lines to a server or
+ * compresses log files.
  */
 export function isShipped(driver: LogDriver | undefined): boolean {
   return driver !== undefined && (isServerDriver(driver.name) || isCompressed(driver))
@@ -120,9 +120,9 @@ export function isCompressed({ name, options }: LogDriver): boolean {
 }
 
 /**
- * Returns the part of a log driver's configuration that agents of cluster version 2 do not support,
- * as `log driver NAME` or `log option NAME`. Returns undefined if they support the driver and all
- * of its options.
+ * Finds a log driver or option that older agents (cluster version 2) do not support, and returns
+ * `log driver NAME` or `log option NAME`. Returns undefined if they support the whole
+ * configuration.
  */
 export function findYoungPart({ name, options }: LogDriver): string | undefined {
   if (!FIRST_DRIVERS.includes(name)) return `log driver ${name}`
@@ -186,14 +186,17 @@ function readLimits(
     throw refusal(
       `${field}compress: compress cannot be true when max-file is less than 2 or max-size is not set`,
     )
-  // If the user wants a single file, two smaller ones are used. Otherwise all output would be lost
-  // each time the file is full.
+  // A limit of one log file is split into two smaller files. With a single file, each rotation
+  // would discard all output.
   return fileCount === 1
     ? { fileBytes: Math.floor(fileBytes / 2), fileCount: 2 }
     : { fileBytes, fileCount }
 }
 
-/** Returns a size in bytes, or NaN if the text is no size. As in Docker, `10m` is 10,000,000. */
+/**
+ * Parses a size into bytes, or returns NaN if the text is invalid. As in Docker, `10m` is
+ * 10,000,000.
+ */
 function readBytes(text: string): number {
   const match = /^(\d+(?:\.\d+)?) ?([kmgtp]?)(?:i?b)?$/.exec(text.toLowerCase())
   return Math.floor(Number(match?.[1]) * 1_000 ** UNITS.indexOf(match?.[2] ?? ''))

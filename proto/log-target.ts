@@ -10,8 +10,8 @@ import type { LogDriver } from './gen/specs.ts'
 export type LogAddress =
   | { readonly kind: 'tcp' | 'tls' | 'udp'; readonly host: string; readonly port: number }
   /**
-   * A unix socket. The kind `unixgram` is a socket for datagrams. If its path is empty, it is the
-   * node's own syslog.
+   * A log destination on a unix socket: `unix` for a stream socket, `unixgram` for datagrams. An
+   * empty `unixgram` path means the node's own syslog.
    */
   | { readonly kind: 'unix' | 'unixgram'; readonly path: string }
 
@@ -64,7 +64,10 @@ export type LogTarget = {
   readonly waitingBytesMax: number | undefined
 }
 
-/** The options of each driver, except those for tags and attributes. */
+/**
+ * The options of each log driver that sends lines to a server. The options for tags and attributes
+ * are defined elsewhere.
+ */
 export const TARGET_OPTIONS: Readonly<Record<string, readonly string[]>> = {
   syslog: [
     ...['syslog-address', 'syslog-facility', 'syslog-format'],
@@ -211,8 +214,8 @@ function parseGelf(
 }
 
 function parseFluentd(options: Reader): Omit<LogTarget, 'tls' | 'waitingBytesMax'> {
-  // Docker uses this option to decide whether a container waits for the log server. Here containers
-  // never wait for it, so the value is checked but has no effect.
+  // In Docker, `fluentd-async` decides whether a container waits for the log server. In tsswarm
+  // containers never wait, so the value is validated but has no effect.
   options.flag('fluentd-async')
   options.flag('fluentd-async-connect')
   const interval = options.duration('fluentd-async-reconnect-interval') ?? 0
@@ -292,8 +295,8 @@ class Reader {
   }
 
   /**
-   * Parses an option that contains a size, and returns the size in bytes. The units are powers of
-   * 1024. Returns undefined if the option is empty.
+   * Parses a size option into bytes. Units are binary (1k is 1,024 bytes). Returns undefined if the
+   * option is empty.
    */
   size(option: string): number | undefined {
     const text = this.text(option)

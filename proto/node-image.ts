@@ -1,8 +1,8 @@
 /**
- * Defines how the Engine API describes the images of a node. There is one entry for each image,
- * with all names that refer to it. As in Docker, the image's id is the hash of its config. This
- * file also finds the image that a user means: by its complete id, by a name with tag or hash, or
- * by the beginning of its id. `agent/runtime/containerd/image/image-store.ts` stores the images.
+ * Defines how the Engine API describes the images of a node: one entry per image, with all of its
+ * names. As in Docker, an image's id is the hash of its config. This file also resolves a user's
+ * reference to an image: a full id, an id prefix, or a name with a tag or digest.
+ * `agent/runtime/containerd/image/image-store.ts` stores the images.
  */
 import { SwarmError } from '../lib/errors.ts'
 import { formatFamiliar, formatReference, parseReference } from '../lib/image-reference.ts'
@@ -22,8 +22,8 @@ export type NodeImage = {
   /** The containers that use this image, including ended ones. */
   readonly users: readonly ImageContainer[]
   /**
-   * Whether the agent keeps the image for a reason that users do not see. Examples are a service
-   * that may be rolled back to this image, or the airgap folder.
+   * Whether the agent retains the image for an internal reason, for example because a service could
+   * be rolled back to it, or because it comes from the airgap folder.
    */
   readonly isKept: boolean
   /**
@@ -55,8 +55,8 @@ export type ImageLayer = { readonly chainId: string; readonly sizeBytes: number 
 export type ImageContainer = { readonly taskId: string; readonly isRunning: boolean }
 
 /**
- * The platform of an image, in the notation of image files. The architecture is amd64, arm64, …,
- * and the variant is v7, v8 or empty.
+ * The platform of an image, in OCI notation: an architecture such as amd64 or arm64, and a variant
+ * that is v7, v8 or empty.
  */
 export type ImagePlatform = {
   readonly os: string
@@ -74,10 +74,7 @@ export type ImageConfig = {
   readonly user: string
   readonly volumes: readonly string[]
   readonly stopSignal: string
-  /**
-   * The shell that runs commands which are written as one line of text. If empty, it is `/bin/sh
-   * -c`.
-   */
+  /** The shell for commands in shell form (Dockerfile's SHELL). If empty, it is `/bin/sh -c`. */
   readonly shell: readonly string[]
   readonly healthcheck: Healthcheck | undefined
   /** The hashes of the uncompressed layers. The lowest layer comes first. */
@@ -93,7 +90,10 @@ export type ImageDetails = ImageConfig & {
   readonly author: string
   readonly comment: string
   readonly dockerVersion: string
-  /** The container from which the image was created, with the name and ID of that one's image. */
+  /**
+   * The container from which the image was committed, and the name and ID of that container's
+   * image.
+   */
   readonly origin?: {
     readonly containerId: string
     readonly image: string
@@ -101,7 +101,7 @@ export type ImageDetails = ImageConfig & {
   }
   readonly ports: readonly string[]
   readonly onBuild: readonly string[]
-  /** The steps that created the image. The first step comes first. */
+  /** The build steps that created the image, oldest first. */
   readonly history: readonly ImageStep[]
 }
 
@@ -150,8 +150,8 @@ export type LayerUpload = {
   readonly bytes: number
   readonly totalBytes: number
   /**
-   * A registry can copy a layer from another repository, so that it need not be uploaded. This is
-   * the name of that repository, or empty if the layer was not copied.
+   * The repository from which the registry has mounted the layer, so that no upload was needed.
+   * Empty if the layer was not mounted.
    */
   readonly from: string
 }
@@ -205,8 +205,8 @@ export type SearchRequest = {
 export type SavedImage = { readonly image: NodeImage; readonly names: readonly string[] }
 
 /**
- * The repository that stands for images without a name. In containerd, such an image is stored
- * under this name and its hash. No registry can have this name (RFC 2606).
+ * The placeholder repository for untagged images. containerd stores such an image under this name
+ * plus its digest. The domain `.invalid` cannot clash with a real registry (RFC 2606).
  */
 export const UNNAMED = 'unnamed.invalid/image'
 
@@ -236,9 +236,9 @@ export function isImageId({ id, names }: NodeImage, text: string): boolean {
 }
 
 /**
- * Returns those of the names to which `text` refers. If `text` contains a digest, these are all
- * names in the same repository that have this digest. Otherwise, it is only the name that is equal
- * to `text`, including the tag.
+ * Returns the image names that the reference `text` matches. A reference with a digest matches all
+ * names in its repository that have this digest. Any other reference matches only the identical
+ * name and tag.
  */
 export function listMeant(names: readonly ImageName[], text: string): readonly ImageName[] {
   const reference = parseReference(text)

@@ -1,6 +1,6 @@
 /**
- * Defines the interfaces to the volumes and images of a node. The agent's runtime implements them.
- * The API uses them for requests that concern only the node that receives them.
+ * Defines the interfaces to a node's volumes and images. The agent's runtime implements them, and
+ * the API uses them for node-local requests.
  */
 import type {
   CommitRequest,
@@ -89,7 +89,7 @@ export interface LocalImages {
    */
   load(archive: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<readonly string[]>
   /**
-   * Asks the registry to which image the name currently refers. Fails quickly if the registry does
+   * Asks the registry which image a name currently refers to. Fails quickly if the registry does
    * not answer.
    */
   resolve(request: PullRequest): Promise<ResolvedImage>
@@ -102,7 +102,7 @@ export interface LocalImages {
   measure(taskId: string): Promise<number>
 }
 
-/** What only the node of a container knows about it. */
+/** The details of a container that are known only on its own node, not to the managers. */
 export type ContainerPlace = {
   /** The container's address on its network link to the host. Empty if it has no such link. */
   readonly address: string

@@ -1,17 +1,22 @@
 /**
- * The lines of `GET /tsswarm/v1/overview`, a compact form of the cluster's state. The manager writes
- * them and the dashboard in `ui/` reads them, so this file contains only types and imports nothing.
- * All times are wall-clock times in milliseconds.
+ * The types of the JSON lines that `GET /tsswarm/v1/overview` streams, a compact form of the
+ * cluster's state. The manager writes the lines and the dashboard in `ui/` reads them, so this file
+ * contains only types and imports nothing. All times are wall-clock times in milliseconds.
  */
 
-/** Maps IDs to the rows that have changed. `null` stands for an object that is gone. */
+/**
+ * Maps object IDs to their changed rows in the overview. `null` means that the object was removed.
+ */
 export type RowChanges<T> = Readonly<Record<string, T | null>>
 
 export type OverviewLine = {
-  /** If true, the line contains all rows, and the client must forget those that it has. */
+  /**
+   * If true, this message is a full snapshot, and the client must discard the rows that it already
+   * has.
+   */
   readonly IsComplete: boolean
   readonly Time: number
-  /** The ID of the manager that answers. */
+  /** The ID of the manager that sends the overview. */
   readonly Manager: string
   readonly Nodes: RowChanges<NodeRow>
   readonly Services: RowChanges<ServiceRow>
@@ -30,7 +35,7 @@ export type NodeRow = {
   readonly State: string
   readonly Updated: number
   readonly Message: string
-  /** Empty for a worker. */
+  /** A manager's status in the Raft group. Empty for a worker. */
   readonly Raft: 'leader' | 'reachable' | 'unreachable' | ''
   readonly Address: string
   readonly Version: string
@@ -50,12 +55,17 @@ export type ServiceRow = {
   readonly Mode: 'replicated' | 'global' | 'replicated job' | 'global job'
   readonly Updated: number
   readonly Running: number
-  /** For a job, this is the number of tasks that must complete. */
+  /**
+   * The service's desired number of tasks. For a job, it is the number of tasks that must complete.
+   */
   readonly Desired: number
   readonly Completed: number
   /** The number of tasks that have not ended and are not being stopped. */
   readonly Active: number
-  /** Why a task waits. If none gives a reason, the error of the task that failed last. */
+  /**
+   * The reason why one of the service's tasks is waiting. If no task reports one, this is the error
+   * of the most recently failed task.
+   */
   readonly Err: { readonly Text: string; readonly Since: number } | undefined
   readonly Rollout: Rollout | undefined
   /** The image of the previous spec. Empty if the service cannot be rolled back. */
@@ -72,7 +82,7 @@ export type Rollout = {
   readonly State: string
   readonly Message: string
   readonly Started: number
-  /** 0 until the rollout is complete. */
+  /** The time at which the rollout was completed, or 0 while it is in progress. */
   readonly Completed: number
   /** The number of running tasks that have the current spec. */
   readonly UpToDate: number
@@ -85,14 +95,14 @@ export type PortRow = {
   readonly Mode: string
 }
 
-/** Fields that would be empty are left out, because there can be thousands of tasks. */
+/** One task in the overview. Empty fields are omitted, because there can be thousands of tasks. */
 export type TaskRow = {
   readonly Service: string
   readonly Node: string
   readonly Slot: number
   readonly State: string
   readonly Since: number
-  /** The desired state, if it is not `running`. */
+  /** The task's desired state. Omitted if it is `running`. */
   readonly Desired?: string
   readonly Err?: string
   readonly Health?: string
@@ -101,11 +111,17 @@ export type TaskRow = {
   readonly Memory?: number
   /** Set if the task does not have the current spec of its service. */
   readonly IsOld?: true
-  /** Only the tasks of the service in the parameter `history` have this field. */
+  /**
+   * Further details of the task. Present only for tasks of the service that the request's parameter
+   * `history` names.
+   */
   readonly Details?: TaskDetails
 }
 
-/** A time is 0 until the task gets there. */
+/**
+ * The details of one task, including the times of its life cycle. Each time is 0 until the task
+ * reaches that stage.
+ */
 export type TaskDetails = {
   readonly Image: string
   readonly Created: number
@@ -123,7 +139,7 @@ export type NetworkRow = {
   readonly Created: number
   readonly Driver: string
   readonly Subnets: readonly string[]
-  /** Such as `ingress` and `encrypted`. */
+  /** Keywords for the network's special properties, such as `ingress` and `encrypted`. */
   readonly Traits: readonly string[]
   readonly Err: string
 }

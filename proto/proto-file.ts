@@ -1,11 +1,14 @@
 /**
- * Defines how the code generator describes a .proto file. `generate.ts` creates the description,
- * and `emit.ts` generates the TypeScript code from it. Features that this project does not use
- * cannot be described (groups, extensions, options, `fixed64`), so `generate.ts` refuses them. All
- * names are those of the generated TypeScript code.
+ * Defines the code generator's model of a .proto file. `generate.ts` builds the model, and
+ * `emit.ts` generates TypeScript from it. The model omits features that this project does not use
+ * (groups, extensions, options, `fixed64`), so `generate.ts` refuses them. All names in the model
+ * are already TypeScript names.
  */
 
-/** The declarations in a .proto file. Nested declarations are in the same lists as the others. */
+/**
+ * The declarations in a .proto file. Nested declarations are flattened into the same lists as
+ * top-level ones.
+ */
 export interface ProtoFile {
   /**
    * The path of the .proto file, relative to the top folder and with forward slashes, as in an
@@ -44,8 +47,8 @@ export interface Field {
   readonly comment: string | undefined
   readonly type: ValueType
   /**
-   * Whether the field has the option `(shared)`. If equal messages of such a field are read soon
-   * after one another, they share one object in memory.
+   * Whether the field has the option `(shared)`, which interns its messages: equal ones that are
+   * decoded close together share one object in memory.
    */
   readonly isShared: boolean
   /**

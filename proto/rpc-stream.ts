@@ -1,21 +1,21 @@
 /**
  * The message stream of one gRPC call, for both the server and the client. Messages are read as an
- * async iterable, one at a time. If the other side reads too slowly, `send` waits. An ended call
- * refuses to send. `grpc.ts` encodes the messages and connects the stream to the library grpc-js.
+ * async iterable. `send` waits under backpressure, and throws once the call has ended. `grpc.ts`
+ * encodes the messages and connects the stream to the library grpc-js.
  */
 import { assert } from '../lib/assert.ts'
 import { SwarmError } from '../lib/errors.ts'
 import type { ClientStream } from './rpc.ts'
 
 /**
- * If more than this number of bytes wait to be sent on a stream, `send` waits and `trySend`
- * refuses.
+ * The high-water mark of a gRPC stream. With more unsent bytes than this, `send` waits and
+ * `trySend` returns false.
  */
 const WINDOW_BYTES = 262_144
 
 export const CALL_OVER: SwarmError = new SwarmError('cancelled', 'the call is over')
 
-/** A stream of Node.js whose items are byte arrays, one for each message. */
+/** A Node.js object stream that carries one byte array per gRPC message. */
 interface Transport {
   readonly writable: boolean
   write(bytes: Uint8Array, taken: () => void): unknown
@@ -40,7 +40,7 @@ export interface StreamParts<In, Out> {
 export class RpcStream<In, Out> implements ClientStream<In, Out> {
   readonly signal: AbortSignal
   readonly #parts: StreamParts<In, Out>
-  /** The number of bytes that were given to the library grpc-js, but were not sent yet. */
+  /** The number of bytes that were handed to grpc-js but have not been sent yet. */
   #waitingBytes = 0
   #waiters: { readonly resolve: () => void; readonly reject: (reason: unknown) => void }[] = []
 

@@ -35,10 +35,10 @@ export interface ServerStream<Out> {
 }
 
 /**
- * A stream in both directions. Iterating over it yields the other side's messages, and throws if
- * the call has failed. A server cannot always distinguish a cancelled call from a complete one,
- * because it may see the end of the messages before the cancellation. If it is important that all
- * messages arrive, the last message must say that it is the last one.
+ * A bidirectional gRPC stream. Iterating over it yields the peer's messages, and throws if the call
+ * has failed. A server may see the end of the messages before a cancellation, so it cannot always
+ * tell a cancelled call from a complete one. A protocol that needs all messages must therefore mark
+ * the last one.
  */
 export interface BidiStream<In, Out> extends ServerStream<Out>, AsyncIterable<In> {}
 

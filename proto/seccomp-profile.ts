@@ -1,9 +1,9 @@
 /**
- * Parses a seccomp profile in Docker's format (docs.docker.com, "Seccomp security profiles"). A
- * service can have its own profile. The JSON defines which system calls a container may use. This
- * can depend on capabilities, the processor's architecture and the kernel. Managers refuse
- * malformed profiles, and agents evaluate them for their host. `SCMP_ACT_NOTIFY` is not supported,
- * because it needs a program that answers.
+ * Parses a seccomp profile in Docker's JSON format, which a service can set to restrict the system
+ * calls of its containers. Rules can depend on capabilities, the CPU architecture and the kernel
+ * version. Managers refuse malformed profiles, and agents evaluate them for their host.
+ * `SCMP_ACT_NOTIFY` is not supported, because it needs a listener process that answers the
+ * notifications.
  */
 import { SwarmError } from '../lib/errors.ts'
 import {
@@ -21,8 +21,8 @@ export type SeccompProfile = {
   readonly defaultErrnoRet: number | undefined
   readonly flags: readonly string[]
   /**
-   * The processor architectures with the names that the library libseccomp uses. If the list is
-   * empty, `archMap` is used.
+   * The CPU architectures that the profile covers, with libseccomp's names. If the list is empty,
+   * the profile's `archMap` is used.
    */
   readonly architectures: readonly string[]
   readonly archMap: readonly {
@@ -85,7 +85,9 @@ const FLAGS = [
   'SECCOMP_FILTER_FLAG_SPEC_ALLOW',
 ] as const
 const PATH = 'ContainerSpec.Privileges.Seccomp.Profile'
-/** The number of the last argument. A system call has six arguments, numbered from 0. */
+/**
+ * The highest argument index in a seccomp rule. A system call has six arguments, numbered from 0.
+ */
 const ARG_INDEX_MAX = 5
 
 /**

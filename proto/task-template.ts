@@ -15,8 +15,8 @@ import type { Platform } from './gen/types.ts'
 export type TemplateHost = { readonly hostname: string; readonly platform: Platform }
 
 /**
- * The maximum work for expanding the templates in one string. It is the sum of the evaluated steps
- * and the characters.
+ * The work budget for expanding the templates in one string. Each evaluation step and each
+ * character counts against it.
  */
 const WORK_MAX = 50_000
 /** The maximum work for expanding the templates in all strings of a container's spec together. */
@@ -46,8 +46,8 @@ export function expandContainer(
       return compileTemplate(text, { isStrict: true, workMax: WORK_MAX, account })(context)
     } catch (cause) {
       if (!(cause instanceof SwarmError)) throw cause
-      // The new error names the field and gives the reason. It does not contain the field's text,
-      // because an environment variable may contain a password.
+      // The error names the field but omits its text, because an environment variable may contain a
+      // password.
       throw new SwarmError('invalid-argument', `ContainerSpec.${field}: ${cause.message}`, {
         cause,
       })

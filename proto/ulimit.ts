@@ -1,6 +1,6 @@
 /**
- * Docker's names for the limits of processes. They are the same as in ulimit(3), but in lower case.
- * Managers refuse unknown names, and agents set the limits.
+ * Docker's names for the resource limits of processes (ulimits), which are those of ulimit(3) in
+ * lower case. Managers refuse unknown names, and agents apply the limits.
  */
 
 /** This value of a soft or hard limit means that there is no limit. */

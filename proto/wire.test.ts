@@ -1,7 +1,6 @@
 /**
- * Tests the classes that read and write encoded messages, without generated code: 64-bit numbers
- * compared with BigInt, the use of memory, and the order of map entries. `generate.test.ts` tests
- * them together with generated code.
+ * Tests the protobuf Reader and Writer on their own: 64-bit integers against BigInt, their use of
+ * memory, and the order of map entries. `generate.test.ts` tests them together with generated code.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'

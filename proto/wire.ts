@@ -1,10 +1,10 @@
 /**
- * Reads and writes messages in the encoding of protobuf. The generated code in `gen/` uses these
- * classes, which are based on those of protobufjs. They refuse integers that are out of range,
- * 64-bit integers beyond 2^53, strings that are not valid Unicode, and messages that are nested
- * more than DEPTH_MAX levels deep. Byte arrays in a decoded message never share memory with the
- * input, because that may be a buffer that is reused. The long byte arrays of one message share one
- * copy of the message. This file also defines the types that describe services.
+ * Reads and writes protobuf's wire format, for the generated code in `gen/`. The classes are based
+ * on those of protobufjs. They refuse integers that are out of range or beyond 2^53, strings that
+ * are not valid Unicode, and nesting deeper than DEPTH_MAX. Decoded byte arrays never alias the
+ * input, because the caller may reuse that buffer. To save allocations, all long byte arrays of a
+ * message are views into one copy of it. This file also defines the types that describe gRPC
+ * services.
  */
 import protobuf from 'protobufjs/minimal.js'
 import { SwarmError } from '../lib/errors.ts'
@@ -12,8 +12,8 @@ import { SwarmError } from '../lib/errors.ts'
 /** The maximum depth of nested messages, map entries and packed lists. */
 export const DEPTH_MAX = 64
 /**
- * Byte arrays up to this length are fast to create, because V8 keeps them on its own heap. Creating
- * a longer one takes ten times as long.
+ * The largest byte array that V8 allocates on its own heap. Allocating a larger one takes ten times
+ * as long.
  */
 const SHORT_BYTES_MAX = 64
 /**
@@ -23,8 +23,8 @@ const SHORT_BYTES_MAX = 64
 const SHARED_SLOTS = 256
 const SHARED_BYTES_MAX = 4_096
 /**
- * All messages are encoded in one shared buffer, one after another. If this buffer has become
- * larger than this number of bytes, a new buffer is created for the next message.
+ * The maximum size at which the scratch buffer for encoding messages is reused. If a message has
+ * grown it beyond this size, it is replaced.
  */
 const SCRATCH_BYTES_MAX = 65_536
 
@@ -59,29 +59,29 @@ export const EMPTY_LIST: readonly never[] = Object.freeze([])
 export const EMPTY_MAP: ReadonlyMap<never, never> = new Map<never, never>()
 
 /**
- * The bytes of `buf` from `start` to `end`. They are compared with cached bytes. Creating a
- * `subarray` for this would take longer than the comparison itself.
+ * The range of `buf` from `start` to `end`, for comparison with cached bytes. A `subarray` would
+ * take longer to create than the comparison takes.
  */
 type Bytes = { readonly buf: Uint8Array; readonly start: number; readonly end: number }
 
 /**
- * A decoded message together with its encoded bytes. If the same bytes are read again, this object
- * is returned again.
+ * A cache entry: a decoded message and its encoded bytes. Decoding the same bytes again returns the
+ * same message object.
  */
 type Kept<T> = { readonly bytes: Uint8Array; readonly depth: number; readonly value: T }
 
 /**
- * A cache for a field whose messages are often equal, such as the spec that all tasks of a service
- * share. Equal messages then use the same object in memory. The cache also contains the encoded
- * bytes of the last message that was written.
+ * An interning cache for a field whose messages are often equal, such as the spec that all tasks of
+ * a service share. Equal messages decode to the same object. The cache also keeps the encoding of
+ * the last message that was written.
  */
 export class Shared<T> {
   /** The cached messages, by the hash of their bytes. */
   readonly #kept: (Kept<T> | undefined)[] = new Array(SHARED_SLOTS).fill(undefined)
   #written: T | undefined
   /**
-   * The encoded form of the last message that was written, including its length. It is kept only if
-   * the same message was written at least twice in a row. Otherwise it is undefined.
+   * The cached encoding of the last written message, with its length prefix. Undefined until the
+   * same message has been written twice in a row.
    */
   #writtenBytes: Uint8Array | undefined
 
@@ -91,9 +91,8 @@ export class Shared<T> {
    */
   find(bytes: Bytes, depth: number): T | undefined {
     const kept = this.#kept[hashOf(bytes) % SHARED_SLOTS]
-    // The depth of nested messages is limited. The same bytes can be valid at one depth and exceed
-    // the limit at another one. So a cached message is used only at the depth at which it was
-    // decoded.
+    // A cached message is reused only at the nesting depth at which it was decoded, because the
+    // same bytes could exceed the depth limit at another depth.
     return kept?.depth === depth && isEqual(kept.bytes, bytes) ? kept.value : undefined
   }
 
@@ -142,16 +141,13 @@ export class Writer {
   readonly #out: protobuf.Writer = new protobuf.Writer()
   #depth = 0
 
-  /**
-   * Starts a field. Its `tag` is a number that combines the field's number and the type of its
-   * encoding.
-   */
+  /** Starts a field by writing its `tag`, which combines the field number and the wire type. */
   tag(tag: number): this {
     this.#out.uint32(tag)
     return this
   }
 
-  /** Starts a message or list whose length is written before it. `close` fills in the length. */
+  /** Starts a length-prefixed message or list. `close` fills in the length. */
   open(): void {
     this.#depth += 1
     if (this.#depth > DEPTH_MAX) throw tooDeep()
@@ -219,10 +215,7 @@ export class Writer {
     this.#out.bool(value)
   }
 
-  /**
-   * Writes a string. A string that contains half of a surrogate pair is refused. It cannot be
-   * encoded in UTF-8, so nobody could read it again.
-   */
+  /** Writes a string. A string with a lone surrogate is refused, because UTF-8 cannot encode it. */
   string(value: string): void {
     if (!value.isWellFormed()) {
       throw new SwarmError(
@@ -276,21 +269,23 @@ export class Reader {
   readonly #in: protobuf.Reader
   /** The current depth of nested messages. It is 0 in the outermost message. */
   #depth = -1
-  /** The tag of the current field, which contains its number, and the position of the tag. */
+  /**
+   * The tag (field number and wire type) of the current field, and the tag's offset in the input.
+   */
   #tag = 0
   #tagAt = 0
   /** The two halves of the 64-bit integer that was read last, as signed 32-bit integers. */
   #low = 0
   #high = 0
   /**
-   * A copy of the whole input, which all long byte arrays of the message share. It is created when
-   * the first of them is read.
+   * One copy of the input, into which all long byte arrays of the decoded message are views. It is
+   * made when the first such array is read.
    */
   #copy: Uint8Array | undefined
 
   constructor(bytes: Uint8Array) {
-    // The input is passed as a plain array. The `slice` method of a plain array returns a copy, but
-    // that of a Buffer does not.
+    // Wraps the input in a plain Uint8Array, because its `slice` returns a copy, whereas a Buffer's
+    // `slice` shares memory.
     this.#in = new protobuf.Reader(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length))
   }
 
@@ -332,7 +327,8 @@ export class Reader {
   }
 
   /**
-   * Reads a message with its length. If equal bytes were read before, the same object is returned.
+   * Reads a length-prefixed message through the interning cache, so that equal bytes yield the same
+   * object.
    */
   shared<T>(shared: Shared<T>, read: (reader: Reader, end: number) => T): T {
     const end = this.open()
@@ -355,8 +351,8 @@ export class Reader {
   }
 
   /**
-   * Skips the current field and appends all of its bytes to the writer `kept`, or to a new writer
-   * if `kept` is undefined. Returns the writer.
+   * Preserves an unknown field: skips it and appends its raw bytes to the writer `kept`, which is
+   * created if undefined. Returns that writer.
    */
   keep(kept: Writer | undefined): Writer {
     const writer = kept ?? new Writer()
@@ -471,8 +467,8 @@ export function decode<T>(
 }
 
 /**
- * Throws an error if an enum has a number that this version does not know. Such a number comes from
- * a node with a newer version.
+ * Throws for an enum value that this version does not know, such as one from a node with a newer
+ * version.
  */
 export function refuseEnumValue(name: string, value: number): never {
   throw new SwarmError(
@@ -482,7 +478,7 @@ export function refuseEnumValue(name: string, value: number): never {
   )
 }
 
-/** Returns the entries of `map` sorted by key. Each message then has exactly one encoding. */
+/** Returns the entries of `map` sorted by key, so that encoding is deterministic. */
 export function sortedEntries<K extends string | number, V>(
   map: ReadonlyMap<K, V>,
 ): readonly (readonly [K, V])[] {
@@ -490,8 +486,9 @@ export function sortedEntries<K extends string | number, V>(
   return [...map].sort(([a], [b]) => (a < b ? -1 : 1))
 }
 
-// Throws if the number cannot be represented exactly. The check is reliable, because rounding never
-// turns a number beyond 2^53 into a smaller one.
+// Throws if a decoded 64-bit integer is too large to be exact as a JavaScript number. Checking
+// after the conversion is reliable, because rounding never brings a number beyond 2^53 back into
+// the safe range.
 function safe(value: number): number {
   if (!Number.isSafeInteger(value)) throw new RangeError(`64-bit integer ${value} is beyond 2^53`)
   return value

@@ -1,7 +1,7 @@
 /**
- * For each operation of the HTTP API, this file contains a request that succeeds, and requests that
- * produce the operation's other statuses. They expect a node that has objects of every kind. Tests
- * send them unchanged (`statuses.test.ts`) or with random changes (`random-requests.ts`).
+ * A table of sample requests for each operation of the HTTP API: one that succeeds, and one for
+ * each other status code. They assume a node that has objects of every kind. Tests send them
+ * unchanged (`statuses.test.ts`) or with random mutations (`random-requests.ts`).
  */
 import { SwarmError } from '../lib/errors.ts'
 import { writeTar } from '../lib/tar.ts'
@@ -54,7 +54,7 @@ export type Call = {
   readonly id?: string
   readonly query?: string
   readonly body?: unknown
-  /** The code of a link to the dashboard, which becomes the body. */
+  /** The sign-in code from a dashboard link, which is sent as the request's body. */
   readonly code?: string
   readonly node?: keyof typeof NODES
   /** A folder in which the simulated containers have their files. */
@@ -130,7 +130,8 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   },
   'PUT /containers/{id}/archive': {
     ...{ id: 'here', query: 'path=/', body: NO_FILES },
-    // Linux does not allow new files in `/sys`, so this request is refused.
+    // Linux does not allow new files in `/sys`, so uploading a file to a container with this root
+    // yields status 403.
     also: { 400: { query: '' }, 403: { body: ONE_FILE, root: '/sys' } },
   },
   'GET /images/json': {},

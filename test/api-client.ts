@@ -1,8 +1,8 @@
 /**
- * Sends requests to the HTTP API of a TestBackend without a socket. Every reply is checked. For
- * Docker's operations, the check uses Docker's official definition, if it is available. For
- * operations that only tsswarm has, it uses the OpenAPI document that the server itself serves. The
- * file also exports `member`, which reads a field of a reply.
+ * A test client that sends requests to the HTTP API of a TestBackend without a socket. It validates
+ * every reply: Docker's operations against Docker's official API definition, if that is available,
+ * and tsswarm's own operations against the OpenAPI document that the server serves. The file also
+ * exports `member`, which reads a field of a reply.
  */
 import { assert } from '../lib/assert.ts'
 import { silentLog } from '../lib/log.ts'
@@ -50,7 +50,7 @@ export class ApiClient {
     return reply
   }
 
-  /** Sends a request like `ask`, but does not compare the reply with a definition. */
+  /** Sends a request like `ask`, but does not validate the reply against the API's schema. */
   async askUnchecked(
     operation: string,
     body: unknown,

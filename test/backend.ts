@@ -1,8 +1,8 @@
 /**
- * A Backend for tests of the HTTP API, on the store of a single manager without Raft, agents or
- * network. The production handlers evaluate requests, which are committed immediately. Then the
- * production control loops run until none has anything to do, and a simulated agent on each node
- * starts and stops tasks. So a client of the HTTP API sees a working cluster without delays.
+ * A fake Backend for tests of the HTTP API. It uses the store of a single manager, without Raft,
+ * real agents or a network. The production handlers evaluate requests, and their changes are
+ * committed immediately. The production control loops and simulated agents then run until nothing
+ * changes. A client of the API thus sees a working cluster without delays.
  */
 
 import { assert } from '../lib/assert.ts'
@@ -308,8 +308,8 @@ export class TestBackend implements Backend {
   }
 
   /**
-   * Applies the settings of an `init` request to the cluster, and the requested availability to
-   * this node.
+   * Applies the settings of a `swarm init` request to the cluster, and the requested availability
+   * to this node.
    */
   #begin({ spec, availability, addressPools, subnetSize, dataPathPort }: InitRequest): void {
     const view = this.store.view()

@@ -24,7 +24,10 @@ export function launchBrowser(): Promise<Browser> {
   return chromium.launch({ executablePath, args: FLAGS })
 }
 
-/** Runs `tsswarm ui` for the manager with this socket, until the link is closed. */
+/**
+ * Runs `tsswarm ui` against the manager with this API socket. Returns the dashboard's URL and a
+ * function that stops the command.
+ */
 export async function openLink(
   socket: string,
   ...flags: readonly string[]

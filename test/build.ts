@@ -1,8 +1,8 @@
 /**
  * Builders of valid objects for tests. Each builder takes the fields that matter to a test, at any
  * depth, and fills in the others: `task({ id: 't1', nodeId: 'n1', status: { state: 'running' } })`.
- * A given list, map, byte array or tagged union replaces the default one completely. Objects are
- * frozen, so that code that modifies them fails. `storeWith` creates a store that contains the
+ * Lists, maps, byte arrays and tagged unions replace the default instead of being merged. Objects
+ * are frozen, so code that modifies them throws. `storeWith` creates a store that contains the
  * given objects.
  */
 
@@ -59,9 +59,7 @@ import {
 } from '../proto/gen/specs.ts'
 import { emptyMember, emptyPlatform, emptyResources } from '../proto/gen/types.ts'
 
-/**
- * Some of the fields of a message, at any depth. The value `undefined` removes a nested message.
- */
+/** A deep partial of a protobuf message. The value `undefined` removes a nested message. */
 export type Part<T> = T extends
   | string
   | number
@@ -150,8 +148,8 @@ export type World = {
    */
   readonly index?: number
   /**
-   * Cluster time of the log entry that creates the objects, and its wall time. The defaults are
-   * 1,000 and 1,700,000,000,000.
+   * The cluster time and the wall-clock time of the log entry that creates the objects, in
+   * milliseconds. The defaults are 1,000 and 1,700,000,000,000.
    */
   readonly timeMs?: number
   readonly wallMs?: number
@@ -192,8 +190,8 @@ export function applyTo(store: Store, changes: readonly Change[], timeMs?: numbe
   store.apply(index + 1, newEntry(changes, { timeMs: timeMs ?? lastMs, wallMs: 1_700_000_000_000 }))
 }
 
-// The templates below contain every nested message. So a test can give only a few fields of a
-// nested message, and the template provides the others.
+// The following templates provide default values for every nested message, so that a test need only
+// give the fields that matter to it.
 
 const TASK_SPEC: TaskSpec = {
   ...emptyTaskSpec,
@@ -332,8 +330,8 @@ const CLUSTER_DEFAULT: Cluster = {
 function build<T>(template: T, base: NoInfer<T>, parts: readonly Part<NoInfer<T>>[]): T {
   let built: unknown = base
   for (const part of parts) built = merged(template, built, part)
-  // This type assertion is safe: each field comes from the given part, the base object or the
-  // template, so the result has all fields of its type.
+  // The cast is safe, because every field that the test leaves out is filled in from the base
+  // object or the template.
   return frozen(built) as T
 }
 
@@ -344,9 +342,8 @@ function merged(template: unknown, base: unknown, part: unknown): unknown {
   const out: Record<string, unknown> = { ...from }
   for (const [key, value] of Object.entries(part))
     out[key] = merged(isMessage(template) ? template[key] : undefined, from[key], value)
-  // If the base object lacks this message, the fields that the test does not give are copied from
-  // the template. Fields that are messages themselves are an exception: they stay undefined unless
-  // the test gives them.
+  // When a message is built from the template because the base object lacks it, its nested messages
+  // are not copied. They stay undefined unless the test gives them.
   if (from === template)
     for (const [key, value] of Object.entries(from))
       if (!(key in part) && isMessage(value)) out[key] = undefined

@@ -1,4 +1,7 @@
-/** A builder for tests. Its images are in memory, and its commands do nothing and succeed. */
+/**
+ * A fake image builder for tests. It keeps images in memory, and its commands succeed without doing
+ * anything.
+ */
 import { execFile } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { join } from 'node:path'
@@ -38,16 +41,19 @@ function idOf(text: string): string {
   return `sha256:${hash('sha256', text)}`
 }
 
-/** Keeps the results of steps in memory. Their files are not created. */
+/**
+ * A fake image store for builds, which records the result of each build step in memory without
+ * creating any files.
+ */
 export class TestBuilding implements ImageBuilding, ImageBuild {
   readonly platform: ImagePlatform = PLATFORM
   readonly steps: (BuildStep & BuildImage)[] = []
   /** The IDs of images that were removed while a build was running. */
   readonly removed: Set<string> = new Set()
 
-  /** The ID of the image for each name that a build has given. */
+  /** Maps each name that a build has tagged to the ID of the image. */
   readonly names: Map<string, string> = new Map()
-  /** The folder that contains the files of every image. */
+  /** The one folder that serves as the file system of all fake images. */
   readonly #folder: string
 
   constructor(folder: string) {
@@ -59,7 +65,8 @@ export class TestBuilding implements ImageBuilding, ImageBuild {
   }
 
   async listSteps(): Promise<ReadonlyMap<string, BuildImage>> {
-    // The order of the images in the store is not the order in which they were created.
+    // Lists the images of the build steps in reverse, because the real image store does not return
+    // them in order of creation either.
     const images = this.steps.map(({ name, key, id }, at) => ({
       name,
       labels: new Map([[STEP_LABEL, `${key} ${id} ${at}`]]),
@@ -106,7 +113,10 @@ export type TestBuilder = {
   readonly images: TestImages
 }
 
-/** `onRun` is called while the container of a RUN instruction runs. */
+/**
+ * Opens an image builder for tests. `onRun` is called while the container of a RUN instruction
+ * runs.
+ */
 export async function openTestBuilder(
   folder: string,
   onRun: (containerId: string) => void = () => undefined,

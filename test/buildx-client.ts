@@ -1,7 +1,8 @@
 /**
- * A client that makes the calls of buildx 0.34 with its default driver, for tests that cannot use
- * the real plugin. It opens its connections through the HTTP API, and offers files and secrets in a
- * session. A file is selected if its path begins with one of the wanted paths.
+ * A fake buildx client for tests that cannot use the real plugin. It makes the same calls as buildx
+ * 0.34 with its default driver. It connects through the HTTP API, and offers files and secrets in a
+ * BuildKit session. It offers a file if its path begins with one of the paths that the node
+ * requests.
  */
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
@@ -39,7 +40,10 @@ export type BuildxBuild = {
   readonly inputs?: ReadonlyMap<string, Definition>
   readonly request?: Partial<SolveRequest>
   readonly secrets?: Readonly<Record<string, string>>
-  /** Whether the session travels in a gRPC call, and not on a connection of its own. */
+  /**
+   * Whether the BuildKit session is tunnelled through a gRPC call instead of using its own
+   * connection.
+   */
   readonly isSessionInCall?: boolean
 }
 
@@ -55,7 +59,7 @@ export class BuildxClient {
   readonly control: Client<typeof controlService>
   /** The paths of the files whose contents the node has asked for. */
   readonly sent: string[] = []
-  /** The excluded patterns of each request for files. */
+  /** The exclude patterns that the node has sent in its requests for files. */
   readonly excluded: Set<string> = new Set()
   readonly #socket: string
   readonly #gateway: Client<typeof lLBBridgeService>
@@ -64,7 +68,8 @@ export class BuildxClient {
   /** `socket` is the path of the API's socket. */
   constructor(socket: string) {
     this.#socket = socket
-    // grpc-js can only connect to an address, so a second socket leads to the upgraded connection.
+    // grpc-js can only dial an address, so a relay socket forwards its connections to upgraded HTTP
+    // connections of the API.
     const relay = createServer(async (near) => link(near, await this.upgrade('/grpc', {})))
     relay.listen(`${socket}.grpc`)
     const channel = newChannel(`unix:${socket}.grpc`, { credentials: { kind: 'insecure' } })
@@ -107,7 +112,7 @@ export class BuildxClient {
     }
   }
 
-  /** Opens a session. `headers` are added to its request. */
+  /** Opens a BuildKit session. `headers` are added to the request that opens it. */
   async offer(
     id: string,
     { folders, secrets = {}, isSessionInCall }: BuildxBuild,
@@ -156,7 +161,7 @@ export class BuildxClient {
     }
   }
 
-  /** Opens a connection for gRPC. */
+  /** Opens an HTTP connection to the API and upgrades it to HTTP/2 for gRPC. */
   async upgrade(path: string, given: Readonly<Record<string, string>>): Promise<Duplex> {
     const headers = { ...given, connection: 'Upgrade', upgrade: 'h2c' }
     const asking = request({ socketPath: this.#socket, method: 'POST', path, headers }).end()

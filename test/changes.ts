@@ -1,11 +1,10 @@
 /**
- * Random changes that fit the current state, for property tests of the store. The file also
- * contains a simple model of the store for comparison: plain maps that are copied completely.
+ * Generates random valid changes for property tests of the store. The file also contains a
+ * reference model of the store, made of plain maps that are copied on every change.
  *
- * There are few ids, so that objects change often, and few names for services, so that names are
- * reused. Objects are never renamed, because the API does not allow it. The store could not handle
- * a log entry that moves a name from one object to another: both objects might have the name for a
- * moment.
+ * The pools of ids and service names are small, so that objects change often and names are reused.
+ * Objects are never renamed: the API does not allow it, and the store could not apply a log entry
+ * that moves a name between two objects.
  */
 import fc from 'fast-check'
 import type { Change } from '../manager/store/change.ts'
@@ -99,8 +98,8 @@ export function changeFor(view: View, wish: Wish): Change | undefined {
       return isFree(view, wish.table, id, name) ? { kind, table: 'networks', object } : undefined
     }
     case 'stacks':
-      // The revision of a stack normally never changes after its creation, so the generator creates
-      // no changes of existing revisions.
+      // Generates no updates for an existing stack revision, because revisions are normally
+      // immutable.
       return isThere
         ? undefined
         : { kind, table: 'stacks', object: stack({ id, revision: wish.id + 1 }) }

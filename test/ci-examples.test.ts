@@ -24,7 +24,8 @@ beforeEach(async () => {
   folder = mkdtempSync(join(tmpdir(), 'ci-'))
   swarm = await CliSwarm.start()
   writeFile('1')
-  // These programs would post a comment. Here they print their arguments and the comment instead.
+  // Replaces `gh` and `curl`, with which the examples would post a comment, by stubs that print
+  // their arguments and input.
   for (const name of ['gh', 'curl'])
     writeFileSync(join(folder, name), `#!/bin/sh\necho ${name} "$@"; cat`, { mode: 0o755 })
 })

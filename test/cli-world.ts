@@ -33,7 +33,10 @@ export type CliOptions = {
    * Ctrl-C.
    */
   readonly onSleep?: (interrupt: () => void) => void
-  /** If true, a sleep lasts until the command aborts it, so no time limit of the command expires. */
+  /**
+   * If true, the fake clock never advances, so no timeout of the tested command expires. A sleep
+   * then lasts until the command aborts it.
+   */
   readonly isClockStopped?: boolean
 }
 
@@ -164,8 +167,8 @@ export class ScriptedDaemon {
       response.writeHead(status)
       response.end(Buffer.isBuffer(body) || body === undefined ? body : JSON.stringify(body))
     }
-    // The command line sends the header `Expect` with requests for other nodes. Node.js reports
-    // such requests with a separate event, so this event is handled too.
+    // The command line sends an `Expect` header in requests that are meant for other nodes. Node.js
+    // delivers such requests through the event `checkExpectation`, so it gets the same handler.
     this.#server = createServer(onRequest).on('checkExpectation', onRequest)
   }
 

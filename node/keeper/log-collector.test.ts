@@ -217,8 +217,8 @@ test('a log that cannot be opened stops neither the next keeper nor its task', a
     await vi.waitFor(() => expect(logged('t2')).toHaveLength(count * LOG_PIECE_BYTES))
   }
 
-  // Removes the obstacle at the path of the task's log folder. The collector must then recreate the
-  // folder and resume logging.
+  // Removes the regular file that blocks the path of the task's log folder. The collector must then
+  // recreate the folder and resume logging.
   rmSync(join(folder, 'logs', 't1'))
   writers[0]?.write('back')
   await vi.waitFor(() => expect(logged('t1')).toContain('back'))

@@ -1,16 +1,15 @@
 /**
- * Protects container output that was read from a pipe but is not in its log file yet. Reading
- * removes the bytes from the pipe. Therefore they are first written to this journal, a file in
- * memory. If the keeper is killed afterwards, the next keeper finds here the bytes and their
- * position in the log file, and writes them again. The data of each read is handled before the next
- * read, so the journal contains only one block. Between the read and the write to the journal,
- * bytes can still be lost for some microseconds, because Node.js cannot read a pipe without
- * removing the bytes (`docs/keeper.md`). The block contains:
+ * A journal that protects container output between its pipe and its log file. Reading a pipe
+ * consumes the bytes, so they are at once written to this journal, a file in memory. If the keeper
+ * is killed, the next keeper replays them to their recorded position in the log file. Each read is
+ * saved before the next one, so the journal holds only one block. A crash in the microseconds
+ * between the read and the journal write still loses output, because Node.js cannot peek into a
+ * pipe (`docs/keeper.md`). The layout of the block:
  *
  *   number f64 · timestamp f64 · offset f64 · file u32 · size u32 · stream u8 · length of id u8 · id
  *   … data, from byte 128 · number f64 (little endian)
  *
- * The number grows with each block. If the two numbers differ, the block is incomplete.
+ * `number` is a sequence number. If its two copies differ, the block is incomplete.
  */
 import { closeSync, constants, existsSync, openSync, readFileSync, writeSync } from 'node:fs'
 import {

@@ -1,7 +1,6 @@
 /**
- * Tests what a manager without a leader concludes when another manager has told it who belongs to
- * the Raft group: that it is still a member, that it was removed, or that a newer group excludes
- * it.
+ * Tests what a leaderless manager concludes after asking another manager about its Raft membership:
+ * it is still a member, it was removed, or `force-new-cluster` has created a group without it.
  */
 import { expect, test } from 'vitest'
 import { judgeMembership } from './membership.ts'

@@ -1,9 +1,9 @@
 /**
- * A manager without a leader asks other managers whether it is still a member of the Raft group.
- * This file evaluates the answer. Only the manager's own group can end its membership. If a newer
- * group of the same cluster answers (after `force-new-cluster`), the manager stops but keeps its
- * log, because the log may be the only copy of some data (docs/disasters.md). Answers from a group
- * with an earlier epoch are ignored. `role-changes.ts` and the simulator act on the result.
+ * Evaluates the answer that a leaderless manager gets when it asks other managers whether it is
+ * still a Raft member. Only the manager's own group can end its membership. If the answer comes
+ * from a newer group (after `force-new-cluster`), the manager stops but keeps its log, which may be
+ * the only copy of some data (docs/disasters.md). Answers from an older group are ignored.
+ * `role-changes.ts` and the simulator act on the result.
  */
 
 export type MembershipVerdict =
@@ -14,7 +14,10 @@ export type MembershipVerdict =
   | 'stays'
   /** The manager's own Raft group has removed it. It joins again with an empty log. */
   | 'removed'
-  /** A newer Raft group has replaced the manager's group, and does not contain this manager. */
+  /**
+   * `force-new-cluster` has replaced the manager's Raft group with a new one that does not include
+   * this manager.
+   */
   | 'shut-out'
 
 /**

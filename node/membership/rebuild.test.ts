@@ -1,4 +1,7 @@
-/** Tests how an unusable Raft log is renamed, and which nodes refuse to replace their log. */
+/**
+ * Tests `--rebuild`: how an unusable Raft log is moved aside, and on which nodes a rebuild is
+ * refused.
+ */
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

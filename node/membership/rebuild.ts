@@ -1,9 +1,8 @@
 /**
- * Replaces the Raft log of a manager with a copy from the other managers, because it is damaged or
- * outdated (`tsswarm daemon --rebuild`, docs/disasters.md). First the Raft group replaces the old
- * member by a new one with a new Raft id. This needs a leader, so nothing changes if the managers
- * have none. The old log is renamed only after that, and it is never removed. If the process
- * crashes in the meantime, the user can run the same command again. `manager/member-join.ts`
+ * Replaces a manager's damaged or outdated Raft log with a copy from the other managers (`tsswarm
+ * daemon --rebuild`, docs/disasters.md). First the Raft group replaces the old member by a new one
+ * with a new Raft id, so nothing changes without a leader. Only then is the old log renamed. It is
+ * never deleted. After a crash, the user can run the same command again. `manager/member-join.ts`
  * decides whether the group accepts the new member.
  */
 import { closeSync, existsSync, fsyncSync, openSync, renameSync } from 'node:fs'
@@ -56,8 +55,8 @@ export function newRebuildRefusal(sources: readonly string[], cause: unknown): S
 }
 
 /**
- * Renames the log durably, so that the manager can start with an empty one. Returns the new path of
- * the old log.
+ * Moves the Raft log aside with a durable rename, so that the manager can start with an empty one.
+ * Returns the new path of the old log.
  */
 export function setLogAside(
   stateDirectory: string,

@@ -4,7 +4,10 @@ import { expect, test } from 'vitest'
 import type { NodeRecord } from '../identity/identity.ts'
 import { findRelocation } from './relocation.ts'
 
-/** A record of version 0.1.0, which does not say whether the setting was overridden. */
+/**
+ * A node record as tsswarm 0.1.0 saved it. It does not say whether `init` or `join` overrode
+ * `--advertise-addr`.
+ */
 const RELEASED: NodeRecord = {
   ...{ raftId: 1, epoch: 1, shutOutBy: 0, managers: [] },
   listenAddr: '0.0.0.0:2377',

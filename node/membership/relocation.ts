@@ -1,10 +1,9 @@
 /**
- * Detects that this node has a new address. Reasons are a new DHCP lease, a moved machine, a site
- * with new addresses, or changed settings. The daemon checks this at its start and while it runs,
- * and then informs the managers (`role-changes.ts`). The setting `--advertise-addr` has priority,
- * unless `init` or `join` has overridden it. Without the setting, the node uses the new address of
- * the network interface that had its old address. If the old address never belonged to an
- * interface, the node is behind NAT and keeps that address.
+ * Detects that this node's address has changed, for example through a new DHCP lease, a moved
+ * machine or changed settings. The daemon checks this at startup and while it runs, and informs the
+ * managers (`role-changes.ts`). The setting `--advertise-addr` has priority, unless `init` or
+ * `join` has overridden it. Without the setting, the node follows the network interface that had
+ * its old address. If no interface ever had that address, the node is behind NAT and keeps it.
  */
 import { isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
@@ -29,11 +28,15 @@ export function findRelocation(
   return overriddenSetting === record.overriddenSetting ? move : { ...move, overriddenSetting }
 }
 
-/** Returns the setting if the node's recorded address has priority, or else an empty string. */
+/**
+ * Returns the daemon's `--advertise-addr` setting if the node's saved address overrides it.
+ * Otherwise returns an empty string.
+ */
 function findOverridden(record: NodeRecord, setting: string, interfaces: Interfaces): string {
   if (record.overriddenSetting !== undefined)
     return record.overriddenSetting === setting ? setting : ''
-  // Version 0.1.0 did not record an override. An upgrade keeps an address that the node still has.
+  // Records from tsswarm 0.1.0 do not say whether `--advertise-addr` was overridden. After an
+  // upgrade, the saved address wins if an interface still has it.
   const isPresent = linkOf(parseAddress(record.advertiseAddr, 0).host, interfaces) !== undefined
   const isOther = findAdvertised(record, setting, interfaces) !== record.advertiseAddr
   return isPresent && isOther ? setting : ''
@@ -50,7 +53,7 @@ function findMove(
   const advertiseLink = linkOf(host, interfaces) ?? record.advertiseLink
   if (advertiseAddr === record.advertiseAddr)
     return advertiseLink === record.advertiseLink ? undefined : { advertiseLink }
-  // The addresses on which the node listens are changed too if they contain the old address.
+  // Listen addresses that are bound to the node's old IP address move to the new one.
   const move = (text: string): string => {
     if (text === '') return text
     const address = parseAddress(text, 0)
@@ -71,8 +74,8 @@ function findAdvertised(record: NodeRecord, setting: string, interfaces: Interfa
     try {
       return resolveAdvertise(setting, parseAddress(record.listenAddr, port), interfaces)
     } catch {
-      // The network interface that the setting names has no address at the moment, so the old
-      // address is kept.
+      // `--advertise-addr` names a network interface that currently has no address, so the node
+      // keeps its old address.
       return record.advertiseAddr
     }
   }

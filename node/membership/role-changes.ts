@@ -59,9 +59,7 @@ export class RoleChanges {
     this.#follower.told(change)
   }
 
-  /**
-   * Forgets which role the cluster wanted for this node, because the node has left that cluster.
-   */
+  /** Clears the node's desired role, because the node has left the cluster that set it. */
   reset(): void {
     this.#follower = new RoleFollower()
   }
@@ -77,20 +75,20 @@ export class RoleChanges {
   }
 
   /**
-   * Takes all steps that are necessary now, such as a change of the node's role. It must be called
-   * about once a second. `isActive` says whether the node has completed its start. Throws if a step
-   * fails. The next call tries that step again.
+   * Performs all maintenance steps that are due, such as a change of the node's role. Call it about
+   * once a second. `isActive` says whether the node has finished starting. Throws if a step fails,
+   * and the next call retries that step.
    */
   async look(isActive: boolean): Promise<void> {
     const { identity, manager, loop } = this.#options
-    // The addresses of the managers are exchanged before anything else. A manager that has just
-    // started may need the current addresses to find a leader.
+    // Exchanges addresses with the other managers first, because a freshly started manager may need
+    // their current addresses to find a leader.
     if (manager.role !== undefined && identity.present !== undefined)
       this.#addresses.look(manager.role, identity.present)
     if (!isActive) return
     this.relocate()
-    // Applying the autolock setting fails if there is no leader. The next call of `look` tries it
-    // again.
+    // Applying the cluster's autolock setting fails while there is no leader. The error is ignored,
+    // because the next call of `look` retries.
     manager.followLock().catch(() => undefined)
     this.#askIfMember()
     if (this.#isChanging || this.nextStep() === undefined) return

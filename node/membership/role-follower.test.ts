@@ -1,6 +1,6 @@
 /**
- * Tests which step a node takes next to reach the role that the cluster wants. In some cases, the
- * result of an earlier step was lost in a crash.
+ * Tests which step a node takes next to reach its desired role, including cases where a crash has
+ * lost the result of an earlier step.
  */
 import { expect, test } from 'vitest'
 import { type RoleFacts, RoleFollower, type RoleStep } from './role-follower.ts'

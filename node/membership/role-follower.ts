@@ -16,9 +16,9 @@ import type { NodeChange } from '../../proto/gen/dispatcher.ts'
 /** The delay before the next attempt if renewing the certificate has failed. */
 const RENEW_RETRY_MS = 5_000
 /**
- * The minimum time between two renewals of a certificate because of its age. If the clocks of this
- * node and a manager differ much, even a new certificate may look expired. The node must then not
- * renew it repeatedly.
+ * The minimum interval between two renewals of an ageing certificate. With a large clock skew
+ * between this node and a manager, even a new certificate may look expired, which would cause a
+ * renewal loop.
  */
 const RENEW_AGAIN_MS = 600_000
 /**
@@ -27,7 +27,7 @@ const RENEW_AGAIN_MS = 600_000
  */
 const ALONE_MS = 10_000
 
-/** The facts about this node on which its next step towards the wanted role depends. */
+/** The inputs from which RoleFollower chooses the node's next step towards its desired role. */
 export type RoleFacts = {
   readonly claims: Pick<CertificateClaims, 'role'>
   /** The Raft id that is saved on disk, or 0 if there is none. */
@@ -51,8 +51,8 @@ export type RoleStep =
   | 'start'
   | 'stop'
   /**
-   * Remove the Raft id from the disk, and then the Raft log. The id comes first, because it must
-   * never be used without its log.
+   * The step that deletes the saved Raft id and then the Raft log. The id goes first, because it
+   * must never be used without its log.
    */
   | 'forget-member'
 
@@ -61,26 +61,29 @@ type Wanted = Pick<NodeChange, 'role' | 'renewCertificate'> &
 
 export class RoleFollower {
   /**
-   * The role and certificate that the cluster wants for this node. Undefined if the cluster has
-   * wanted nothing new since the node last renewed its certificate.
+   * The node's desired role and any request to renew its certificate, as last received from the
+   * managers. Undefined if nothing new has arrived since the last renewal.
    */
   #wanted: Wanted | undefined
   /**
-   * The value that `#wanted` had when the node began to renew its certificate. Undefined while no
-   * renewal is in progress.
+   * The desired role (`#wanted`) as it was when the running certificate renewal began. Undefined
+   * while no renewal is in progress.
    */
   #renewing: Wanted | undefined
   /**
-   * Whether the Raft group has removed this manager. It becomes false again when the node has
-   * forgotten its Raft id.
+   * Whether the Raft group has removed this manager. It is reset when the node has deleted its
+   * saved Raft id.
    */
   #isRemoved = false
-  /** Whether a newer Raft group had replaced this manager's group at the last call of `next`. */
+  /**
+   * Whether, as of the last call of `next`, this manager's Raft group had been superseded through
+   * `force-new-cluster`.
+   */
   #isShutOut = false
   /**
-   * Whether this manager may remove its Raft log after a newer Raft group has replaced its group.
-   * This becomes true when the operator demotes the node to a worker. It stays true if the node is
-   * promoted again.
+   * Whether this manager may delete its Raft log after its group was superseded through
+   * `force-new-cluster`. The operator allows this by demoting the node, and a later promotion does
+   * not undo it.
    */
   #isLogGivenUp = false
   /**
@@ -91,22 +94,22 @@ export class RoleFollower {
   /** The wall-clock time at which the certificate will be renewed because of its age. */
   #renewAtMs = Number.POSITIVE_INFINITY
   /**
-   * The wall-clock time at which this node first saw that the cluster wants it to renew its
-   * certificate, although its role has not changed.
+   * The wall-clock time at which this node first saw a request to renew its certificate without a
+   * change of role.
    */
   #toRenewSinceMs: number | undefined
   /**
-   * A number from 0 to 1 that differs between nodes, so that they do not all renew their
-   * certificates at the same time.
+   * A per-node jitter from 0 to 1, so that nodes do not all renew their certificates at the same
+   * time.
    */
   #fraction = 0
-  /** The wall-clock time at which a step towards the wanted role last failed. */
+  /** The wall-clock time at which a role change or certificate renewal last failed. */
   #failedMs = Number.NEGATIVE_INFINITY
   #renewedMs = Number.NEGATIVE_INFINITY
 
   /**
-   * Records which certificate the node has now. `fraction` is a number from 0 to 1 that differs
-   * between nodes, so that they do not all renew their certificates at the same time.
+   * Records the validity period of the node's current certificate. `fraction` is a per-node jitter
+   * from 0 to 1, so that nodes do not all renew their certificates at the same time.
    */
   certified(claims: Life, fraction: number): void {
     this.#renewAtMs = renewalMs(claims, fraction)
@@ -140,16 +143,16 @@ export class RoleFollower {
       this.#renewing = this.#wanted
       return 'renew'
     }
-    // A newer Raft group has replaced this manager's group. The log must stay until an operator
-    // decides about it, because it may be the only copy of some data (docs/disasters.md).
+    // A manager whose Raft group was superseded through `force-new-cluster` takes no further step.
+    // Its log may be the only copy of some data, so it stays until an operator decides
+    // (docs/disasters.md).
     if (claims.role === 'worker' || isManager || isShutOut) return undefined
     return raftId === 0 || !hasLog ? 'join-and-start' : 'start'
   }
 
   /**
-   * Whether this manager should now ask other managers if it is still a member of the Raft group.
-   * This is necessary because a removed member gets no message about its removal. After returning
-   * true, the function returns false for a while.
+   * Whether it is time to ask other managers if this one is still a member of the Raft group. It
+   * has to ask, because a removed member is not notified. The questions are rate-limited.
    */
   isQuestionDue(
     facts: { readonly isManager: boolean; readonly isAlone: boolean },
@@ -171,10 +174,9 @@ export class RoleFollower {
   }
 
   /**
-   * Records that another manager refused to say whether this node is a member of the Raft group.
-   * Only managers may ask this. The error code `permission-denied` therefore means that the cluster
-   * no longer regards this node as a manager. The node then requests a new certificate, which
-   * contains its current role.
+   * Records that another manager refused this node's question about its Raft membership. Only
+   * managers may ask, so `permission-denied` means that this node was demoted. It then requests a
+   * new certificate, which carries its current role.
    */
   refused(code: Code): void {
     if (code === 'permission-denied') this.#wanted ??= { role: 'worker', renewCertificate: true }
@@ -192,8 +194,8 @@ export class RoleFollower {
   }
 
   /**
-   * Records that a step towards the wanted role has failed. If the certificate should be renewed
-   * only because of its age, the renewal then waits for some seconds.
+   * Records that a step towards the node's desired role has failed. A routine renewal of an ageing
+   * certificate then backs off for a few seconds.
    */
   failed(wallMs: number): void {
     this.#failedMs = wallMs
@@ -208,9 +210,9 @@ export class RoleFollower {
   }
 
   /**
-   * Whether the cluster wants another certificate for this node. After a change of the root
-   * certificate, this is a certificate with the same role. Nodes renew such certificates at
-   * different times, so that the managers are not overloaded.
+   * Whether the node must now replace its certificate at the cluster's request. A role change is
+   * due at once. Renewals for a root rotation are spread over time, so that they do not overload
+   * the managers.
    */
   #isAnotherWanted(role: CertificateClaims['role'], wallMs: number): boolean {
     const wanted = this.#wanted

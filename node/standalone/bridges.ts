@@ -15,8 +15,8 @@ import { newHexId } from './new-container.ts'
 import type { RecordFiles } from './record-files.ts'
 
 /**
- * The first network number (VNI) for networks that exist only on this node. Managers assign only
- * lower numbers to networks of the swarm, so no number is used twice on a node.
+ * The first network identifier (VNI) for node-local networks. Swarm networks get only lower
+ * numbers, so the two never collide.
  */
 const VNI_FIRST = 0xf0_00_00
 const VNI_COUNT = 0x0f_ff_ff
@@ -48,9 +48,9 @@ export class Bridges {
   }
 
   /**
-   * Creates a network. The caller must have checked that its name is free. `containers` are all
-   * containers of this node. If the file of a network is damaged, their addresses show which subnet
-   * it has, and the new network gets another one.
+   * Creates a node-local network. The caller must have checked that its name is free. `containers`
+   * are all containers of this node. Their addresses reveal the subnets of networks whose files are
+   * damaged, so that the new network avoids those subnets too.
    */
   create(spec: NetworkSpec, containers: readonly StandaloneContainer[]): Network {
     const { runtime, files } = this.#options

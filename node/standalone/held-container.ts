@@ -1,7 +1,7 @@
 /**
- * HeldContainer: the data that the daemon keeps in memory about a container of `docker run`. It
- * contains everything that ends with the daemon: timers, health checks, and the callers that wait
- * for a change or read the container's output.
+ * HeldContainer is the daemon's in-memory state for one `docker run` container: its timers, its
+ * health checks, and the callers that wait for a change or read its output. None of it survives a
+ * restart of the daemon.
  */
 import { statusOf } from '../../agent/standalone.ts'
 import type { StandaloneContainer, StandaloneStatus } from '../../proto/gen/standalone.ts'

@@ -1,4 +1,4 @@
-/** Tests by which names a container reaches the containers that it is linked to. */
+/** Tests the host names that `docker run --link` gives a container for its linked containers. */
 import { expect, test } from 'vitest'
 import { emptyTask } from '../../proto/gen/objects.ts'
 import { emptyContainerSpec, emptyTaskSpec } from '../../proto/gen/specs.ts'

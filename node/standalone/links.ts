@@ -1,7 +1,7 @@
 /**
  * Resolves the links of a container (`docker run --link db:alias`) when it starts. As in Docker,
- * the linked containers must be running, and their names become lines in the container's
- * /etc/hosts. A daemon that restarts containers therefore begins with the linked ones.
+ * the linked containers must be running, and their names are added to the container's /etc/hosts.
+ * When the daemon restarts containers, it therefore starts the linked ones first.
  */
 import { isAlive, statusOf } from '../../agent/standalone.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -33,8 +33,8 @@ export function withLinks(
 }
 
 /**
- * Does the same as `withLinks` for a container that is already running. Linked containers that have
- * ended in the meantime are left out.
+ * Adds the names and addresses of linked containers to the task of a container that is already
+ * running. Unlike `withLinks`, it skips linked containers that have ended.
  */
 export function withLiveLinks(
   container: StandaloneContainer,
@@ -109,8 +109,8 @@ function findAddress(container: StandaloneContainer, other: StandaloneContainer)
 }
 
 /**
- * Sorts containers in the order in which they must start. A container comes after the containers
- * that it is linked to, and after the container whose network it uses.
+ * Sorts containers into start order. A container comes after those that it links to, and after the
+ * one whose network namespace it shares.
  */
 export function inStartOrder(
   containers: readonly StandaloneContainer[],

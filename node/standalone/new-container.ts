@@ -1,6 +1,6 @@
 /**
- * Creates the data of a new container for `docker run`: its id, the task that the runtime will run,
- * and a name for each volume that has none.
+ * Builds the record of a new `docker run` container: its id, the task for the runtime, and a
+ * generated name for each anonymous volume.
  */
 import type { Random } from '../../lib/random.ts'
 import type { WantedStandalone } from '../../manager/api/backend.ts'

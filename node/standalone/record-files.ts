@@ -1,7 +1,7 @@
 /**
- * Stores the containers of `docker run`, and the networks that users created for them, on the disk
- * of this node. Each is stored in its own file with mode 0600, because environment variables often
- * contain passwords. They exist whether or not the node is in a swarm.
+ * Stores `docker run` containers and user-created local networks on the node's disk, whether or not
+ * the node is in a swarm. Each has its own file. The files have mode 0600, because environment
+ * variables often contain passwords.
  */
 import { mkdirSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -94,8 +94,8 @@ function readRecord<T extends { readonly id: string }>(
   decode: (bytes: Uint8Array) => T,
 ): T {
   const record = decode(readFileSync(path))
-  // An empty file can be decoded too, but the result has no id. Comparing the id with the expected
-  // one reveals this.
+  // An empty file decodes without an error, but yields a record without an id. Checking the id
+  // detects this.
   if (record.id === id) return record
   throw new Error(record.id === '' ? 'the file is incomplete' : `the file is that of ${record.id}`)
 }

@@ -225,9 +225,7 @@ test('a container is on a network of the swarm while it runs', async () => {
   expect(containers.list()[0]?.endpoints).toEqual([])
 })
 
-/**
- * Makes the next start of a container wait. Resolves with a function that lets the start continue.
- */
+/** Blocks the next container start in the runtime. Resolves with a function that unblocks it. */
 async function holdStart(cause: () => unknown): Promise<() => void> {
   const { promise, resolve } = Promise.withResolvers<void>()
   const start = runtime.start.bind(runtime)
@@ -440,7 +438,7 @@ test('no other container or network gets the addresses of a container whose file
   expect(other.task?.networks[0]?.networkId).toBe(networkId)
   expect(other.task?.networks[0]).not.toEqual(task?.networks[0])
 
-  // The file of the network is damaged too.
+  // Although the old network's file is damaged too, a new network must not get its subnet.
   const last = newTestStandalone(runtime, files)
   await last.open()
   expect(last.createNetwork(emptyNetworkSpec).ipam[0]?.subnet).not.toBe(ipam[0]?.subnet)

@@ -102,9 +102,9 @@ export class NodeStandalone implements StandaloneContainers {
   readonly #options: StandaloneContainersOptions
   readonly #held = new Map<string, HeldContainer>()
   /**
-   * Containers that are being created or connected to networks. Each contains its future name and
-   * addresses, so that no other container gets the same ones. Running containers whose files are
-   * damaged are kept here too, because their addresses are still in use.
+   * Reserves the names and addresses of containers that are being created or connected to networks,
+   * so that no other container takes them. It also holds running containers with damaged files,
+   * whose addresses are still in use.
    */
   readonly #planned = new Map<string, StandaloneContainer>()
   /**
@@ -124,13 +124,12 @@ export class NodeStandalone implements StandaloneContainers {
 
   /**
    * Loads the containers from disk and asks the runtime which of them are running. Then it starts
-   * the containers that must run according to their restart policy. Resolves before they have
-   * started.
+   * those that their restart policy requires, without waiting for these starts.
    */
   async open(): Promise<void> {
     const { runtime, files, log } = this.#options
-    // A container may end while the list of containers is being read, so that the list still shows
-    // it as running. Such ends are collected here and processed after the list.
+    // Buffers exit events that arrive while the runtime's containers are being listed. They are
+    // applied afterwards, because the list may still show those containers as running.
     const early: Exit[] = []
     let isLoaded = false
     runtime.standalone.watch((exit) => {
@@ -146,8 +145,8 @@ export class NodeStandalone implements StandaloneContainers {
     }
     isLoaded = true
     for (const exit of early) void this.#ended(exit)
-    // Removes containers without a file that describes them. If the file exists but is damaged, the
-    // container keeps running, because the file may be restored.
+    // Removes containers in the runtime that have no record file. A container with a damaged file
+    // keeps running, because the file may be restored.
     for (const id of found.keys())
       if (isStandaloneId(id) && !this.#held.has(id) && !damaged.has(id)) {
         log.info({ container: id }, 'incomplete container removed')
@@ -163,9 +162,9 @@ export class NodeStandalone implements StandaloneContainers {
       this.#planned.set(id, container)
       this.#options.places.hold(container)
     }
-    // This call is also needed if all containers use networks of the swarm, because it sends their
-    // name servers to the keeper. It is skipped if the node has neither containers of `docker run`
-    // nor networks of its own.
+    // Sets up the local networks, unless the node has no `docker run` containers and no local
+    // networks. Containers that use only swarm networks need this too, because it passes their name
+    // servers to the DNS resolver.
     const all = this.#listPlanned()
     if (this.listNetworks().length + all.length > 0)
       await this.#options.bridges.tell(all).catch((error: unknown) => {
@@ -209,7 +208,7 @@ export class NodeStandalone implements StandaloneContainers {
   async leaveSwarm(): Promise<void> {
     for (const held of [...this.#held.values()]) {
       const { id } = held.container
-      // The container may be waiting for an address from the managers. This call ends the wait.
+      // Aborts any wait of the container for an address from the managers.
       this.#options.places.leave(id)
       await this.#lock.run(id, async () => {
         if (isAlive(held.status)) await this.#unlink(held)
@@ -295,8 +294,8 @@ export class NodeStandalone implements StandaloneContainers {
       this.#setStatus(held, { ...held.status, stopped: true })
     }
     await this.#options.runtime.inspection.signal(id, number)
-    // SIGKILL may already have ended the paused processes. Resuming them then fails, which does no
-    // harm.
+    // Resumes a paused container that is being killed. If SIGKILL has already ended its processes,
+    // resuming fails harmlessly.
     if (isEnd && held.status.state === 'paused') await this.resume(id).catch(() => undefined)
     this.#tell(held, 'kill', { signal: String(number) })
     if (number === SIGKILL) await untilEnded(held)
@@ -510,8 +509,9 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Takes the addresses that a user has chosen for a container away from containers that do not
-   * run. As in Docker, only a running container blocks an address. The caller must not hold a lock.
+   * Frees the static IP addresses that a user has requested for a container, by taking them from
+   * stopped containers. As in Docker, only a running container blocks an address. The caller must
+   * not hold any container's lock.
    */
   async #reclaim(id: string, endpoints: readonly WantedEndpoint[]): Promise<void> {
     for (const endpoint of endpoints.filter(({ ofSwarm }) => !ofSwarm))
@@ -525,7 +525,10 @@ export class NodeStandalone implements StandaloneContainers {
       }
   }
 
-  /** Chooses the missing addresses on networks of this node. Throws if one of them is in use. */
+  /**
+   * Allocates the container's missing addresses on node-local networks. Throws if an address that
+   * it needs is in use.
+   */
   #withAllAddresses(container: StandaloneContainer): StandaloneContainer {
     const others = this.#listPlanned().filter(({ id }) => id !== container.id)
     return container.endpoints.reduce((known, { networkId, ofSwarm, ...wanted }) => {
@@ -538,8 +541,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Chooses the addresses of the container on these networks. If another container has an address
-   * that the user has chosen, the container gets its addresses on that network when it starts.
+   * Allocates the container's addresses on these networks. If a requested static address is held by
+   * another container, allocation on that network is deferred until the container starts.
    */
   #place(
     container: StandaloneContainer,
@@ -549,8 +552,8 @@ export class NodeStandalone implements StandaloneContainers {
     const { task = emptyTask, options = emptyStandaloneOptions } = container
     const own = endpoints.filter(({ networkId }) => networkId !== DEFAULT_NETWORK)
     const networks = own.map(({ networkId, ofSwarm, ...wanted }) => {
-      // If the network belongs to the swarm, the managers choose the address each time the
-      // container starts. So none is chosen here.
+      // No address is allocated locally for a swarm network. The managers assign one each time the
+      // container starts.
       if (ofSwarm) return { networkId, addresses: [] }
       const network = this.#options.bridges.get(networkId)
       return { networkId, addresses: newBridgeAddresses(network, others, wanted) }
@@ -566,8 +569,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Connects a container to other networks. If this fails, the container stays connected to its
-   * former networks.
+   * Changes the set of networks to which a container is connected. On failure, the container keeps
+   * its former networks.
    */
   async #reconnect(held: HeldContainer, wanted: StandaloneContainer): Promise<void> {
     const { runtime, bridges, places } = this.#options
@@ -577,9 +580,8 @@ export class NodeStandalone implements StandaloneContainers {
       const { options = emptyStandaloneOptions } = container
       const task = withLiveLinks(container, this.list())
       this.#planned.set(container.id, container)
-      // A network must be configured on the host before a container joins it, and must stay until
-      // the container has left it. Therefore both the old and the new networks of the container are
-      // configured now.
+      // Sets up both the container's old and new networks on the host. A network must exist before
+      // the container joins it, and until the container has left it.
       await bridges.tell(this.#listPlanned())
       await runtime.standalone.connect(withJoined(task), options)
       this.#change(held, { ...container, status: held.status })
@@ -609,9 +611,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Removes the container's links to networks of the swarm, and then gives up the container's
-   * addresses there. The order matters, because managers can assign these addresses to other
-   * containers immediately.
+   * Detaches the container from its swarm networks, and only then releases its addresses, because
+   * the managers may reassign them immediately.
    */
   async #unlink(held: HeldContainer): Promise<void> {
     if (!isOnSwarm(held.container)) return
@@ -645,8 +646,8 @@ export class NodeStandalone implements StandaloneContainers {
       this.#options.log.error({ container: held.container.id }, 'files of a container are gone')
       this.#setStatus(held, afterFailure(status, { exitCode: status.exitCode, error }))
     } else if (found.state === 'running') {
-      // The previous daemon ended while it was starting this container, before it could record the
-      // start. The start is therefore recorded now.
+      // The previous daemon started this container but exited before saving that fact, so the start
+      // is recorded now.
       if (!isAlive(status)) {
         const hasCheck = findCheckOf(held.container, found.imageCheck) !== undefined
         const run = { wallMs: Date.now(), isByUser: false, hasCheck }
@@ -660,8 +661,8 @@ export class NodeStandalone implements StandaloneContainers {
   async #startAll(): Promise<void> {
     const all = [...this.#held.values()]
     const due = all.filter(({ container }) => mustStartWithDaemon(container))
-    // All containers that must start are marked before the first one is started. Users can
-    // therefore stop or remove a container that is still waiting for its start.
+    // Marks all containers that are due for a restart before starting the first one, so that users
+    // can stop or remove a container that is still queued.
     for (const held of due)
       this.#setStatus(held, { ...held.status, state: 'restarting', stopped: false })
     for (const { id } of inStartOrder(due.map(({ container }) => container))) {
@@ -782,13 +783,13 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Plans another attempt to start a container that needs an address from the managers. If the
-   * managers still cannot be reached at that time, a further attempt follows.
+   * Schedules another attempt to start a container that needs an address from the managers.
+   * Attempts continue while the managers are unreachable.
    */
   #retry(held: HeldContainer): void {
     this.#setStatus(held, { ...held.status, state: 'restarting', stopped: false })
-    // The delay before a restart depends on how long the container ran. A container whose start
-    // failed counts as one that never ran.
+    // A failed start counts as a run of zero length for the restart backoff, which depends on how
+    // long the container ran.
     this.#planRestart(held, { startedMs: 0, finishedMs: 0 })
   }
 
@@ -813,8 +814,8 @@ export class NodeStandalone implements StandaloneContainers {
     try {
       await held.until(() => (held.visits === 0 ? true : undefined), AbortSignal.timeout(READ_MS))
     } catch {
-      // If a client is still reading the container's output after the time limit, the container is
-      // removed anyway. Otherwise, a slow client could prevent the removal forever.
+      // After the timeout, a `--rm` container is removed even if a client is still reading its
+      // output. A slow client could otherwise block the removal forever.
     }
     try {
       await this.#lock.run(held.container.id, () => this.#remove(held, true))
@@ -839,7 +840,7 @@ export class NodeStandalone implements StandaloneContainers {
     held.changed()
   }
 
-  /** Removing a volume fails if another container uses it. The volume is then kept. */
+  /** Removes the container's anonymous volumes, except those that another container uses. */
   async #removeVolumes({ anonymousVolumes }: StandaloneContainer): Promise<void> {
     for (const name of anonymousVolumes)
       await this.#options.removeVolume(name).catch(() => undefined)
@@ -860,8 +861,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   async #findImageCheck(held: HeldContainer): Promise<Healthcheck | undefined> {
-    // The image may define a health check, which only the runtime knows. If the runtime does not
-    // answer, only the check in the container's own settings is used.
+    // Asks the runtime for the health check that the container's image defines. If the runtime does
+    // not answer, only the check in the container's own settings is used.
     const list = await this.#options.runtime.list().catch(() => [])
     return list.find(({ taskId }) => taskId === held.container.id)?.imageCheck
   }
@@ -877,8 +878,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Replaces the container's data in memory and on disk. If it cannot be saved, the change is lost
-   * when the daemon ends. The next daemon then gets the container's state from the runtime.
+   * Updates the container's record in memory and on disk. If saving fails, the change lasts only
+   * until the daemon exits, and the next daemon reads the container's state from the runtime.
    */
   #change(held: HeldContainer, container: StandaloneContainer): void {
     held.container = container
@@ -944,8 +945,8 @@ function withPrefix(prefix: string, check: () => void): void {
 }
 
 /**
- * Returns a container whose file is damaged. Only its id and its addresses are known. Networks of
- * the swarm have ids of another form than those of this node.
+ * Returns a placeholder for a container whose file is damaged, built from its id and addresses.
+ * Swarm networks are told from local ones by the format of their ids.
  */
 function newUnreadable(id: string, networks: readonly NetworkAddress[]): StandaloneContainer {
   const endpoints = networks.map(({ networkId }) => {

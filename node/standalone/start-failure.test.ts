@@ -1,4 +1,4 @@
-/** Tests what a user is told if a container of `docker run` cannot be started. */
+/** Tests the error messages for a `docker run` container that cannot be started. */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../../lib/errors.ts'
 import {

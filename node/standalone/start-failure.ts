@@ -1,7 +1,7 @@
 /**
- * Explains in Docker's words why a container could not be started. Docker's client derives the exit
- * code of `docker run` from this message. The code is 127 if the program is missing, and 126 if it
- * cannot be executed.
+ * Produces Docker's error messages for a container that could not be started. The wording matters,
+ * because Docker's client derives the exit code of `docker run` from it: 127 if the program is
+ * missing, and 126 if it cannot be executed.
  */
 import { statusOf } from '../../agent/standalone.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -9,9 +9,14 @@ import type { StandaloneContainer } from '../../proto/gen/standalone.ts'
 
 const MISSING = /executable file not found|no such file or directory/i
 const FORBIDDEN = /permission denied|is a directory/i
-/** The error for a published port that is not free. It may name the program that uses the port. */
+/**
+ * Matches the error message for a published port that is in use. The end of the message may name
+ * the program that uses the port.
+ */
 const TAKEN = /^port (\d+)\/(\w+) is in use on this node(.*)/
-/** The exit code that Docker uses if a container could not be started for any other reason. */
+/**
+ * Docker's exit code for a failed container start, unless the program is missing or not executable.
+ */
 const EXIT_CODE = 128
 
 export type StartFailure = {

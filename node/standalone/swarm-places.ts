@@ -1,7 +1,8 @@
 /**
- * SwarmPlaces gets addresses from the managers for containers of `docker run` that use networks of
- * the swarm. Such a container is added to the description of this node. It then waits until the
- * managers have assigned an address, and keeps the address until it leaves the network.
+ * SwarmPlaces obtains IP addresses from the managers for `docker run` containers on swarm networks.
+ * It requests them by listing the container in the description that this node sends to the
+ * managers. The container waits until the addresses are assigned, and keeps them until it leaves
+ * the network.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { listAttachments } from '../../agent/attachments.ts'
@@ -16,7 +17,10 @@ import {
 } from '../../proto/gen/objects.ts'
 import type { StandaloneContainer } from '../../proto/gen/standalone.ts'
 
-/** The maximum time for which a container waits for its address. Docker has the same limit. */
+/**
+ * How long a container waits for the managers to assign its address on a swarm network. Docker has
+ * the same timeout.
+ */
 const JOIN_MS = 20_000
 const POLL_MS = 20
 
@@ -43,8 +47,8 @@ export class SwarmPlaces {
   }
 
   /**
-   * Throws a SwarmError if the managers would not accept this container in the node's description.
-   * They would then refuse the whole description, and the node could not run tasks any more.
+   * Throws a SwarmError if listing this container would make the node's description invalid. The
+   * managers would reject the whole description, and the node could no longer run tasks.
    */
   check(container: StandaloneContainer): void {
     const others = [...this.#wanted].flatMap(([id, own]) => (id === container.id ? [] : own))
@@ -59,9 +63,8 @@ export class SwarmPlaces {
   }
 
   /**
-   * Adds the container and its networks of the swarm to the description of this node, which the
-   * managers receive. As long as the description contains the container, its addresses on these
-   * networks are reserved.
+   * Lists the container and its swarm networks in the description that this node sends to the
+   * managers. Its addresses stay reserved as long as it is listed.
    */
   hold(container: StandaloneContainer): void {
     const wanted = listAttachments(container)

@@ -1,4 +1,7 @@
-/** Tests to which nodes a manager opens streams for their usage, and when it opens them again. */
+/**
+ * Tests to which nodes a manager opens streams for resource usage reports, and when it reconnects
+ * them.
+ */
 import { setImmediate as settle } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { silentLog } from '../../lib/log.ts'
@@ -16,7 +19,10 @@ import { OPENING_MAX, UsageCollector } from './usage-collector.ts'
 
 const ready = (id: string): Node => node({ id, description: { version: 3 } })
 
-/** The stream to a node whose id starts with `mute` never opens. */
+/**
+ * Creates a UsageCollector with fake nodes. Connecting to a node whose id starts with `mute` hangs
+ * forever.
+ */
 function newWorld(nodes: readonly Node[]) {
   const world = { view: storeWith({ nodes }).view() }
   const asked: string[] = []

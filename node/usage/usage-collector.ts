@@ -1,7 +1,7 @@
 /**
- * Collects the usage of all nodes on a manager. The manager keeps one stream open to each ready
- * node, and the node sends a report on it every 10 s (`usage-meter.ts`). The reports do not pass
- * through the leader or the Raft log. `manager/api/usage-history.ts` stores them.
+ * Runs on a manager and collects the resource usage of all nodes. It keeps one stream open to each
+ * ready node, which sends a report every 10 s (`usage-meter.ts`). The reports bypass the leader and
+ * the Raft log. `manager/api/usage-history.ts` stores them.
  */
 import { backoffMs } from '../../lib/backoff.ts'
 import type { Log } from '../../lib/log.ts'
@@ -11,11 +11,17 @@ import { REPORT_LIFE_MS, UsageHistory } from '../../manager/api/usage-history.ts
 import type { View } from '../../manager/store/view.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 
-/** The collector follows at most this many nodes, because each one costs a connection. */
+/**
+ * The maximum number of nodes from which a manager collects resource usage, because each one costs
+ * a connection.
+ */
 export const FOLLOWED_NODES_MAX = 1_000
 /** The collector opens at most this many streams at once, because each needs a TLS handshake. */
 export const OPENING_MAX = 8
-/** Nodes report their usage from this cluster version on. */
+/**
+ * The lowest cluster version (the feature level of a node's software) at which a node reports its
+ * resource usage.
+ */
 const USAGE_VERSION = 3
 const CHECK_MS = 1_000
 const SAMPLE_MS = 5_000
@@ -31,7 +37,10 @@ export type UsageCollectorOptions = {
 type Follower = {
   state: 'waiting' | 'opening' | 'open'
   stream: ContainerStream | undefined
-  /** While waiting, the time of the next attempt. While open, the deadline of the next report. */
+  /**
+   * The next deadline for a node's usage stream: the time of the next connection attempt in the
+   * state `waiting`, or the timeout for the next report in the state `open`.
+   */
   dueMs: number
   failures: number
 }
@@ -83,7 +92,8 @@ export class UsageCollector {
     const all = [...this.#followers]
     const opening = all.filter(([, { state }]) => state === 'opening').length
     const due = all.filter(([, { state, dueMs }]) => state === 'waiting' && dueMs <= this.#nowMs)
-    // Nodes that never answer must not keep the other nodes waiting.
+    // Connects to the most overdue nodes first, so that retries of unresponsive nodes cannot starve
+    // the others.
     due.sort(([, left], [, right]) => left.dueMs - right.dueMs)
     for (const [id, follower] of due.slice(0, Math.max(0, OPENING_MAX - opening)))
       void this.#follow(id, follower)

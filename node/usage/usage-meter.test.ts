@@ -1,4 +1,6 @@
-/** Tests how the usage of a host and its services follows from the kernel's counters. */
+/**
+ * Tests how the resource usage of a host and its services is computed from the kernel's counters.
+ */
 import { expect, test } from 'vitest'
 import { parseHostTimes } from '../../agent/runtime/containerd/usage.ts'
 import { task } from '../../test/build.ts'

@@ -1,7 +1,7 @@
 /**
- * Measures the CPU, memory and disk usage of this host, and the usage of each service on it. All
- * managers ask for these figures, so they share one measurement. `usage-collector.ts` is the
- * managers' side.
+ * Measures the CPU, memory and disk usage of this host, and the usage of each service on it. One
+ * measurement is shared among all managers that ask. `usage-collector.ts` receives the reports on
+ * the managers.
  */
 import { readFile, statfs } from 'node:fs/promises'
 import { freemem, totalmem } from 'node:os'
@@ -14,13 +14,19 @@ import { systemClock } from '../io/clock.ts'
 
 /** The interval at which a node sends its usage to each manager. */
 export const REPORT_MS = 10_000
-/** A measurement is reused for this time. */
+/** How long a usage measurement is cached, so that all managers get the same one. */
 const REUSE_MS = REPORT_MS - 1_000
-/** CPU usage is the difference of two readings. The first measurement waits this long for them. */
+/**
+ * The gap between the first two readings of the CPU counters. CPU usage is the difference between
+ * two readings, so the first report has to wait this long.
+ */
 const FIRST_INTERVAL_MS = 1_000
 
 export type UsageMeterOptions = {
-  /** Undefined if tasks are plain processes. Only the host is measured then. */
+  /**
+   * Reads the resource counters of containers. Undefined if tasks are plain processes, in which
+   * case only the host is measured.
+   */
   readonly inspection: Pick<ContainerInspection, 'readCounters'> | undefined
   readonly listTasks: () => readonly Task[]
   readonly stateDirectory: string
@@ -83,7 +89,8 @@ export class UsageMeter {
       if (inspection === undefined) break
       if (status?.state !== 'running' && status?.state !== 'starting') continue
       tasks.set(id, { serviceId, ...inspection.readCounters(id) })
-      // A host can have a thousand containers, so other work may run between two of them.
+      // Yields to the event loop after reading each container's counters, because a host can have a
+      // thousand containers.
       await nextRound()
     }
     return { atMs, busyUs, tasks }

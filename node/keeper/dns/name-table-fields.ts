@@ -27,7 +27,7 @@ function readAsker(fields: Fields): Asker {
   return {
     address: fields.text('address'),
     networkIds: fields.texts('networkIds'),
-    // `serviceId` and the field after it are optional, because files from older versions lack them.
+    // `serviceId` and `stack` are optional, because name tables saved by older versions lack them.
     serviceId: fields.has('serviceId') ? fields.text('serviceId') : '',
     stack: fields.has('stack') ? fields.text('stack') : '',
     isInternal: fields.flag('isInternal'),

@@ -1,7 +1,7 @@
 /**
- * Runs etcd's data files about membership changes. The commands `simple`, `enter-joint` and
- * `leave-joint` of a file all change the same configuration. Each command also adds an entry to the
- * leader's log, so the index `next` in the output increases.
+ * Runs etcd's data-driven tests of Raft membership changes. The commands `simple`, `enter-joint`
+ * and `leave-joint` in one file all change the same configuration. Each command also appends an
+ * entry to the leader's log, so the index `next` in the output increases.
  */
 import {
   changeSimply,

@@ -1,8 +1,8 @@
 /**
- * Runs the data files of etcd-io/raft against the Raft core. It also tests the program that runs
- * them: the program must detect a wrong expectation and report where a file is malformed. The data
- * files are alongside the repository, not in it. If they are absent, one test says so; in CI, this
- * test then fails.
+ * Runs the data-driven test files of etcd-io/raft against the Raft core. It also tests the test
+ * runner, which must detect a wrong expectation and report where a file is malformed. The data
+ * files are expected next to the repository, not in it. If they are missing, one test reports this,
+ * and in CI it fails.
  */
 import { spawnSync } from 'node:child_process'
 import {
@@ -200,8 +200,8 @@ describe('the command', () => {
   const wrong = 'vote cfg=(1) votes=(n)\n----\nVoteWon\n'
 
   /**
-   * Writes each text to a separate data file in a folder for tests of quorums. Then runs the
-   * conformance command on these files, and returns its output and exit code.
+   * Writes each text to its own data file in a folder of quorum tests, and runs the conformance
+   * command on these files. Returns the command's output and exit code.
    */
   function command(...texts: readonly string[]) {
     const folder = join(mkdtempSync(join(tmpdir(), 'conformance-')), 'quorum')

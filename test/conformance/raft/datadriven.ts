@@ -131,9 +131,9 @@ function joinLines(lines: readonly string[]): string {
 }
 
 /**
- * Parses a command line such as `command key key=value key=(value, value)`. As in etcd's reader, a
- * key or value is any text without a space, including quotes, and values in parentheses may contain
- * further parentheses.
+ * Parses a command line such as `command key key=value key=(value, value)`. As in etcd's parser,
+ * quotes have no special meaning: a key or value is any text without a space. Values in parentheses
+ * may contain nested parentheses.
  */
 function parseCommand(
   text: string,
