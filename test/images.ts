@@ -40,7 +40,7 @@ export class TestImages implements LocalImages {
   ) => AsyncIterable<PullEvent> | Iterable<PullEvent> = () => [
     { kind: 'done', digest: 'sha256:new', isNew: false },
   ]
-  /** All requests to push an image, and the events that answer them. */
+  /** The recorded requests to push an image. Each one is answered with `pushEvents`. */
   readonly pushes: (PullRequest & { readonly signal: AbortSignal })[] = []
   pushEvents: readonly PushEvent[] = []
   readonly imports: (ImportRequest & { readonly archive: string })[] = []

@@ -1,8 +1,8 @@
 /**
- * Validates the description that a node sends about itself. This is necessary because other nodes
- * use the node's address and keys for firewall rules and tunnels, the packet size of networks
- * depends on the description, and people and scripts read the names in it. An invalid description
- * is refused with the reason, and the stored description does not change.
+ * Validates the description that a node sends about itself. Other nodes build firewall rules and
+ * tunnels from its address and keys, the MTU of networks depends on it, and people and scripts read
+ * its names. An invalid description is refused with the reason, and the stored description does not
+ * change.
  */
 import { findAddress, findHostAddress, findSubnet, formatSubnet } from '../../lib/cidr.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -19,8 +19,8 @@ const TEXT_LENGTH_MAX = 1_024
 const PEM_LENGTH_MAX = 65_536
 const ENTRIES_MAX = 1_024
 /**
- * The smallest and the largest valid packet size, in bytes. Every IPv4 host accepts packets of 576
- * bytes (RFC 791).
+ * The smallest and the largest valid MTU, in bytes. Every IPv4 host must accept packets of 576
+ * bytes.
  */
 const [MTU_MIN, MTU_MAX] = [576, 65_535] as const
 /**
@@ -143,11 +143,10 @@ function checkKeys(nodeId: string, { pathKeys }: NodeDescription, others: Iterab
 }
 
 /**
- * Refuses a standalone container if another node has already reported one with the same id.
- * Otherwise, the container on that node would lose its connections. Nodes that are down do not
- * count. One of them may be an old entry of this node itself, if it has left the swarm and joined
- * again with a new node id. Several containers may have the same name, and they share its
- * connections, as in Docker.
+ * Refuses a standalone container whose id another node has already reported, because that node's
+ * container would lose its connections. Nodes that are down are ignored: one of them may be this
+ * same host before it rejoined with a new node id. Duplicate names are allowed, and such containers
+ * share the traffic for the name, as in Docker.
  */
 function checkAttachments(
   nodeId: string,

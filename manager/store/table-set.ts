@@ -1,8 +1,7 @@
 /**
- * TableSet contains one table for each kind of object, such as services and tasks. The store has a
- * TableSet for the current state. Each view of the state has its own one, and so has the view in
- * which the leader prepares changes (`working.ts`). Only this file contains code that creates or
- * copies all tables one by one.
+ * TableSet contains one table for each kind of object, such as services and tasks. The store, each
+ * view of the state and the leader's working view (`working.ts`) have their own TableSet. All code
+ * that lists the tables one by one, to create or copy them, is in this file.
  */
 import { SCHEMA } from './schema.ts'
 import { Table } from './table.ts'
@@ -26,9 +25,7 @@ export function newTableSet(): TableSet {
   }
 }
 
-/**
- * Returns independent copies of all tables. This takes the same short time for tables of any size.
- */
+/** Returns independent copies of all tables, in constant time. */
 export function forkTableSet(tables: TableSet): TableSet {
   return {
     clusters: tables.clusters.fork(),
@@ -73,7 +70,8 @@ export function tablesOf(view: View): TableSet {
 function tableOf<K extends TableName>(view: TableViews, name: K): Table<K> {
   const table: unknown = view[name]
   if (table instanceof Table) return table
-  // The view of a caller with limited rights only filters the tables, so its objects are copied.
+  // A caller with limited rights has a filtered view and not a real table. Build a table from the
+  // objects that the caller may see.
   const copy = new Table<K>(SCHEMA[name])
   for (const object of view[name].list()) copy.create(object)
   return copy

@@ -1,13 +1,13 @@
 /**
- * Checks single tasks.
- * - T1: states only advance, each transition is made by the side that is responsible for it, and
- *   fields that are written once stay.
+ * Checks the invariants of individual tasks.
+ * - T1: states only advance, each transition is made by the responsible side (manager or agent),
+ *   and write-once fields never change.
  * - T2: a task is created for an existing service, and no id is reused.
- * - T3: the node never changes.
+ * - T3: a task never changes its node.
  * - T6: a task keeps its ports.
  *
- * The table of responsibilities repeats that of docs/task-model.md on purpose. `reported` records
- * the states that agents have reported.
+ * The table of which side may write which state deliberately repeats the one in docs/task-model.md.
+ * `reported` records the states that agents have reported.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
@@ -64,13 +64,15 @@ export class TaskChecker implements StepChecker {
   /** Ids of all tasks that ever existed. */
   readonly #taskIds = new Set<string>()
   readonly #serviceIds = new Set<string>()
-  /** Maps each task to the reports about it, written as `node state`. */
+  /**
+   * Maps each task to the states that agents have reported for it, each written as `node state`.
+   */
   readonly #reported = new Map<string, Set<string>>()
 
   /**
-   * Creates the checker. `wasCloned` tells whether a second host has ever had the same identity as
-   * the node (a clone). The published ports of such a node's tasks are not checked, because the
-   * clone may have reported the ports of its own containers.
+   * Creates the checker. `wasCloned` tells whether a second host (a clone) has ever had a node's
+   * identity. The published ports of that node's tasks are not checked, because the clone may have
+   * reported the ports of its own containers.
    */
   constructor(wasCloned: (nodeId: string) => boolean = () => false) {
     this.#wasCloned = wasCloned
@@ -197,8 +199,8 @@ function* checkPorts(before: Task, after: Task): Iterable<string> {
 }
 
 /**
- * Whether managers may stop waiting for the task's end. This is allowed if its node was removed or
- * has been down for long enough.
+ * Whether the managers may mark the task as orphaned and stop waiting for its end. They may if its
+ * node was removed or has been down for long enough.
  */
 function mayBeOrphaned({ before, after }: Step, task: Task): boolean {
   const isLost = (view: Step['after']): boolean => {

@@ -61,8 +61,8 @@ export class Downloads {
         .then(() => {
           here.add(layer.digest)
         })
-      // The error is not lost: the caller gets it from the same promise in `fetched`. This handler
-      // only prevents an unhandled rejection.
+      // This handler only prevents an unhandled rejection. The caller still gets a download error
+      // from the layer's promise in `fetched`.
       turn.catch(() => undefined)
       turns.push(turn)
       fetched.set(layer.digest, turn)
@@ -100,14 +100,13 @@ export class Downloads {
         })
         break
       } catch (error) {
-        // The failed download was started for another image, possibly with other credentials. Its
-        // failure says nothing about this image, so the blob is downloaded again.
+        // If the shared download that failed was started for another image, retry it for this one.
+        // The other image may have used different credentials, so its failure proves nothing.
         if (isOurs || fetch.signal.aborted) throw error
       }
     }
-    // The blob may have been downloaded for another image. The lease of that image protects the
-    // blob from containerd's garbage collector, but it can end early. So the blob is also added to
-    // the lease of this image.
+    // Add the blob to this image's containerd lease. The blob may have been downloaded for another
+    // image, whose lease could end early and expose the blob to garbage collection.
     const resource = { id: digest, type: 'content' }
     await this.#client.leases.addResource({ id: leaseId, resource }, inNamespace())
   }

@@ -1,8 +1,9 @@
 /**
- * Provides images on this node: it pulls an image, unpacks it and returns its settings. Concurrent
+ * Provides images on this node: it pulls an image, unpacks it and returns its config. Concurrent
  * requests for an image share one pull. The registry is not contacted if the image is requested by
- * its digest and already stored, or if it comes from the airgap folder. If the registry fails, a
- * stored image is used. `sources.ts` downloads the parts of images, and `content.ts` stores them.
+ * digest and already stored, or if it was imported from the folder for offline (airgap) archives.
+ * If the registry fails, a stored image is used. `sources.ts` downloads the blobs, and `content.ts`
+ * stores them.
  */
 
 import { hash } from 'node:crypto'
@@ -101,9 +102,9 @@ export type ImagesOptions = {
 }
 
 /**
- * Time limits in milliseconds for finding the digest of a tag. They are short, because `docker
- * service create` waits for the digest. An unreachable registry is detected quickly. A registry
- * with a slow connection has enough time for each of the requests.
+ * Timeouts in milliseconds for resolving a tag to a digest. They are short because `docker service
+ * create` waits for the result. The connect timeout detects an unreachable registry quickly, while
+ * the per-request timeout leaves a slow registry enough time.
  */
 const RESOLVE_LIMITS = { dialMs: 3_000, stepMs: 10_000 }
 const RESOLVE_MS = 30_000
@@ -203,8 +204,8 @@ export class Images {
     }, PROGRESS_MS)
     try {
       const { image } = await this.#ensureOnce(key, fetch)
-      // The use of the image is recorded once more, because the pull may have taken long. The
-      // pruner removes images that have not been used for some time.
+      // Record the use of the image again, because the pull may have taken so long that the image
+      // would look unused and be pruned.
       await pruner.note(name, request.serviceId)
       return image
     } finally {
@@ -236,10 +237,10 @@ export class Images {
   }
 
   /**
-   * Returns the digest and the platforms of the image to which the name refers in its registry. An
-   * image that was built or loaded here and never pushed is in no registry. If nodes exchange images,
-   * the digest of the loaded image is returned. If they do not, other nodes may have loaded a
-   * different image with this name, so a SwarmError `already-exists` is thrown.
+   * Resolves an image name to its digest and platforms in the registry. An image that was built or
+   * loaded on this node and never pushed has no registry digest. If nodes share images with each
+   * other, its local digest is returned. If they do not, a SwarmError `already-exists` is thrown,
+   * because other nodes may have a different image with the same name.
    */
   async resolve({ image, registryAuth }: PullRequest): Promise<ResolvedImage> {
     const reference = parseReference(image)
@@ -329,13 +330,13 @@ export class Images {
   }
 
   /**
-   * Returns the ID of a containerd lease for work on an image. The lease protects incomplete data
-   * from the garbage collector. After a failure it is kept, so that the next attempt with the same
-   * `key` finds the data. A lease expires within a day.
+   * Returns the ID of a containerd lease that protects the incomplete data of an image from garbage
+   * collection. The lease is kept after a failure, so that a retry with the same `key` can reuse
+   * the data. It expires within a day.
    */
   async openLease(key: string): Promise<string> {
-    // The ID of the lease contains a number that changes every 12 hours, which is half of a lease's
-    // lifetime. So if an existing lease is used again, it is still valid for at least 12 hours.
+    // The lease ID contains a counter that advances every 12 hours, half of a lease's lifetime. So
+    // a reused lease is always valid for at least 12 more hours.
     const period = Math.floor(Date.now() / (LEASE_LIFE_MS / 2))
     const id = `tsswarm-${key}-${period}`
     const expires = new Date(Date.now() + LEASE_LIFE_MS).toISOString()
@@ -395,16 +396,18 @@ export class Images {
     const record = await this.#findRecord(from)
     if (record === undefined) throw new SwarmError('not-found', `No such image: ${from}`)
     const labels = new Map<string, string>(record.isPublic ? PUBLIC : NO_LABELS)
-    // All names of the image count, because `from` may be the name with a digest that a service
-    // uses. That name does not show that the image was built or loaded here.
+    // Check all names of the image to find out whether it was built or loaded on this node. `from`
+    // alone is not enough: it may be the digest reference that a service uses, which does not show
+    // the origin.
     const same = await this.#listByDigest(record.target.digest)
     if (same.some(isOwnImage)) labels.set(AIRGAP_LABEL, to)
     await this.#record(name, record.target, labels)
   }
 
   /**
-   * Records that a registry now has the image under this name. Services then get the registry's
-   * digest, which differs from the local one if the push has compressed layers.
+   * Records that the image was pushed to a registry under this name. From then on, services are
+   * pinned to the registry's digest, which differs from the local one if the push compressed
+   * layers.
    */
   async notePushed(image: string): Promise<void> {
     const name = formatReference(parseReference(image))
@@ -442,7 +445,10 @@ export class Images {
     return (await this.#findRecord(name)) !== undefined
   }
 
-  /** Gives a stored manifest this name, without checks. */
+  /**
+   * Creates an image record in containerd that points this name at a stored manifest. Nothing is
+   * validated.
+   */
   async addRecord(
     name: string,
     target: Descriptor,
@@ -479,8 +485,8 @@ export class Images {
   }
 
   /**
-   * Finds a stored image by its digest if it has another name than the requested one. The image
-   * then gets the requested name too, which protects it from removal.
+   * Finds an image with this digest that is stored under a different name. The image then also gets
+   * the requested name, which protects it from pruning.
    */
   async #findByDigest(name: string, digest: string | undefined): Promise<Image | undefined> {
     if (digest === undefined) return undefined
@@ -526,8 +532,8 @@ export class Images {
     const unchanged =
       known?.target.digest === top.digest ? await this.#findUnpacked(name, known.target) : undefined
     if (unchanged !== undefined) {
-      // If an older version of tsswarm pulled this image, it did not record that the image is
-      // available without credentials. So this is recorded now.
+      // Mark the image as public, because it was just pulled without credentials. The mark may be
+      // missing if an older version of tsswarm pulled the image.
       if (fetch.credentials === undefined && known?.isPublic === false)
         await this.#record(name, known.target, PUBLIC)
       return unchanged
@@ -599,8 +605,8 @@ export class Images {
     const { fetched, progress } = this.#downloads.fetchLayers(pulled.manifest.layers, download)
     const asked: string[] = []
     pull.findProgress = () => {
-      // The unpacker requests one layer after another. The last requested layer is still being
-      // downloaded or unpacked, and all layers before it are unpacked.
+      // Layers are unpacked in order, so every layer that the unpacker has requested is finished,
+      // except for the last one.
       const unpacked = new Set(asked.slice(0, -1))
       return progress().map((layer) => ({ ...layer, isUnpacked: unpacked.has(layer.digest) }))
     }
@@ -614,7 +620,8 @@ export class Images {
       await Promise.all(all)
       return await unpacked
     } finally {
-      // After an error, the other downloads are cancelled, unless another image needs them too.
+      // Cancel the layer downloads that are still running after an error. A download continues if
+      // another image needs it too.
       failed.abort()
       await Promise.allSettled(all)
     }
@@ -678,8 +685,8 @@ export class Images {
   }
 
   /**
-   * Returns the digests of all parts of an image that this node needs. An image can contain further
-   * parts for other platforms.
+   * Returns the digests of the image's blobs that this node needs. Blobs for other platforms are
+   * left out.
    */
   async findParts(name: string, target: Target): Promise<ReadonlySet<string>> {
     const found = await this.findManifestBytes(name, target)
@@ -746,8 +753,8 @@ export class Images {
     if (previous === undefined || previous.target.digest === digest) return
     const { registry, repository } = parseReference(name)
     const { target, isAirgap, isPublic } = previous
-    // The old image is kept under a name that consists of its repository and its digest. An image
-    // that was imported from an archive belongs to no repository, so `UNNAMED` is used instead.
+    // Keep the replaced image under the name `repository@digest`. An image that was imported from
+    // an archive has no repository, so it gets the placeholder `UNNAMED`.
     const repositoryOf = isAirgap ? UNNAMED : `${registry}/${repository}`
     if ((await this.#listByDigest(target.digest)).length > 1) return
     const labels = isPublic ? PUBLIC : NO_LABELS
@@ -780,8 +787,8 @@ export class Images {
 }
 
 /**
- * Returns the key of a pull. Concurrent pulls with the same key share their work. The key includes
- * the credentials, so that a user without access does not get an image through another user's pull.
+ * Returns the key by which concurrent pulls are deduplicated. The key includes the credentials, so
+ * that a user without access cannot get an image through another user's pull.
  */
 function newKey(name: string, credentials: Credentials | undefined): string {
   return hash('sha256', JSON.stringify([name, credentials]))
@@ -798,8 +805,8 @@ function sumUp(layers: readonly LayerProgress[]): PullProgress {
 }
 
 /**
- * Throws an error if the image's compressed layers alone exceed the limit for the unpacked image,
- * because unpacked layers are rarely smaller.
+ * Throws an error if the compressed layers of an image already exceed the size limit for unpacked
+ * images. Unpacking rarely makes layers smaller, so the image is refused early.
  */
 function requireSize(name: string, { layers }: Manifest, { unpackedBytesMax }: ImageLimits): void {
   const bytes = layers.reduce((sum, layer) => sum + layer.sizeBytes, 0)
