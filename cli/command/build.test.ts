@@ -38,13 +38,15 @@ test('the output is printed, and an error ends the command', async () => {
     return { body: Buffer.from(lines.map((line) => `${JSON.stringify(line)}\r\n`).join('')) }
   }
   const daemon = await ScriptedDaemon.start(answer)
-  const good = await daemon.run(['build', '-t', 'a', '--build-arg', 'A=1', folder])
+  const flags = ['-t', 'a', '--build-arg', 'A=1', '--cache-from', 'a:0']
+  const good = await daemon.run(['build', ...flags, folder])
   const bad = await daemon.run(['build', '--target', 'bad', folder])
   const missing = await daemon.run(['build', join(folder, 'none')])
   await daemon.close()
 
   expect(good).toMatchObject({ code: 0, out: 'Step 1/1 : FROM x\nSuccessfully built 1\n' })
   expect(daemon.asked[0]?.call).toContain('buildargs={"A":"1"}')
+  expect(daemon.asked[0]?.call).toContain('cachefrom=["a:0"]')
   expect(bad).toMatchObject({ code: 1, err: expect.stringContaining('it broke') })
   expect(missing).toMatchObject({ code: 125, err: expect.stringContaining('is not a folder') })
 })

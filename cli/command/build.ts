@@ -19,6 +19,11 @@ export const buildCommand: CommandSpec = {
   flags: [
     { flags: '--add-host <HOST:IP>', help: 'Add a line to /etc/hosts', isList: true },
     { flags: '--build-arg <KEY=VALUE>', help: 'Set a build argument', isList: true },
+    {
+      flags: '--cache-from <IMAGE>',
+      help: 'Use only the cached steps of this image',
+      isList: true,
+    },
     { flags: '-f, --file <FILE>', help: 'The Dockerfile (default PATH/Dockerfile)' },
     { flags: '--force-rm', help: 'Remove containers also after a failure' },
     { flags: '--label <KEY=VALUE>', help: 'Add a label to the image', isList: true },
@@ -33,7 +38,6 @@ export const buildCommand: CommandSpec = {
     { flags: '--target <STAGE>', help: 'Build only up to this stage' },
   ],
   refused: {
-    'cache-from': 'the cache consists of the images that the node has built',
     output: BUILDKIT,
     secret: BUILDKIT,
     squash: 'an Engine supports it only as an experiment',
@@ -91,7 +95,9 @@ function readOptions(flags: Flags, { env }: World): Readonly<Record<string, stri
     const [name = '', ...value] = text.split('=')
     return [name, value.join('=')] as const
   })
+  const cacheFrom = flags.list('cache-from')
   const all = {
+    cachefrom: cacheFrom.length === 0 ? '' : JSON.stringify(cacheFrom),
     buildargs: JSON.stringify(Object.fromEntries(args)),
     labels: JSON.stringify(Object.fromEntries(labels)),
     ...{ memory: bytesOf('memory'), shmsize: bytesOf('shm-size') },
