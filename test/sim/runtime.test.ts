@@ -56,6 +56,14 @@ test('a start that a hang delayed completes after the hang', () => {
   expect(runtime.listRunning()).toEqual([TASK])
 })
 
+test('a running container without a task counts as started', () => {
+  const { runtime } = newRuntime()
+
+  runtime.addOrphan('orphan')
+
+  expect([runtime.wasStarted('orphan'), runtime.wasStarted(TASK.id)]).toEqual([true, false])
+})
+
 test.each([
   ['goes on', (): void => undefined],
   ['was healed', ({ runtime }: ReturnType<typeof newRuntime>) => runtime.heal()],

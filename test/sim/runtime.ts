@@ -270,6 +270,7 @@ export class SimRuntime {
   addOrphan(taskId: string): void {
     const task = { ...emptyTask, id: taskId, serviceId: 'of no service', nodeId: this.nodeId }
     this.#containers.set(taskId, { task, hostPorts: [], state: 'running', exit: undefined })
+    this.#started.add(taskId)
   }
 
   #timeOf({ kind, task }: Operation): readonly [number, number] {
