@@ -24,7 +24,13 @@ const FOLDER = join(import.meta.dirname, 'transcripts')
  * The names of the transcripts (recorded sessions of the docker CLI) whose commands need running
  * containers.
  */
-export const WITH_CONTAINERS: readonly string[] = ['containers', 'operator', 'single', 'standalone']
+export const WITH_CONTAINERS: readonly string[] = [
+  'containers',
+  'operator',
+  'registry',
+  'single',
+  'standalone',
+]
 
 export type NamedTranscript = Transcript & { readonly name: string }
 
