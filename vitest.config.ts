@@ -1,7 +1,8 @@
 /**
- * Defines two groups of tests, called projects. `unit` contains the tests that need neither special
- * privileges nor a container runtime. `e2e` contains the end-to-end tests, which simulate hosts
- * with network namespaces and run only as root on Linux.
+ * Defines three groups of tests, called projects. `unit` contains the tests that need neither root
+ * nor a container runtime. The end-to-end tests simulate hosts with network namespaces and need
+ * root on Linux. They spend much of their time waiting, so `e2e` runs two files at once.
+ * `e2e-alone` contains the files that must run without other load.
  */
 import { join } from 'node:path'
 import type { ViteUserConfig } from 'vitest/config'
@@ -24,6 +25,15 @@ const alias = [
     replacement: join(import.meta.dirname, 'test', 'seeded-fast-check.ts'),
   },
 ]
+const e2e = { ...common, testTimeout: 240_000, hookTimeout: 240_000 }
+/**
+ * These tests expect that no request fails, or that no node misses its heartbeats. Another cluster
+ * on the same processors could make them fail.
+ */
+const ALONE = [
+  ...['cluster-failover', 'idle-connections', 'no-gap', 'published-ports'],
+  ...['released-upgrade', 'rolling-update', 'short-outage', 'silent-node', 'stalled-main'],
+].map((name) => `test/e2e/${name}.test.ts`)
 
 const config: ViteUserConfig = {
   test: {
@@ -45,12 +55,22 @@ const config: ViteUserConfig = {
       {
         resolve: { alias },
         test: {
-          ...common,
+          ...e2e,
           name: 'e2e',
           include: ['test/e2e/**/*.test.ts'],
-          testTimeout: 240_000,
-          hookTimeout: 240_000,
+          exclude: ALONE,
+          maxWorkers: 2,
+          sequence: { groupOrder: 1 },
+        },
+      },
+      {
+        resolve: { alias },
+        test: {
+          ...e2e,
+          name: 'e2e-alone',
+          include: ALONE,
           fileParallelism: false,
+          sequence: { groupOrder: 2 },
         },
       },
     ],

@@ -113,7 +113,8 @@ function runE2e(): readonly Count[] {
     say('e2e is not selected: commands that it needs are missing (see above)')
     return []
   }
-  return [status === 0 ? runProject('e2e') : { name: 'e2e', passed: 0, failed: 1 }]
+  if (status !== 0) return [{ name: 'e2e', passed: 0, failed: 1 }]
+  return [runProject('e2e'), runProject('e2e-alone')]
 }
 
 /**
