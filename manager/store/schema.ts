@@ -114,6 +114,7 @@ export const SCHEMA: Schema = {
       index('replaces', (task) => textOf(task.replaces)),
       {
         ...index('image', (task: Task) => imageKey(task.spec?.container?.image ?? '')),
+        isSame: (before, after) => before.spec === after.spec,
         isLate: true,
       },
       // This index contains only tasks that were replaced because their node was down, but that can
