@@ -1,9 +1,8 @@
 /**
- * SavedState: encodes the agent's state for the disk. The state is written at every change, but
- * most tasks have not changed since the last write. So a task is only encoded again if it has
- * changed, and the encoded blocks of unchanged tasks are reused. The blocks can simply be joined,
- * because several protobuf messages in a row are equivalent to one message with all of their
- * fields.
+ * SavedState encodes the agent's state for storage on disk. The state is written on every change,
+ * but most tasks stay the same between writes. Tasks are therefore encoded in blocks, and unchanged
+ * blocks are reused. The blocks can simply be concatenated, because protobuf decodes concatenated
+ * messages as one merged message.
  */
 import { joinBytes } from '../lib/bytes.ts'
 import { type AgentState, emptyAgentState, encodeAgentState } from '../proto/gen/agent.ts'
@@ -17,8 +16,8 @@ type Block = { readonly records: readonly TaskRecord[]; readonly bytes: Uint8Arr
 export class SavedState {
   readonly #pieces = new WeakMap<TaskRecord, Uint8Array>()
   /**
-   * The encoded blocks of tasks from the last call of `encode`, in order. Blocks whose tasks have
-   * not changed are reused.
+   * The encoded task blocks from the last `encode` call, in order. A block is reused if its tasks
+   * have not changed.
    */
   #blocks: readonly Block[] = []
 

@@ -28,8 +28,8 @@ class Line {
   }
 
   /**
-   * Lets `durationMs` milliseconds pass, in steps of 50 ms. Returns what the session has requested
-   * during this time, with the time of each request.
+   * Advances the clock by `durationMs` in steps of 50 ms. Returns the effects that the session
+   * produced, each with its time.
    */
   wait(durationMs: number): readonly string[] {
     const done: string[] = []
@@ -49,7 +49,7 @@ class Line {
     return this.session.received(session, { body })
   }
 
-  /** Connects the session with this number to a manager, which accepts it. */
+  /** Connects the given session to a manager, which accepts it. */
   run(session = 1): void {
     this.wait(50)
     this.session.connected(session, emptyHello)
@@ -210,9 +210,8 @@ test('the delay after a failed round grows up to five seconds', () => {
   }
 
   const waits = times.slice(1).map((time, at) => time - (times[at] ?? 0))
-  // The agent knows two managers, so after every second attempt it has tried them all. The recorded
-  // delays therefore alternate between the delay within a round of attempts and the backoff between
-  // rounds.
+  // The agent knows two managers, so one pass over them takes two attempts. The recorded delays
+  // therefore alternate between the delay within a pass and the backoff between passes.
   const [within, between] = [0, 1].map((rest) => waits.filter((_, at) => at % 2 === rest))
   expect(Math.max(...(within ?? []))).toBeLessThanOrEqual(110)
   expect(between?.[0]).toBeLessThanOrEqual(110)

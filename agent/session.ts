@@ -23,16 +23,18 @@ import type {
 import type { Managers } from './managers.ts'
 
 /**
- * The backoff after all managers have failed. It must be short, because the leader declares a node
- * down after 12 s without contact. If two of three managers are dead and the third has just become
- * leader, two failed attempts plus this delay take 11 s, which is still in time.
+ * The backoff after attempts on all managers have failed. It must be short, because the leader
+ * marks a node down after 12 s without contact. If two of three managers are dead and the third has
+ * just become leader, two failed attempts plus this delay take 11 s, which is just under that
+ * limit.
  */
 const RECONNECT: Backoff = { baseMs: 100, maxMs: 5_000 }
 /** A session that lasts at least this many milliseconds resets the reconnect backoff. */
 const GOOD_SESSION_MS = 10_000
 /**
- * The connect timeout, as a multiple of the heartbeat period. It thus grows in large clusters,
- * where managers set longer heartbeat periods and thousands of agents may connect at once.
+ * The connect timeout, as a multiple of the heartbeat period. This makes the timeout grow in large
+ * clusters, where managers set longer heartbeat periods and thousands of agents may connect at
+ * once.
  */
 const DIAL_PERIODS = 1.5
 /**
@@ -48,11 +50,11 @@ const DIAL_MS_MAX = 7_500
  */
 const DIAL_DOUBLINGS_MAX = 2
 /**
- * How long the agent waits until a manager accepts the session, in milliseconds. The time is long
- * enough even if many agents connect at once.
+ * How long the agent waits for a manager to accept the session, in milliseconds. This is long
+ * enough even when many agents connect at once.
  */
 const START_TIMEOUT_MS = 30_000
-/** The heartbeat period, in milliseconds. It is used until a manager sends another value. */
+/** The default heartbeat period, in milliseconds, used until a manager sends a different one. */
 const HEARTBEAT_PERIOD_MS = 2_000
 /**
  * The agent disconnects from a manager that has not responded to its heartbeats for this many
@@ -66,8 +68,8 @@ const SILENT_PERIODS = 2
  */
 const UNANSWERED_PERIODS = 4
 /**
- * Jitter: each heartbeat is sent early by a random time of up to a tenth of the period, so that the
- * nodes do not all send at the same moment.
+ * Heartbeat jitter: each heartbeat is sent up to a tenth of a period early, at random, so that the
+ * nodes do not all send at once.
  */
 const JITTER_SHARE = 10
 /**
@@ -76,8 +78,8 @@ const JITTER_SHARE = 10
  */
 const GOODBYE_TIMEOUT_MS = 2_000
 /**
- * An error is logged when the agent has had no session for this time (in milliseconds), and then
- * again every hour.
+ * How long the agent can go without a session before it logs an error, in milliseconds. The error
+ * is then repeated every hour.
  */
 const LOST_MS = 5 * 60_000
 const LOST_AGAIN_MS = 60 * 60_000
@@ -95,15 +97,11 @@ type Stream = {
   readonly id: number
   readonly manager: ManagerAddress
   /**
-   * When the manager last showed a sign of life, in milliseconds of the monotonic clock: it
-   * acknowledged a heartbeat or relayed the leader's answer. Initially the time at which the stream
-   * was opened.
+   * When the manager last acknowledged a heartbeat or relayed the leader's reply, in monotonic
+   * milliseconds. The initial value is the time when the stream was opened.
    */
   heardMs: number
-  /**
-   * The monotonic time in milliseconds at which the last answer of the leader to a heartbeat
-   * arrived.
-   */
+  /** When the leader's latest heartbeat reply arrived, in monotonic milliseconds. */
   answeredMs: number
   /**
    * The sequence number of the last heartbeat that was sent. `answeredSequence` is the sequence
@@ -112,12 +110,12 @@ type Stream = {
   sequence: number
   answeredSequence: number
   /**
-   * The sequence number of the last heartbeat whose receipt the manager confirmed. The leader may
-   * not have answered it yet.
+   * The sequence number of the last heartbeat that the connected manager acknowledged. The leader
+   * may not have answered it yet.
    */
   heldSequence: number
   isPraised: boolean
-  /** The monotonic time in milliseconds at which the next heartbeat must be sent. */
+  /** When the next heartbeat is due, in monotonic milliseconds. */
   beatMs: number
 }
 
@@ -153,8 +151,8 @@ export class Session {
   #periodMs = HEARTBEAT_PERIOD_MS
   #starts = 0
   /**
-   * When the agent next logs an error about having no session, in milliseconds of the monotonic
-   * clock. The deadline is pushed back while a session is running.
+   * When to log the next error about having no session, in monotonic milliseconds. The deadline is
+   * pushed back while a session is running.
    */
   #lostMs: number
   #effects: SessionEffect[] = []
@@ -181,7 +179,7 @@ export class Session {
     return this.#periodMs
   }
 
-  /** The manager to which the agent is connected or is connecting. Undefined if there is none. */
+  /** The manager that the agent is connected or connecting to, if any. */
   get manager(): ManagerAddress | undefined {
     const state = this.#state
     if (state.kind === 'dialing') return state.manager
@@ -199,8 +197,9 @@ export class Session {
   }
 
   /**
-   * Sets the current time and does what is due, such as sending a heartbeat or disconnecting from
-   * an unresponsive manager. `isWanted` says whether a new session may be opened.
+   * Advances the clock and performs any work that is due, such as sending a heartbeat or
+   * disconnecting from an unresponsive manager. `isWanted` says whether a new session may be
+   * opened.
    */
   tick(nowMs: number, isWanted: boolean): void {
     const stoodMs = nowMs - this.#nowMs - GAP_MAX_MS
@@ -233,8 +232,8 @@ export class Session {
   }
 
   /**
-   * Sends the first message (hello) on a stream that was opened. Returns false if the stream does
-   * not belong to the latest connection attempt.
+   * Sends the hello message on a newly opened stream. Returns false if the stream does not belong
+   * to the latest connection attempt.
    */
   connected(session: number, hello: Hello): boolean {
     const state = this.#state
@@ -263,8 +262,8 @@ export class Session {
   }
 
   /**
-   * Processes a message from the manager. Returns the message's content if the agent must process
-   * it too.
+   * Processes a message from the manager. Returns the message body if the agent also needs to
+   * process it.
    */
   received(session: number, message: SessionMessage): SessionMessage['body'] {
     const state = this.#state
@@ -286,21 +285,21 @@ export class Session {
     // A manager sends its list of managers even if it cannot start a session, so that the agent can
     // try another one.
     if (body.kind === 'managers') return body
-    // This message implies that the session has started, but the manager's start confirmation never
-    // arrived. The confirmation must have been lost, so open a new session.
+    // The manager sends this message only after starting the session, but its start confirmation
+    // never arrived. The confirmation must have been lost, so open a new session.
     if (body.kind !== 'heartbeatAck' || body.heartbeatAck.mark !== undefined)
       this.reopen('the start of the session was lost on the way', 'good')
     return undefined
   }
 
-  /** Sends a message if a session is running. Otherwise the message is dropped. */
+  /** Sends a message, or drops it if no session is running. */
   send(body: AgentMessage['body']): void {
     if (this.#state.kind === 'running') this.#push(this.#state.stream, body)
   }
 
   /**
-   * Ends this session, after which the agent opens a new one. If `manager` is `bad`, the agent
-   * prefers to connect to another manager.
+   * Ends this session so that the agent opens a new one. If `manager` is `bad`, the agent prefers a
+   * different manager next time.
    */
   reopen(reason: string, manager: 'good' | 'bad'): void {
     const id = this.#idOf()
@@ -310,8 +309,8 @@ export class Session {
   }
 
   /**
-   * Ends the session, after which the agent opens no new one. If there is a connection, a last
-   * message (goodbye) is sent first. `returnMs` is the time within which the daemon will be back.
+   * Ends the session permanently, first sending a goodbye message if connected. `returnMs` says how
+   * soon the daemon expects to be back.
    */
   close(returnMs: number): void {
     const state = this.#state
@@ -324,8 +323,8 @@ export class Session {
   }
 
   /**
-   * Logs an error if no manager was found for a long time. The log may be the only place where an
-   * operator can notice this.
+   * Logs an error if the agent has not reached any manager for a long time. The log may be the only
+   * place where an operator can see this.
    */
   #complain(isWanted: boolean): void {
     if (!isWanted || this.#state.kind === 'running') this.#lostMs = this.#nowMs + LOST_MS
@@ -338,8 +337,8 @@ export class Session {
   }
 
   /**
-   * Extends the session's deadlines by the time for which this process was suspended. Answers may
-   * have arrived unread in the meantime, so the manager must not be blamed for the silence.
+   * Extends the session's deadlines by the time that this process spent suspended. Replies may be
+   * waiting unread, so the silence is not the manager's fault.
    */
   #forgive(stoodMs: number): void {
     const state = this.#state
@@ -373,9 +372,9 @@ export class Session {
   }
 
   /**
-   * Rates this manager as good, so that the agent prefers it later. This happens only once it has
-   * relayed an answer from the leader, because an overloaded manager may accept sessions that it
-   * cannot keep. Rating it earlier would draw agents back to it and worsen the overload.
+   * Marks the connected manager as good, so that the agent prefers it later. The manager must first
+   * relay a reply from the leader, because an overloaded manager may accept sessions that it cannot
+   * sustain. Marking it earlier would draw agents back to it and worsen the overload.
    */
   #praise(stream: Stream): void {
     if (stream.isPraised || stream.answeredSequence === 0) return
@@ -433,8 +432,8 @@ export class Session {
 }
 
 /**
- * Records that the leader's answer to a heartbeat has arrived through the manager of this session.
- * Repeated and late answers are ignored, because they do not show that this manager is still alive.
+ * Records a heartbeat reply from the leader, relayed by the connected manager. Duplicate and late
+ * replies are ignored, because they do not prove that this manager is still alive.
  */
 function answer(stream: Stream, sequence: number, nowMs: number): void {
   if (sequence <= stream.answeredSequence || sequence > stream.sequence) return
@@ -444,8 +443,8 @@ function answer(stream: Stream, sequence: number, nowMs: number): void {
 }
 
 /**
- * Records that the manager has received a heartbeat but has no answer of the leader yet. The
- * manager is therefore alive, but it may have lost its own connection to the leader.
+ * Records that the manager acknowledged a heartbeat that the leader has not answered yet. The
+ * manager is alive, but it may have lost its own connection to the leader.
  */
 function hold(stream: Stream, sequence: number, nowMs: number): void {
   if (sequence <= stream.heldSequence || sequence > stream.sequence) return

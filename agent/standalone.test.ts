@@ -1,4 +1,4 @@
-/** Tests which ended standalone containers are started again, and after which delay. */
+/** Tests which standalone containers are restarted after they exit, and after what delay. */
 import { describe, expect, test } from 'vitest'
 import {
   emptyStandaloneContainer,

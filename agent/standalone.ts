@@ -19,10 +19,7 @@ import {
 } from '../proto/gen/standalone.ts'
 import type { Exit, StandaloneStarted } from './runtime/runtime.ts'
 
-/**
- * The delay before the first restart of a container, in milliseconds. The delay doubles with each
- * further restart.
- */
+/** The delay before a container's first restart, in milliseconds. It doubles with each restart. */
 const DELAY_MIN_MS = 100
 const DELAY_MAX_MS = 60 * SECOND_MS
 /**
@@ -31,8 +28,8 @@ const DELAY_MAX_MS = 60 * SECOND_MS
  */
 const LONG_RUN_MS = 10 * SECOND_MS
 /**
- * The exit code that Docker reports if nobody has observed the end of the container, for example
- * because of a power failure.
+ * The exit code that Docker reports when a container's exit was not observed, for example because
+ * of a power failure.
  */
 const UNKNOWN_EXIT_CODE = 255
 
@@ -48,8 +45,8 @@ export function isAlive({ state }: StandaloneStatus): boolean {
 }
 
 /**
- * Returns the status after a start. `isByUser` is false if the restart policy has started the
- * container.
+ * Returns the container's status after it starts. `isByUser` is false if the restart policy started
+ * it.
  */
 export function afterStart(
   status: StandaloneStatus,
@@ -68,8 +65,8 @@ export function afterStart(
 }
 
 /**
- * Returns the status of a container after its start has failed. A container that has never run
- * keeps the state `created`.
+ * Returns a container's status after it fails to start. A container that has never run stays in the
+ * `created` state.
  */
 export function afterFailure(
   status: StandaloneStatus,
@@ -88,10 +85,7 @@ export function afterExit(status: StandaloneStatus, exit: Exit): StandaloneStatu
   }
 }
 
-/**
- * Returns the new status of an ended container that will be started again, as its restart policy
- * requires.
- */
+/** Returns the new status of an exited container that its restart policy is about to restart. */
 export function toRestart(status: StandaloneStatus): StandaloneStatus {
   return { ...status, state: 'restarting', restarts: status.restarts + 1 }
 }
@@ -101,8 +95,8 @@ export function withHealth(status: StandaloneStatus, health: Health): Standalone
 }
 
 /**
- * Whether an ended container must be started again because of its restart policy. If a user has
- * just stopped it (`isEnding`), it is not started again, even with the policy `always`.
+ * Whether an exited container's restart policy calls for a restart. A container that a user just
+ * stopped (`isEnding`) is not restarted, even with the `always` policy.
  */
 export function mustRestart(container: StandaloneContainer, isEnding: boolean): boolean {
   const { restart, restartsMax } = container.options ?? emptyStandaloneOptions
@@ -123,8 +117,8 @@ export function mustRestart(container: StandaloneContainer, isEnding: boolean): 
 }
 
 /**
- * Returns the delay before the next restart of the container, in milliseconds. `lastMs` is the
- * delay before the previous restart, or 0 if there was none.
+ * Returns the delay before the container's next restart, in milliseconds. `lastMs` is the previous
+ * delay, or 0 for the first restart.
  */
 export function nextDelayMs(lastMs: number, { startedMs, finishedMs }: Run): number {
   if (lastMs === 0 || finishedMs - startedMs >= LONG_RUN_MS) return DELAY_MIN_MS

@@ -1,4 +1,4 @@
-/** Tests the next step of a task, its states and its messages, with tables of cases. */
+/** Table-driven tests of the task state machine: its steps, states and status messages. */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../lib/errors.ts'
 import { emptyKnownTask } from '../proto/gen/agent.ts'
@@ -48,8 +48,7 @@ function anExit(part: Partial<Exit> = {}): Exit {
 }
 
 /**
- * Returns the record of a task that has reached this state on this node. None of its operations,
- * such as pulling the image, is in progress.
+ * Returns a task record in the given state, with no operation (such as an image pull) in progress.
  */
 function at(state: TaskState, desiredState: TaskState = 'running'): TaskRecord {
   const record = newRecord(task({ desiredState }), undefined, 1)
@@ -63,8 +62,8 @@ function at(state: TaskState, desiredState: TaskState = 'running'): TaskRecord {
 }
 
 /**
- * Takes the next steps of the task until one of them needs an operation, such as starting the
- * container, or until there are no more steps. Returns the states that the task went through.
+ * Steps the task until it needs a runtime operation, such as starting the container, or has no more
+ * steps. Returns the states that it went through.
  */
 function walk(record: TaskRecord): {
   readonly record: TaskRecord
@@ -299,8 +298,8 @@ test('a forgotten task is stopped and removed', () => {
 })
 
 test.each<[TaskState, Container | undefined, TaskState, string, string | undefined]>([
-  // Cases after a restart of the daemon. Inputs: the saved task state and the container that is
-  // found. Expected results: the new state, the error and the next operation.
+  // Daemon restart cases. Each row has the saved task state and the container found on the node,
+  // followed by the expected state, error and next operation.
   ['preparing', undefined, 'preparing', '', 'prepare'],
   ['preparing', container('created'), 'preparing', '', 'prepare'],
   ['ready', container('created'), 'starting', '', 'start'],
@@ -366,8 +365,8 @@ test.each<[string, Container | undefined, boolean]>([
 })
 
 test.each<[TaskState, Container | undefined, TaskState, string | undefined]>([
-  // Cases in which the agent has lost its saved state. Inputs: the task state according to the
-  // managers, and the container that is found. Expected results: the new state and the next
+  // Cases where the agent lost its saved state. Each row has the task state according to the
+  // managers and the container found on the node, followed by the expected state and next
   // operation.
   ['assigned', undefined, 'preparing', 'prepare'],
   ['ready', undefined, 'preparing', 'prepare'],
@@ -385,8 +384,8 @@ test.each<[TaskState, Container | undefined, TaskState, string | undefined]>([
 })
 
 test.each<[TaskState, TaskState, TaskState, string, string | undefined]>([
-  // Cases in which the agent's saved state is outdated. Inputs: the saved task state and the state
-  // according to the managers. Expected results: the new state, the error and the next operation.
+  // Cases where the agent's saved state is out of date. Each row has the saved task state and the
+  // state according to the managers, followed by the expected state, error and next operation.
   ['preparing', 'ready', 'preparing', '', 'prepare'],
   ['ready', 'ready', 'starting', '', 'start'],
   ['accepted', 'running', 'failed', 'task: its container is gone', undefined],
@@ -471,7 +470,7 @@ function adoptRestored(
   return adopt(restore(known), found, 5)
 }
 
-/** Returns a task with a health check whose container was started. */
+/** Returns a task that has a health check and a started container. */
 function started(retries = 2): TaskRecord {
   const healthcheck = { ...emptyHealthcheck, test: ['CMD', 'x'], retries }
   const record = newRecord(task({ spec: { container: { healthcheck } } }), undefined, 1)
@@ -479,7 +478,7 @@ function started(retries = 2): TaskRecord {
   return succeed(begin(walk(ready).record, 2, 'start'), STARTED, 3)
 }
 
-/** Runs one health check, which ends with this exit code. */
+/** Runs one health check that exits with the given code. */
 function checked(record: TaskRecord, exitCode: number): TaskRecord {
   const probed = { ...record, watch: beginProbe(schedule(watchOf(record), 3, NOW), 7, NOW) }
   return observeProbe(probed, { kind: 'exited', exitCode, output: 'said' }, NOW)
@@ -493,8 +492,8 @@ function watchOf({ watch }: TaskRecord): Watch {
 }
 
 /**
- * Saves the task's record and restores it as a restarted daemon does. The daemon then finds the
- * task's container in the state `state`.
+ * Simulates a daemon restart: saves and restores the task's record, and then finds its container in
+ * the given `state`.
  */
 function found(record: TaskRecord, state: Container['state'], exit?: Partial<Exit>): TaskRecord {
   return adopt(restore(toKnown(record)), container(state, exit), 20)

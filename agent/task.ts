@@ -40,9 +40,9 @@ import {
 import type { Container, Contents, Exit, PullProgress, Started } from './runtime/runtime.ts'
 
 export type TaskRecord = {
-  /** The task as the managers last sent it. */
+  /** The latest version of the task received from the managers. */
   readonly task: Task
-  /** The task's status as this node has observed it. */
+  /** The task's status as observed by this node. */
   readonly status: TaskStatus
   /** The last known state of the task's container. */
   readonly container: 'none' | Container['state']
@@ -52,8 +52,8 @@ export type TaskRecord = {
    */
   readonly isForgotten: boolean
   /**
-   * The final state that the task will get when its container has stopped. Undefined if the agent
-   * is not stopping the container.
+   * The final state that the task will enter once its container stops. Undefined if the agent is
+   * not stopping the container.
    */
   readonly ending: Ending | undefined
   /**
@@ -62,16 +62,13 @@ export type TaskRecord = {
    */
   readonly operation: Underway | undefined
   /**
-   * The exit of a container that ended while a runtime call for its task was in progress. The agent
-   * processes it after the call returns. Undefined in all other cases.
+   * A container exit that arrived while a runtime call for the task was in progress. The agent
+   * defers processing it until the call returns.
    */
   readonly exit: Exit | undefined
   /** How many times in a row the task's next operation has failed. */
   readonly failures: number
-  /**
-   * When the current series of failures of the task's operation began, in milliseconds of the wall
-   * clock.
-   */
+  /** When the task's operation started failing, in wall-clock milliseconds. */
   readonly failingSinceMs: number
   /**
    * The state of the container's health checks. Undefined if the container has no health check or
@@ -84,13 +81,12 @@ type Ending = {
   readonly state: 'failed' | 'shutdown'
   readonly error: string
   /**
-   * Whether the container has ended while the agent could not observe it, for example because the
-   * host was down.
+   * Whether the container exited while the agent was not watching, for example because the host was
+   * down.
    */
   readonly unseen?: boolean
   /**
-   * Whether the agent stops the task on its own initiative, after it has lost contact with the
-   * managers.
+   * Whether the agent is stopping the task on its own because it lost contact with the managers.
    */
   readonly isFenced?: boolean
 }
@@ -104,8 +100,8 @@ type Underway = {
 export type OperationKind = 'prepare' | 'start' | 'stop' | 'remove'
 
 /**
- * One call to the container runtime. `contents` contains the task's secrets and configs, which are
- * only needed for a start.
+ * One call to the container runtime. `contents` holds the task's secrets and configs, which are
+ * needed only to start the container.
  */
 export type Operation = {
   readonly kind: OperationKind
@@ -115,7 +111,7 @@ export type Operation = {
 
 export type OperationResult =
   | { readonly kind: 'done' }
-  /** The result of a successful start of the container. */
+  /** The container started successfully. */
   | { readonly kind: 'started'; readonly started: Started }
   | { readonly kind: 'failed'; readonly error: SwarmError }
 
@@ -125,11 +121,11 @@ export type Step =
   /** Replace the agent's record of the task with this one. */
   | { readonly kind: 'become'; readonly record: TaskRecord }
   /**
-   * Wait until the container has run for a short time, so that its program can start to listen on
-   * its ports. Then replace the agent's record of the task with `record`.
+   * Wait briefly so that the container's program can start listening on its ports. Then replace the
+   * agent's record of the task with `record`.
    */
   | { readonly kind: 'settle'; readonly record: TaskRecord }
-  /** Remove the task's record, because nothing of the task is left on this node. */
+  /** Remove the task's record, because the task is fully cleaned up on this node. */
   | { readonly kind: 'forget' }
 
 /**
@@ -151,8 +147,8 @@ export function newRecord(
 }
 
 /**
- * Restores a task's record from the data that an earlier process of the daemon has saved. The
- * function `adopt` then compares the record with the container that exists now.
+ * Restores a task's record from the state saved before a daemon restart. `adopt` then reconciles
+ * the record with the actual container.
  */
 export function restore(known: KnownTask): TaskRecord {
   const { task, status, forgotten, failing: error, unseen, fenced: isFenced } = known
@@ -166,8 +162,8 @@ export function restore(known: KnownTask): TaskRecord {
 }
 
 /**
- * Returns the part of the task's record that is saved on disk. From this part, `restore` creates
- * the record again in a later process of the daemon.
+ * Returns the part of a task's record that is saved to disk. `restore` rebuilds the record from it
+ * after a daemon restart.
  */
 export function toKnown({ task, status, isForgotten: forgotten, ending }: TaskRecord): KnownTask {
   const known: KnownTask = { ...emptyKnownTask, task, status, forgotten }
@@ -188,15 +184,12 @@ const NEW_RECORD: Omit<TaskRecord, 'task' | 'status'> = {
 }
 
 /**
- * A task that a service update created is rejected if its preparation keeps failing for this many
- * milliseconds, so that the update does not wait forever.
+ * How long a task created by a service update may keep failing to prepare, in milliseconds. After
+ * that it is rejected, so that the update does not wait forever.
  */
 const PREPARE_MAX_MS = 30 * SECOND_MS
 
-/**
- * Returns the next step of the task. Returns undefined if nothing can be done now, so that the
- * agent must wait for an event.
- */
+/** Returns the task's next step, or undefined if there is nothing to do until the next event. */
 export function planStep(record: TaskRecord, wallMs: number): Step | undefined {
   const { state } = record.status
   const desired = record.task.desiredState
@@ -258,8 +251,8 @@ export function isCutOff({ task }: TaskRecord, contactAgeMs: number): boolean {
 }
 
 /**
- * Returns how long the task may run without contact with the managers, in milliseconds. 0 means
- * without a limit.
+ * Returns how long the task may run without contact with the managers, in milliseconds. 0 means no
+ * limit.
  */
 export function getStopAfterMs(task: Task): number {
   return task.spec?.disconnect?.stopAfterMs ?? 0
@@ -271,8 +264,8 @@ export function isFencing({ ending }: TaskRecord): boolean {
 }
 
 /**
- * Returns the next step for a task whose node has been out of contact with the managers for longer
- * than the task allows. A started task is stopped. For any other task there is no step.
+ * Returns the step that stops a task when its node has been out of contact with the managers for
+ * longer than the task allows. Returns undefined if the task has not been started.
  */
 export function planFence(record: TaskRecord, wallMs: number): Step | undefined {
   if (record.operation !== undefined) return undefined
@@ -291,12 +284,12 @@ export function planFence(record: TaskRecord, wallMs: number): Step | undefined 
 }
 
 /**
- * Returns the next step of a task that has ended. Its container is kept until the managers remove
- * the task from this node, so that users can read its logs.
+ * Returns the next step for a task in a final state. Its container is kept until the managers
+ * remove the task from this node, so that users can read its logs.
  */
 function planAfterEnd(record: TaskRecord): Step | undefined {
-  // The managers can give a task a final state, such as orphaned, while its container still runs.
-  // The container must then be stopped.
+  // The managers can move a task to a final state, such as orphaned, while its container is still
+  // running. In that case, stop the container.
   if (record.container === 'running') return { kind: 'operate', operation: 'stop' }
   if (!record.isForgotten) return undefined
   return record.container === 'none' ? { kind: 'forget' } : { kind: 'operate', operation: 'remove' }
@@ -319,14 +312,14 @@ export function begin(record: TaskRecord, id: number, kind: OperationKind): Task
 }
 
 /**
- * Rejects a task whose container was not started yet, and returns its new record. Returns undefined
- * if the task cannot be rejected, because an operation is in progress, the task was already
- * started, or it should not run anyway.
+ * Rejects a task before its container starts, and returns the new record. Returns undefined instead
+ * if an operation is in progress, the task has already started, or it is not supposed to run
+ * anyway.
  */
 export function refuse(record: TaskRecord, error: string, wallMs: number): TaskRecord | undefined {
   const { task, status, container, operation, ending, isForgotten } = record
-  // A task in the state `starting` may still have an unstarted container, because this state is
-  // saved before the actual start.
+  // The container of a `starting` task may not have started yet, because that state is saved before
+  // the actual start.
   const isPrepared = status.state === 'starting' && container === 'created'
   const isNew = container === 'none' && !wasStarted(status.state)
   if (operation !== undefined || ending !== undefined || !(isNew || isPrepared)) return undefined
@@ -346,7 +339,7 @@ export function forget(record: TaskRecord): TaskRecord {
   return { ...record, isForgotten: true, failures: 0 }
 }
 
-/** Returns the task's new record after its current operation has succeeded. */
+/** Returns the task's new record after its current operation succeeds. */
 export function succeed(
   record: TaskRecord,
   started: Started | undefined,
@@ -371,8 +364,8 @@ export function succeed(
 }
 
 /**
- * Records that the operation in progress has failed, and returns the task's new record. If the
- * error is only temporary, the operation is repeated after a delay.
+ * Returns the task's new record after its current operation fails. If the error is transient, the
+ * operation is retried after a delay.
  */
 export function fail(record: TaskRecord, error: SwarmError, wallMs: number): TaskRecord {
   const failingSinceMs = record.failures === 0 ? wallMs : record.failingSinceMs
@@ -394,9 +387,9 @@ export function fail(record: TaskRecord, error: SwarmError, wallMs: number): Tas
         : become(idle, { state: 'preparing', error: error.message, wallMs })
     }
     case 'start':
-      // The container may be running although its start returned an error, so stop it before
-      // reporting the failure. A retriable error is the runtime's fault and not the program's. The
-      // flag `unseen` tells the managers this, so that they replace the task without delay.
+      // The container may be running even though the start call failed, so stop it before reporting
+      // the failure. A retriable error is the runtime's fault, not the program's. Setting `unseen`
+      // reports that to the managers, so that they replace the task immediately.
       return {
         ...idle,
         failures: 0,
@@ -413,8 +406,8 @@ export function fail(record: TaskRecord, error: SwarmError, wallMs: number): Tas
 }
 
 /**
- * Updates the status message with the progress of the image download. The message changes only
- * after each tenth of the download, because the managers write every report to the Raft log.
+ * Updates the status message with the image pull's progress. The message changes only in steps of
+ * 10%, because the managers write every report to the Raft log.
  */
 export function observePull(record: TaskRecord, { bytes, totalBytes }: PullProgress): TaskRecord {
   const { operation, status } = record
@@ -432,8 +425,8 @@ export function observeExit(record: TaskRecord, exit: Exit, wallMs: number): Tas
 }
 
 /**
- * Compares the agent's record of a task with the container that exists after a restart of the
- * agent, and returns the updated record. `container` is undefined if the task has no container.
+ * Reconciles a task's record with the container found after an agent restart, and returns the
+ * updated record. `container` is undefined if none was found.
  */
 export function adopt(
   record: TaskRecord,
@@ -456,8 +449,8 @@ export function adopt(
 }
 
 /**
- * Whether the container's health should be checked. This is the case if it runs and should continue
- * to run.
+ * Whether the container needs health checks, which it does while it is running and is supposed to
+ * keep running.
  */
 export function isWatched(record: TaskRecord): boolean {
   return (
@@ -501,9 +494,7 @@ function isFailing({ ending }: TaskRecord): boolean {
   return ending?.state === 'failed'
 }
 
-/**
- * Returns the agent's record of a task, updated with a newer version of the task from the managers.
- */
+/** Returns the task's record, updated with a newer version of the task from the managers. */
 export function reassign(record: TaskRecord, task: Task, wallMs: number): TaskRecord {
   const told = task.status ?? emptyTaskStatus
   const isTurned = record.task.desiredState !== task.desiredState
@@ -515,7 +506,7 @@ export function reassign(record: TaskRecord, task: Task, wallMs: number): TaskRe
     failures: isTurned ? 0 : record.failures,
   }
   if (isTerminal(record.status.state)) return assigned
-  // If the managers have already given the task a final state, the agent uses that state.
+  // If the managers have already moved the task to a final state, the agent adopts that state.
   if (isTerminal(told.state)) return { ...assigned, status: told }
   // If the managers say that the task was started but the agent's record does not, the agent's
   // saved state is outdated.
@@ -542,26 +533,26 @@ function failUnseen(record: TaskRecord, wallMs: number): TaskRecord {
     const gone: Ending = { state: 'failed', error: 'task: its container is gone', unseen: true }
     return become({ ...record, ending: undefined }, { ...(record.ending ?? gone), wallMs })
   }
-  // The start was interrupted, so the container may still begin to run. It is therefore stopped
-  // before the task fails.
+  // The start was interrupted, so the container might still come up. Stop it before failing the
+  // task.
   const error = 'task: its start was interrupted'
   return { ...record, ending: record.ending ?? { state: 'failed', error, unseen: true } }
 }
 
-/** Whether a task in this state was started or may have been started. */
+/** Whether a task in this state has started or might have started. */
 export function wasStarted(state: TaskState): boolean {
   return compareTaskState(state, 'starting') >= 0
 }
 
 /**
- * Whether the task's status shows that its container has run. The start of such a task is already
- * saved on disk, so a crash cannot cause a second start.
+ * Whether the task's status shows that its container has run. If so, the start is already recorded
+ * on disk, so a crash cannot cause a second start.
  */
 export function hasRun({ status }: TaskRecord): boolean {
   return status.container !== undefined || status.state === 'failed' || status.state === 'complete'
 }
 
-/** Whether the new record of a task must be on disk before the agent acts on it or reports it. */
+/** Whether a task's new record must be on disk before the agent acts on it or reports it. */
 export function mustBeDurable(before: TaskRecord, after: TaskRecord): boolean {
   return (
     before.task !== after.task ||
@@ -583,17 +574,16 @@ function afterStart(record: TaskRecord, started: Started | undefined, wallMs: nu
   const running = check === undefined ? asRunning(found, wallMs) : asWatched(found, check, wallMs)
   if (started === undefined || isTerminal(record.status.state)) return running
   const { containerId, pid, hostPorts, networks = [] } = started
-  // If the container was found after a restart of the daemon, its start time is already known and
-  // is kept.
+  // A container adopted after a daemon restart keeps its original start time.
   const startedMs = record.status.container?.startedMs || wallMs
   const container = { containerId, pid, exitCode: 0, startedMs }
   return { ...running, status: { ...running.status, container, hostPorts, networks } }
 }
 
 /**
- * Returns the record of a task whose container has started and has no health check. The task
- * normally becomes `running` at once. A task on a network stays `starting` briefly, so that its
- * program can begin to listen, because a running task receives connections immediately.
+ * Returns the record of a task without a health check after its container starts. The task normally
+ * becomes `running` at once. A task on a network stays `starting` briefly so that its program can
+ * start listening, because running tasks receive connections immediately.
  */
 function asRunning(record: TaskRecord, wallMs: number): TaskRecord {
   const { state } = record.status
@@ -616,8 +606,8 @@ export function isToDrain(record: TaskRecord): boolean {
 }
 
 /**
- * Returns the record of a task whose container has started and has health checks. The task counts
- * as running when it is healthy. Results of checks before a restart of the daemon remain valid.
+ * Returns the record of a task with a health check after its container starts. The task counts as
+ * running once it is healthy. Check results from before a daemon restart remain valid.
  */
 function asWatched(record: TaskRecord, check: Healthcheck, wallMs: number): TaskRecord {
   const { state, container, health: told = emptyHealth } = record.status
@@ -625,8 +615,8 @@ function asWatched(record: TaskRecord, check: Healthcheck, wallMs: number): Task
     state === 'running' && told.state === 'starting' ? { ...told, state: 'healthy' } : told
   const watched = { ...record, watch: newWatch(check, health) }
   if (state === 'running') return watched
-  // The start period of the health checks is measured from the start of the container, or from now
-  // if that time is unknown.
+  // The health check's start period begins when the container started, or now if that time is
+  // unknown.
   const since = container === undefined ? wallMs : record.status.timestampMs
   return become(watched, { state: 'starting', wallMs: since })
 }
@@ -641,8 +631,8 @@ function afterStop(record: TaskRecord, wallMs: number): TaskRecord {
 }
 
 /**
- * If the task's container has ended, returns a record with the task's final state. This must only
- * be called when no operation is in progress.
+ * Moves the task to its final state if its container has exited. Call this only when no operation
+ * is in progress.
  */
 function settleExit(record: TaskRecord, wallMs: number): TaskRecord {
   const { exit } = record
@@ -657,8 +647,8 @@ function settleExit(record: TaskRecord, wallMs: number): TaskRecord {
     state,
     error: isUnwanted ? '' : error,
     wallMs,
-    // If the exit has an error text instead of an exit code, the program's end went unobserved,
-    // because the daemon, the host or the container runtime failed.
+    // An error message in place of an exit code means that the exit was not observed, because the
+    // daemon, the host or the container runtime failed.
     unseen: (failing?.unseen ?? exit.error !== '') && !isUnwanted,
     isFenced: failing?.isFenced === true && !isUnwanted,
   })
@@ -674,8 +664,8 @@ function withExitCode(record: TaskRecord, exit: Exit | undefined): TaskRecord {
 }
 
 /**
- * Returns the reason why a container has failed, in Docker Swarm's words. Returns an empty string
- * if the container did not fail.
+ * Returns why a container failed, using Docker Swarm's wording. Returns an empty string if it did
+ * not fail.
  */
 function errorOf({ exitCode, oomKilled, error }: Exit, { task }: TaskRecord): string {
   if (error !== '') return `task: ${error}`
@@ -693,7 +683,7 @@ function formatMebibytes(bytes: number): string {
 
 /**
  * Returns Docker Swarm's error message for an unhealthy container, with the output of the last
- * check. The container was stopped, so even the exit code 0 counts as a failure.
+ * check. The agent stopped the container, so even exit code 0 counts as a failure.
  */
 function unhealthy(exit: Exit | undefined, record: TaskRecord): string {
   const lastCheck = (record.watch?.health ?? record.status.health)?.results.at(-1)
@@ -715,8 +705,8 @@ function lostExit(taskId: string, atMs: number): Exit {
 }
 
 /**
- * Docker Swarm's messages for the states of a task. A state without a message here keeps the
- * previous one.
+ * Docker Swarm's status message for each task state. A task keeps its previous message in states
+ * that are not listed here.
  */
 const MESSAGES: Readonly<Partial<Record<TaskState, string>>> = {
   accepted: 'accepted',

@@ -1,12 +1,11 @@
 /**
- * Worker: holds the tasks that the managers have assigned to this node, and their state. It decides
- * which task lists are accepted (never one older than the last), which operations are started, and
- * which statuses may be reported. `task.ts` decides the next step of a single task.
+ * Worker tracks the tasks that the managers assigned to this node. It decides which task lists to
+ * accept (never one older than the last), which operations to start, and which statuses to report.
+ * `task.ts` decides each task's next step.
  *
- * After the agent starts, the worker changes no container until it has accepted a task list from
- * the managers. Until then it only adopts running containers and reports ended ones. There is one
- * exception: it stops tasks that have exceeded their time limit for running without manager
- * contact.
+ * After the agent starts, the worker does not touch any container until it accepts a task list from
+ * the managers. Until then, it only adopts running containers and reports exited ones. The one
+ * exception is that it stops tasks that have run too long without manager contact.
  */
 import { assert } from '../lib/assert.ts'
 import { type Backoff, backoffMs } from '../lib/backoff.ts'
@@ -58,27 +57,27 @@ import {
   type TaskRecord,
 } from './task.ts'
 
-/** The backoff for retrying a failed operation of a task, starting at about one second. */
+/** The backoff for retrying a task's failed operation, starting at about one second. */
 const RETRY: Backoff = { baseMs: 1_000, maxMs: 32_000 }
 /**
- * The maximum number of tasks that are prepared at the same time. The preparation includes the
- * download of the image. The number of starts and stops is not limited.
+ * The maximum number of tasks being prepared concurrently, which includes pulling their images.
+ * Starts and stops are not limited.
  */
 const PREPARING_MAX = 16
 /**
- * If a task is on a network and has no health check, it counts as running only after this time, in
- * milliseconds. Its program can start listening in the meantime.
+ * How long a networked task without a health check waits before it counts as running, in
+ * milliseconds. This gives its program time to start listening.
  */
 const SETTLE_MS = 500
 /**
- * How long a task keeps running after other nodes have stopped sending new connections to it, in
- * milliseconds. Existing connections can finish in this time.
+ * How long a task keeps running after other nodes stop sending it new connections, in milliseconds.
+ * This lets existing connections finish.
  */
 const DRAIN_MS = 2_000
 /**
- * The maximum time in milliseconds for which a task on a network keeps running after the managers
- * have told it to shut down. It is then stopped even if other nodes may still send connections to
- * it.
+ * The drain timeout for a networked task, in milliseconds, measured from when the managers order it
+ * to shut down. After this, the task is stopped even if other nodes may still be sending it
+ * connections.
  */
 const DRAIN_MAX_MS = 7_000
 
@@ -103,13 +102,13 @@ export type Verdict =
   /** The message is a duplicate of one that the agent has already accepted. */
   | 'known'
   /**
-   * The message is older than one that was already accepted. The manager that sent it is outdated,
-   * so the agent must connect to another one.
+   * The message is older than one that the agent already accepted. The manager that sent it is
+   * behind, so the agent must connect to a different one.
    */
   | 'stale'
   /**
-   * The message does not follow directly on the last one that the agent has received. At least one
-   * change of the list of tasks was lost, so the agent needs the full list again.
+   * At least one task list update was lost before this message, so the agent needs the full list
+   * again.
    */
   | 'gap'
 
@@ -120,30 +119,26 @@ type Entry = {
    * task's last change (see `DurableState`).
    */
   version: number
-  /** The task's status that was last reported to the managers. */
+  /** The last task status reported to the managers. */
   reported: TaskStatus | undefined
-  /** The monotonic time in milliseconds from which a failed operation may be repeated. */
+  /** The earliest time to retry a failed operation, in monotonic milliseconds. */
   retryMs: number
   /**
-   * When the task's current pause ends, in milliseconds of the monotonic clock. A task pauses after
-   * its start, before it counts as running, and before its stop, so that connections can drain.
-   * Undefined if it is not pausing.
+   * When the task's current wait ends, in monotonic milliseconds, or undefined if it is not
+   * waiting. A task waits briefly before it counts as running, and again before it stops so that
+   * connections can drain.
    */
   waitMs: number | undefined
-  /**
-   * The log index of the first list of tasks in which the managers ordered this task to shut down.
-   * 0 if the task should not shut down.
-   */
+  /** The log index of the first task list that ordered this task to shut down, or 0 if none has. */
   endIndex: number
   /**
-   * The deadline for draining, in milliseconds of the monotonic clock. At this time the task is
-   * stopped even if other nodes may still send connections to it. Undefined if the task should not
-   * shut down.
+   * The drain deadline, in monotonic milliseconds. At this time the task is stopped even if other
+   * nodes may still be sending it connections. Undefined unless the task is shutting down.
    */
   endByMs: number | undefined
   /**
-   * The task's record from when the agent last found nothing to do for it. The agent skips the task
-   * until its record changes. Undefined if work is pending.
+   * The task's record as of the last time that it needed no work. The agent skips the task until
+   * its record changes. Undefined if work is pending.
    */
   restsAs: TaskRecord | undefined
 }
@@ -172,8 +167,8 @@ export class Worker {
    */
   #mark: AssignmentMark
   /**
-   * Whether the managers have sent the full list of tasks in this session. Later messages contain
-   * only changes of this list.
+   * Whether the managers have sent the full task list in this session. Later messages carry only
+   * incremental changes.
    */
   #isSynced = false
   /**
@@ -183,14 +178,14 @@ export class Worker {
   #isReleased = false
   #isLeaving = false
   /**
-   * Ids of tasks that were already removed while the node is leaving the cluster. If the daemon
-   * crashes before the node has left, the managers may assign these tasks again. Remembering the
-   * ids keeps them from being started a second time.
+   * The IDs of tasks removed so far while the node is leaving the cluster. If the daemon crashes
+   * before it finishes leaving, the managers may assign these tasks again. Remembering the IDs
+   * keeps the tasks from starting a second time.
    */
   #gone: Set<string> = new Set()
-  /** Whether this class has received the list of containers that existed when the agent started. */
+  /** Whether the worker has adopted the containers that existed when the agent started. */
   #isAdopted = false
-  /** The log index up to which all nodes have applied the network changes to their kernels. */
+  /** All nodes have applied the network changes up to this Raft log index to their kernels. */
   #settledIndex = 0
   /** Maps the id of each operation or health check in progress to the id of its task. */
   #operations = new Map<number, string>()
@@ -224,7 +219,7 @@ export class Worker {
     return [...this.#entries.keys()]
   }
 
-  /** Returns all tasks that this node knows, in any state. */
+  /** Returns all tasks known to this node, in any state. */
   *listTasks(): Iterable<Task> {
     for (const { record } of this.#entries.values()) yield record.task
   }
@@ -247,7 +242,7 @@ export class Worker {
     return record?.watch?.health ?? record?.status.health
   }
 
-  /** Returns the records of all tasks, which are saved on disk. */
+  /** Returns all task records, for saving to disk. */
   *listRecords(): Iterable<TaskRecord> {
     for (const { record } of this.#entries.values()) yield record
   }
@@ -270,7 +265,9 @@ export class Worker {
     this.#dependencies.restart()
   }
 
-  /** Stores the content of a secret or config. It arrives before the tasks that need it. */
+  /**
+   * Stores the content of a secret or config. The managers send it before the tasks that need it.
+   */
   receive(dependency: Dependency): void {
     this.#dependencies.receive(dependency)
   }
@@ -284,8 +281,8 @@ export class Worker {
   }
 
   /**
-   * Applies the changes that the managers have made to this node's tasks, but only if the message
-   * is new enough and complete. Returns whether the message was accepted, or why not.
+   * Applies the managers' changes to this node's tasks, unless the message is out of date or an
+   * earlier one was lost. Returns whether the message was accepted, and if not, why.
    */
   accept(message: Assignments, wallMs: number): Verdict {
     assert(this.#isAdopted, 'sets come after the containers')
@@ -304,14 +301,14 @@ export class Worker {
   }
 
   /**
-   * Records that all nodes have applied the network changes up to this index of the Raft log. Tasks
-   * that were removed from their networks by these changes get no new connections any more.
+   * Records that all nodes have applied the network changes up to this Raft log index. Tasks that
+   * those changes removed from their networks no longer receive new connections.
    */
   networksSettled(index: number): void {
     this.#settledIndex = Math.max(this.#settledIndex, index)
   }
 
-  /** Removes all tasks, because the node leaves the cluster. */
+  /** Removes all tasks because the node is leaving the cluster. */
   leave(wallMs: number): void {
     this.#isReleased = true
     this.#isLeaving = true
@@ -343,10 +340,7 @@ export class Worker {
     entry.retryMs = now.nowMs + backoffMs(failures, this.#random, RETRY)
   }
 
-  /**
-   * Records the progress of an image download. The progress is ignored if the download has already
-   * ended.
-   */
+  /** Records an image pull's progress, unless the pull has already finished. */
   pullProgressed(id: number, progress: PullProgress): void {
     const entry = this.#entries.get(this.#operations.get(id) ?? '')
     if (entry?.record.operation?.id === id) this.#update(entry, observePull(entry.record, progress))
@@ -389,8 +383,8 @@ export class Worker {
   }
 
   /**
-   * Returns the shortest time that one of the tasks may run without contact with the managers, in
-   * milliseconds. Returns undefined if no task has such a limit.
+   * Returns the shortest limit that any task sets on running without manager contact, in
+   * milliseconds. Returns undefined if no task has a limit.
    */
   findStopAfterMs(): number | undefined {
     let leastMs: number | undefined
@@ -402,7 +396,7 @@ export class Worker {
   }
 
   /**
-   * Returns everything that must be done for the tasks now: operations, health checks and reports.
+   * Returns all work that is due for the tasks: operations, health checks and status reports.
    * `contactAgeMs` is the time since the last contact with the managers.
    */
   pump(now: Now, contactAgeMs: number): readonly WorkerEffect[] {
@@ -485,14 +479,14 @@ export class Worker {
 
   #update(entry: Entry, record: TaskRecord): void {
     if (mustBeDurable(entry.record, record)) entry.version = this.#durable.touch()
-    // Save the task's change to `running` and its health, so that a restarted daemon knows them.
-    // Nothing waits for this write.
+    // Save the task's transition to `running` and its health, so that both survive a daemon
+    // restart. Nothing waits for this write.
     else if (!isRunning(entry.record) && isRunning(record)) this.#durable.touch()
     else if (entry.record.status.health !== record.status.health) this.#durable.touch()
     entry.record = record
   }
 
-  /** Takes the task's next steps until one of them has to wait. */
+  /** Advances the task's state machine until it has to wait. */
   #proceed(entry: Entry, effects: WorkerEffect[], now: Now): void {
     for (;;) {
       const step = planStep(entry.record, now.wallMs)
@@ -549,10 +543,7 @@ export class Worker {
     }
   }
 
-  /**
-   * Starts a health check if it is time for one. If the task should end, a check that is running is
-   * cancelled.
-   */
+  /** Starts a health check if one is due. Cancels a running check if the task is shutting down. */
   #probe(entry: Entry, effects: WorkerEffect[], now: Now): void {
     const { record } = entry
     const { watch } = record
@@ -604,10 +595,10 @@ export class Worker {
   }
 
   /**
-   * Reports the task's status if it has changed and is already on disk, because a reported status
-   * must still be true after a crash. If the disk is full, the end of a task is reported without
-   * waiting, so that the task can be replaced on another node. This is safe, because a task that
-   * has run is never started again.
+   * Reports a changed task status once it is on disk, because a reported status must still hold
+   * after a crash. If the disk is full, a final state is reported without waiting, so that the task
+   * can be replaced on another node. This is safe because a task that has run is never started
+   * again.
    */
   #report(entry: Entry, effects: WorkerEffect[]): void {
     const { record, reported } = entry
@@ -617,15 +608,15 @@ export class Worker {
     const mayBeUnsaved = isOver && this.#durable.isBlocked
     if (!mayBeUnsaved && !this.#durable.isDurable(entry.version)) return
     entry.reported = record.status
-    // If the managers have removed the task from this node, they need no report about it.
+    // The managers do not need reports about a task that they removed from this node.
     if (!record.isForgotten)
       effects.push({ kind: 'report', taskId: record.task.id, status: record.status })
   }
 }
 
 /**
- * Returns whether `ms` milliseconds have passed since the function was first called for this task.
- * After it has returned true, the next call starts a new waiting time.
+ * Returns whether `ms` milliseconds have passed since the first call for this task. Once it returns
+ * true, the next call starts a new wait.
  */
 function hasWaited(entry: Entry, ms: number, nowMs: number): boolean {
   entry.waitMs ??= nowMs + ms

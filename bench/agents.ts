@@ -1,9 +1,9 @@
 /**
- * Measures many idle agents, and then the loss of the leader. Three managers run as daemons on
- * loopback. The agents run in other processes, each with its own certificate, connection and
- * session. When all tasks run, the benchmark measures the CPU use and memory of each manager in the
- * idle cluster. Then it kills the leader's daemon, so that its agents must start sessions with the
- * other managers. No agent may be marked as down during this time and for some time afterwards.
+ * Measures a cluster with many idle agents, before and after it loses its leader. Three managers
+ * run as daemons on loopback. The agents run in other processes, each with its own certificate,
+ * connection and session. Once all tasks are running, the benchmark measures each manager's idle
+ * CPU and memory usage. Then it kills the leader, which forces the leader's agents to reconnect to
+ * the other managers. No agent may be marked down during the failover or for some time afterwards.
  *
  * Options: `--agents N --tasks N --services N --processes N --steady SECONDS --after SECONDS
  * --nice=-10`.
@@ -27,8 +27,8 @@ import { printFigures } from './report.ts'
 
 const MANAGERS = 3
 /**
- * The time allowed per agent for joining the cluster. A join needs three TLS handshakes, the
- * signing of a certificate, and a write to the store.
+ * The time allowed for each agent to join the cluster. A join takes three TLS handshakes, a
+ * certificate signing and a store write.
  */
 const JOIN_MS_EACH = 500
 const WAIT_MS = 600_000
@@ -38,7 +38,7 @@ const POLL_MS = 500
  * leader scan all tasks.
  */
 const RUNNING_POLL_MS = 2_000
-/** The interval of each agent's timer. It is shorter than the two seconds between heartbeats. */
+/** The tick interval of each agent's timer. It is shorter than the two-second heartbeat period. */
 const ROUND_MS = 500
 const MUST_CORES = 0.5
 const MUST_MB = 1_024
@@ -168,8 +168,8 @@ async function watchLoss(
 }
 
 /**
- * Returns how many nodes of simulated agents are marked as down. The node of the killed manager is
- * not counted, because it really is down.
+ * Returns how many simulated nodes are marked down. The killed manager's node is not counted,
+ * because it really is down.
  */
 async function countDown(host: Host): Promise<number> {
   const { status } = await callApi({ socket: host.socket, path: '/_ping' })

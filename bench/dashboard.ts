@@ -109,7 +109,7 @@ async function measureFirstView(page: Page, rounds: number): Promise<readonly Fi
   ]
 }
 
-/** Measures the time from the request that creates a service until the dashboard displays it. */
+/** Measures how long a new service takes to appear on the dashboard after the create request. */
 async function measureChanges(page: Page, manager: Host, rounds: number): Promise<Figure> {
   const samples: number[] = []
   for (let round = 0; round < rounds; round++) {

@@ -1,8 +1,8 @@
 /**
- * Measures how long removed tasks still get new connections: from the acknowledgement of a task's
- * removal until no host routes connections to the task. One host has 200 tasks on 10 networks,
- * another host has three more tasks on each network, and all settings are defaults. It needs root
- * on Linux. Option: `--rounds N` is the number of measured changes in each network.
+ * Measures how long a removed task keeps receiving new connections: from when its removal is
+ * acknowledged until all hosts stop routing to it. One host has 200 tasks on 10 networks, another
+ * host has three more tasks on each network, and all settings are defaults. It needs root on Linux.
+ * Option: `--rounds N` is the number of changes to measure per network.
  */
 import type { ChildProcess } from 'node:child_process'
 import { createInterface } from 'node:readline'
@@ -71,8 +71,8 @@ async function fill(cluster: Cluster, network: string): Promise<void> {
 }
 
 /**
- * Removes one of three tasks and adds it again. Returns the time in milliseconds from the removal
- * until no host routed connections to the removed task any more.
+ * Removes one of three tasks and adds it back. Returns how long it took all hosts to stop routing
+ * connections to the removed task, in milliseconds.
  */
 async function measure(cluster: Cluster, { name, segments }: Watched): Promise<number> {
   const first = cluster.host(1)
@@ -96,14 +96,14 @@ type Watched = {
     readonly namespace: string
     readonly monitor: ChildProcess
     /**
-     * For each number of tasks, the last time at which the firewall switched to balancing
-     * connections among that many tasks.
+     * Maps a task count to the last time that the firewall started balancing connections across
+     * that many tasks.
      */
     readonly toldMs: Map<number, number>
   }[]
 }
 
-/** Watches the firewall tables of the network on each host, and records each change. */
+/** Watches the network's firewall tables on each host, and records every change. */
 async function watch(cluster: Cluster, name: string): Promise<Watched> {
   const namespaces = await Promise.all(cluster.hosts.map((host) => segmentOf(cluster, host, name)))
   const segments = namespaces.map((namespace) => {

@@ -128,7 +128,7 @@ async function measure(loss: Loss, count: number, rounds: Rounds): Promise<reado
   return samples
 }
 
-/** Returns the leader if all managers can be reached. Otherwise returns undefined. */
+/** Returns the leader, or undefined if any manager is unreachable. */
 async function findSettledLeader(state: State): Promise<Host | undefined> {
   for (const host of state.hosts) {
     const nodes = await listNodes(host).catch(() => [])

@@ -1,8 +1,8 @@
 /**
- * Measures an idle cluster of three managers: the memory of the daemon and of the keeper (its
- * helper process) on each host, and the duration of the command `tsswarm node ls`, including its
- * start. If the benchmark runs as root on Linux, the hosts run containerd. Otherwise, tasks are
- * plain processes, and there is no keeper. Options: `--runs N --settle SECONDS --nice=-10`.
+ * Measures an idle three-manager cluster: the memory usage of each host's daemon and keeper (the
+ * daemon's helper process), and how long `tsswarm node ls` takes, including startup. As root on
+ * Linux, the hosts run containerd. Otherwise, tasks are plain processes and there is no keeper.
+ * Options: `--runs N --settle SECONDS --nice=-10`.
  */
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'

@@ -1,9 +1,9 @@
 /**
- * Measures how fast five workers pull the same image at once, with and without the exchange of
- * images between nodes. The benchmark measures the time until all tasks run, and how often the
- * registry sends the image. All nodes share this machine, so it also reports how busy the
- * processors were. It needs root on Linux. Options: `--size 500` is the size of the image in MB,
- * and `--link 1000` is the speed of the registry's link in Mbit/s.
+ * Measures how fast five workers pull the same image at once, with and without peer-to-peer image
+ * sharing. It reports the time until all tasks are running and how many times the registry serves
+ * the image. All nodes share this machine, so it also reports CPU utilization. It needs root on
+ * Linux. Options: `--size 500` is the image size in MB, and `--link 1000` is the registry's link
+ * speed in Mbit/s.
  */
 import { execFileSync, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -57,7 +57,7 @@ function format({ tookMs, copies, busy }: Measured): string {
 type Image = ReturnType<typeof buildImage>
 type Pull = { readonly image: Image; readonly bytes: number; readonly link: string }
 
-/** Builds an image with random data, which cannot be compressed. */
+/** Builds an image filled with incompressible random data. */
 function newImage(bytes: number): Image {
   const files = Array.from({ length: LAYERS }, (_, at) => [
     imageFile(`noise-${at}`, randomBytes(Math.round(bytes / LAYERS))),
@@ -124,7 +124,7 @@ http: {addr: "0.0.0.0:${PORT}", secret: s}
   return child
 }
 
-/** Returns for how long the average processor of this machine has worked since its start. */
+/** Returns this machine's busy time since boot, averaged over its CPUs. */
 function readBusyMs(): number {
   const all = cpus().map(({ times }) => times.user + times.nice + times.sys + times.irq)
   return all.reduce((sum, ms) => sum + ms, 0) / all.length

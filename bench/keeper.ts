@@ -1,12 +1,12 @@
 /**
  * Measures how much container output is lost or delayed when the keeper is killed repeatedly while
- * no daemon runs. The keeper is the helper process that writes the output of containers to log
- * files. The container writes 1 MB/s of numbered lines. The results are the number of missing
- * lines, the longest time without lines, and the time until a new keeper answers.
+ * the daemon is down. The keeper is the helper process that writes container output to log files.
+ * The container writes 1 MB/s of numbered lines. The results are the number of missing lines, the
+ * longest gap in the output, and the time until a new keeper responds.
  *
- * The benchmark creates its own host like the quickstart, and needs root on Linux. Options:
- * `--seconds N` is the time without a daemon, and `--every MS` is the lifetime of each keeper. With
- * `--every 50`, a keeper is killed while it is still catching up on the backlog of output.
+ * The benchmark sets up its own quickstart-style host, and needs root on Linux. Options: `--seconds
+ * N` is how long the daemon is down, and `--every MS` is the lifetime of each keeper. With `--every
+ * 50`, a keeper is killed while it is still catching up on the output backlog.
  */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -106,8 +106,8 @@ async function findRunningTask(host: Host): Promise<string | undefined> {
 type Killing = { readonly endMs: number; readonly everyMs: number }
 
 /**
- * Kills the keeper (the daemon's helper process) repeatedly. Returns how long it took after each
- * kill until a new keeper answered.
+ * Kills the keeper (the daemon's helper process) repeatedly. Returns how long each new keeper took
+ * to respond.
  */
 async function killAgainAndAgain(keeper: KeeperClient, killing: Killing): Promise<number[]> {
   const outagesMs: number[] = []
@@ -156,7 +156,7 @@ function report({ host, taskId, outagesMs, isSameContainerd }: Outcome): void {
 
 type Line = { readonly number: number; readonly atMs: number }
 
-/** Returns the complete lines in the order in which they were logged. */
+/** Returns the log's complete lines, oldest first. */
 function readLines(paths: HostPaths, taskId: string): readonly Line[] {
   const lines: Line[] = []
   const joiner = new LineJoiner()

@@ -37,7 +37,7 @@ import { printFigures } from './report.ts'
 const WAIT_MS = 180_000
 const PLAIN_SECONDS = 8
 /**
- * How many seconds a client follows the container's log before the benchmark suspends the client.
+ * How many seconds a client follows the container's log before the benchmark suspends that client.
  */
 const FOLLOWED_SECONDS = 4
 const SAMPLE_MS = 250

@@ -1,9 +1,8 @@
 /**
- * The interface `Runtime`: the functions that the agent needs from a container runtime.
- * `containerd/` and `process.ts` implement it, and the simulator has its own implementation. Most
- * calls concern one task. They can be retried after a failure or a restart of the daemon, because
- * the task's ID identifies work that is already done. The state machine in `agent/task.ts` decides
- * which call comes next.
+ * `Runtime` is the agent's interface to a container runtime. `containerd/` and `process.ts`
+ * implement it, and the simulator has its own implementation. Most calls act on one task. They can
+ * be retried after a failure or a daemon restart, because the runtime finds completed work by task
+ * ID. The state machine in `agent/task.ts` decides which call comes next.
  */
 
 import type {
@@ -33,7 +32,7 @@ export interface Runtime {
   readonly volumes?: LocalVolumes
   /** Manages this node's images. Undefined if the runtime has no images. */
   readonly images?: LocalImages
-  /** Stores the results of builds. Undefined if this runtime has no images. */
+  /** Stores the results of image builds. Undefined if this runtime has no images. */
   readonly building?: ImageBuilding
   /** Shares images with other nodes. Undefined if this runtime has no images. */
   readonly sharing?: ImageSharing
@@ -51,20 +50,19 @@ export interface Runtime {
   /** Describes the container of a task. Undefined if the runtime has no containers. */
   readonly findPlace?: (taskId: string) => ContainerPlace
   /**
-   * Describes the host. `warnings` names features that the host lacks, each with advice on how to
-   * get them.
+   * Describes the host. `warnings` lists the features that the host lacks, with advice on how to
+   * get each one.
    */
   describe(): Promise<RuntimeDescription>
   /**
-   * Returns all containers of this node, whether they run or not. They include those that an
-   * earlier daemon has created.
+   * Returns all containers on this node, running or not, including those created before the daemon
+   * last restarted.
    */
   list(): Promise<readonly Container[]>
   /**
-   * Pulls the image and creates the volumes and the container, but starts nothing. If this fails, a
-   * SwarmError with the reason is thrown. If the error is `retriable`, the same call may succeed
-   * later. Otherwise the task is rejected. `onPull` is called regularly during a long download of
-   * the image.
+   * Pulls the image and creates the volumes and the container, but starts nothing. Throws a
+   * SwarmError on failure. If the error is `retriable`, the same call may succeed later. Any other
+   * error rejects the task. `onPull` is called periodically during a long image pull.
    */
   prepare(task: Task, signal: AbortSignal, onPull?: (progress: PullProgress) => void): Promise<void>
   /**
@@ -73,15 +71,14 @@ export interface Runtime {
    */
   start(task: Task, contents?: Contents): Promise<Started>
   /**
-   * Runs one health check in the running container. Resolves when all processes of the check have
-   * ended. If the check takes too long or `signal` is aborted, its processes are killed. Throws a
-   * SwarmError if the check could not run. If the error is `retriable`, the container is not the
-   * cause.
+   * Runs one health check in the running container, and resolves when all of the check's processes
+   * have exited. They are killed if the check times out or `signal` is aborted. Throws a SwarmError
+   * if the check could not run. A `retriable` error means that the container is not at fault.
    */
   probe(task: Task, probe: Probe, signal: AbortSignal): Promise<ProbeOutcome>
   /**
    * Starts an additional process in the running container. Throws SwarmError `already-exists` if
-   * the container does not run, and `not-found` if the program does not exist.
+   * the container is not running, and `not-found` if the program does not exist.
    */
   exec(taskId: string, exec: Exec): Promise<Session>
   /**
@@ -90,59 +87,56 @@ export interface Runtime {
    */
   readonly inspection?: ContainerInspection
   /**
-   * Sends the stop signal to the container. If it still runs after the grace period, all of its
-   * processes are killed. Resolves when no process of the task runs any more.
+   * Sends the stop signal to the container, and kills all of its processes if it is still running
+   * after the grace period. Resolves when all of them have exited.
    */
   stop(task: Task): Promise<void>
-  /** Removes the container, its files and its anonymous volumes. It is safe to call it again. */
+  /** Removes the container, its files and its anonymous volumes. The call is idempotent. */
   remove(taskId: string): Promise<void>
   /**
-   * Registers `onExit`, which is called once for each container that ends. This includes containers
-   * that an earlier daemon has started.
+   * Registers `onExit`, which is called once for each container that exits, including containers
+   * started before the daemon last restarted.
    */
   watch(onExit: (exit: Exit) => void): void
   /**
-   * Returns the output of a running or ended container as whole lines. Lines longer than 16 KiB may
-   * be split. The output ends after the last line unless `follow` is set. If log files were removed
-   * before they were read, an additional line in the error output reports the gap.
+   * Streams the logs of a running or exited container as whole lines. Lines longer than 16 KiB may
+   * be split. The stream ends after the last line unless `follow` is set. If log files were deleted
+   * before they could be read, an extra line on stderr reports the gap.
    */
   logs(taskId: string, options: LogOptions): AsyncIterable<LogPiece>
-  /** Closes the connections of the runtime. Containers keep running. */
+  /** Closes the runtime's connections. Containers keep running. */
   close(): Promise<void>
 }
 
 /**
- * The calls that are only needed for standalone containers (`docker run`). For all other work, such
- * as stopping or removing a container, the calls of `Runtime` are used as for tasks.
+ * The calls that only standalone containers (`docker run`) need. Everything else, such as stopping
+ * or removing a container, goes through `Runtime`, just as it does for tasks.
  */
 export interface StandaloneRuntime {
   /** The subnet of the default network, and the host's address on it. */
   readonly bridge: BridgeAddresses
   /**
-   * The subnets that are already in use on this host. Networks that users create must not overlap
-   * with them.
+   * The subnets that are already in use on this host. User-defined networks must not overlap with
+   * them.
    */
   readonly routes: readonly string[]
   /** Creates the container from an image that is already on this node, but starts nothing. */
   prepare(task: Task, options: StandaloneOptions): Promise<void>
-  /** Starts the container. After its end, it can be started again and keeps its files. */
+  /** Starts the container. An exited container keeps its files and can be started again. */
   start(task: Task, options: StandaloneOptions): Promise<StandaloneStarted>
   pause(id: string): Promise<void>
   resume(id: string): Promise<void>
   /**
-   * Configures exactly these networks on the node, and removes all others. Containers can only be
-   * created and started on networks that are configured.
+   * Configures the given networks on the node and removes all others. A network must be configured
+   * before containers can be created or started on it.
    */
   setNetworks(networks: BridgeNetworks): Promise<void>
   /**
-   * Returns the address that the managers assigned to the container on a network of the swarm.
-   * `network` is the network's id or name. Returns undefined if the managers have not assigned an
-   * address yet.
+   * Returns the address that the managers assigned to the container on a swarm network, or
+   * undefined if they have not assigned one yet. `network` is the network's ID or name.
    */
   findAddress(id: string, network: string): NetworkAddress | undefined
-  /**
-   * Returns the addresses that a running container has on networks of the swarm and of this node.
-   */
+  /** Returns a running container's addresses on both swarm networks and node-local networks. */
   listAddresses(id: string): readonly NetworkAddress[]
   /**
    * Connects the container to the networks of `task`, and disconnects it from all others. This also
@@ -152,8 +146,8 @@ export interface StandaloneRuntime {
   /** Applies the new resource limits. This also works for a running container. */
   update(task: Task, options: StandaloneOptions): Promise<void>
   /**
-   * Registers `onExit`, which is called for each standalone container that ends. `Runtime.watch`
-   * reports only the ends of tasks.
+   * Registers `onExit`, which is called for each standalone container that exits. `Runtime.watch`
+   * reports only task exits.
    */
   watch(onExit: (exit: Exit) => void): void
 }
@@ -162,8 +156,8 @@ export interface StandaloneRuntime {
 export type BridgeNetworks = {
   readonly tables: readonly NetworkTable[]
   /**
-   * The DNS servers for names outside of the networks, by container id. Containers that are missing
-   * here use the node's DNS servers.
+   * The upstream DNS servers for external names, by container ID. Containers without an entry use
+   * the node's DNS servers.
    */
   readonly nameServers: ReadonlyMap<string, readonly string[]>
   /**
@@ -178,9 +172,9 @@ export type BridgeAddresses = { readonly subnet: string; readonly gateway: strin
 /** The interface for the swarm's networks on this node. */
 export interface Networks {
   /**
-   * Configures exactly these networks on the node, and removes all others. A task can only be
-   * prepared when its networks are configured. Throws a SwarmError if a part of the configuration
-   * has failed.
+   * Configures the given networks on the node and removes all others. A task's networks must be
+   * configured before the task can be prepared. Throws a SwarmError if any part of the
+   * configuration fails.
    */
   set(told: ToldNetworks): Promise<void>
   /**
@@ -193,19 +187,22 @@ export interface Networks {
 /** The interface for finding faults in this node's networks. */
 export interface Diagnosis {
   /**
-   * Compares the networks in the agent and in the kernel with the state that the managers expect.
-   * If `networkId` is empty, all networks are compared.
+   * Compares the agent's and the kernel's network state with what the managers expect. If
+   * `networkId` is empty, all networks are compared.
    */
   compareNetworks(
     wanted: readonly NetworkTable[],
     networkId: string,
   ): Promise<readonly HeldNetwork[]>
   /**
-   * Tests again whether the host has the features that were missing, because a program may have
-   * been installed in the meantime. `Runtime.describe` returns the result.
+   * Rechecks the features that the host was missing, because a required program may have been
+   * installed since the last check. `Runtime.describe` returns the result.
    */
   testFeatures(): Promise<void>
-  /** Returns firewall rules of other programs on this host that drop traffic of the swarm. */
+  /**
+   * Returns the firewall rules on this host that other programs installed and that drop swarm
+   * traffic.
+   */
   listBarriers(): Promise<readonly Barrier[]>
   /**
    * Creates a temporary network for a connection test, and connects this node to it. Only one test
@@ -216,11 +213,11 @@ export interface Diagnosis {
 
 export interface ProbeEnd {
   /**
-   * Tests whether these nodes can be reached over the temporary network of the connection test.
-   * Returns the nodes that answer, each with the size of the largest packet that arrives.
+   * Tests connectivity to the given nodes over the temporary test network. Returns the nodes that
+   * respond, each with the largest packet size that gets through.
    */
   reach(nodeIds: readonly string[]): Promise<readonly ProbedPeer[]>
-  /** Removes the temporary network of the connection test from this node. */
+  /** Removes the connection test's temporary network from this node. */
   close(): Promise<void>
 }
 
@@ -230,26 +227,21 @@ export type ToldNetworks = {
    * network.
    */
   readonly tables: readonly NetworkTable[]
-  /**
-   * This node's ID. It is also the key of the node's own entry in the table of the ingress network,
-   * where each node has an address.
-   */
+  /** This node's ID. The ingress network's table lists each node's address by node ID. */
   readonly nodeId: string
   /**
-   * The DNS servers for names outside of the swarm, by task id. Tasks that are missing here use the
-   * node's DNS servers.
+   * The upstream DNS servers for external names, by task ID. Tasks without an entry use the node's
+   * DNS servers.
    */
   readonly nameServers: ReadonlyMap<string, readonly string[]>
   /**
-   * The options that a service sets for its tasks' links to networks, by task id and then by
-   * network. A link that is missing here has no options.
+   * The options for each task's network interfaces, as set by its service. The keys are the task ID
+   * and then the network. Interfaces without options have no entry.
    */
   readonly linkOptions?: ReadonlyMap<string, ReadonlyMap<string, LinkOptions>>
 }
 
-/**
- * The content of a secret or config. If it is a template, its variables are replaced for each task.
- */
+/** The content of a secret or config. A template is expanded separately for each task. */
 export type Content = { readonly data: Uint8Array; readonly isTemplate: boolean }
 /** The contents of secrets and configs, by their IDs. */
 export type Contents = ReadonlyMap<string, Content>
@@ -265,8 +257,8 @@ export type RuntimeDescription = {
    */
   readonly dataPathMtu?: number
   /**
-   * The IPv4 subnets to which this host has a route other than the default route. New networks of
-   * the swarm must not overlap with them. Absent if tasks cannot use overlay networks.
+   * The IPv4 subnets in this host's routing table, excluding the default route. New swarm networks
+   * must not overlap with them. Absent if tasks cannot use overlay networks.
    */
   readonly routes?: readonly string[]
   /** This node's public keys for encrypted networks, which other nodes need. */
@@ -282,12 +274,12 @@ export type Container = {
   /** The state of the container. `created` means that it was prepared but never started. */
   readonly state: 'created' | 'running' | 'exited'
   readonly pid: number
-  /** How the container ended. Undefined if it still runs or was never started. */
+  /** How the container exited. Undefined if it is still running or was never started. */
   readonly exit: Exit | undefined
   readonly hostPorts: readonly PortConfig[]
   /**
-   * The container's addresses that the node assigned itself, such as those on macvlan networks.
-   * Addresses from the managers are not included.
+   * The container's node-assigned addresses, such as those on macvlan networks. Addresses assigned
+   * by the managers are not included.
    */
   readonly networks?: readonly NetworkAddress[]
   /** The health check of the image, if it has one. */
@@ -301,8 +293,8 @@ export type Started = {
   readonly containerId: string
   readonly pid: number
   /**
-   * The ports that the task publishes on its own node only (mode host). `publishedPort` is the port
-   * that was really opened.
+   * The task's host-mode ports, which are published only on its own node. `publishedPort` is the
+   * port that was actually opened.
    */
   readonly hostPorts: readonly PortConfig[]
   /**
@@ -316,8 +308,8 @@ export type Started = {
 
 export type StandaloneStarted = Started & {
   /**
-   * The address at which the host reaches the container. Empty if the container has no network of
-   * its own.
+   * The container's IP address as seen from the host. Empty if the container has no network of its
+   * own.
    */
   readonly address: string
 }
@@ -328,28 +320,26 @@ export type Probe = {
    * `CMD-SHELL`, followed by a command line for the image's shell.
    */
   readonly test: readonly string[]
-  /**
-   * The time limit for one health check, in milliseconds, counted from the start of its process.
-   */
+  /** The timeout for one health check, in milliseconds, measured from when its process starts. */
   readonly timeoutMs: number
 }
 
 export type ProbeOutcome =
   | { readonly kind: 'exited'; readonly exitCode: number; readonly output: string }
-  /** The health check took too long or was aborted. */
+  /** The health check timed out or was aborted. */
   | { readonly kind: 'late'; readonly output: string }
 
 /**
- * A command that runs in a container. Settings that are not listed here are those of the
- * container's first process.
+ * A command to run in a container. It inherits all other settings from the container's main
+ * process.
  */
 export type Exec = {
   readonly args: readonly string[]
   /** The changes to the environment variables: `K=V` sets a variable, and `K` alone removes it. */
   readonly env: readonly string[]
   /**
-   * The user of the command in the form `USER[:GROUP]`, by name or ID. If it is empty, the command
-   * has the user of the container's first process.
+   * The user to run the command as, in the form `USER[:GROUP]`, by name or ID. If empty, the
+   * command runs as the same user as the container's main process.
    */
   readonly user: string
   readonly directory: string
@@ -370,35 +360,30 @@ export type Attach = {
   /** Whether the client first gets the output that is already in the log. */
   readonly isFromStart: boolean
   /**
-   * If set, only output that was written after this wall-clock time (in milliseconds) is returned.
-   * Pass the start time of a standalone container's run to get only the output of that run.
+   * If set, only output written after this wall-clock time (in milliseconds) is returned. To skip a
+   * standalone container's earlier runs, pass the time of its latest start.
    */
   readonly sinceMs?: number
   /**
-   * Whether the container's input ends when the input of this client ends. Otherwise it stays open
-   * for later clients.
+   * Whether the container's stdin is closed when this client's input ends. If false, stdin stays
+   * open for later clients.
    */
   readonly isInputOnce?: boolean
 }
 
 export type Stop = {
   /**
-   * The signal number that stops the container. If it is undefined, the signal from the container's
-   * settings is used.
+   * The number of the stop signal. If undefined, the container's configured stop signal is used.
    */
   readonly signal: number | undefined
-  /**
-   * How many milliseconds the container may keep running after the stop signal before it is killed.
-   * The default is 10 s.
-   */
+  /** The grace period between the stop signal and SIGKILL, in milliseconds. The default is 10 s. */
   readonly graceMs: number | undefined
 }
 
 export type TerminalSize = { readonly width: number; readonly height: number }
 
 /**
- * A piece of a process's output. If the process has a terminal, its error output is part of
- * `stdout` too.
+ * A chunk of a process's output. If the process has a terminal, its stderr is merged into `stdout`.
  */
 export type OutputPiece = { readonly kind: 'stdout' | 'stderr'; readonly data: Uint8Array }
 
@@ -409,9 +394,9 @@ export type OutputPiece = { readonly kind: 'stdout' | 'stderr'; readonly data: U
 export interface Session {
   readonly pid: number
   /**
-   * Calls `take` for each piece of output. The next piece is only read when `take` has finished, so
-   * a slow client slows the process down. Resolves after the last piece. This method must be called
-   * at most once.
+   * Calls `take` for each chunk of output, and resolves after the last one. The next chunk is not
+   * read until `take` finishes, so a slow client applies backpressure to the process. Call this
+   * method at most once.
    */
   copyOutput(take: (piece: OutputPiece) => Promise<void>): Promise<void>
   /**
@@ -419,17 +404,17 @@ export interface Session {
    * process will never read is discarded.
    */
   write(data: Uint8Array): Promise<void>
-  /** Ends the process's input. Everything that was written before still arrives. */
+  /** Closes the process's stdin. Data that was already written is still delivered. */
   endInput(): Promise<void>
   resize(size: TerminalSize): Promise<void>
   signal(number: number): Promise<void>
-  /** Waits until the process has ended, by itself or by `kill`, and returns its exit code. */
+  /** Waits for the process to exit or be killed, and returns its exit code. */
   waitForExit(): Promise<number>
-  /** Kills the process and all processes that it has started. */
+  /** Kills the process and all of its descendants. */
   kill(): Promise<void>
   /**
-   * Releases the resources of this connection to the process. It must be called after the process
-   * has ended. Processes that were started in the background keep running.
+   * Releases this session's resources. It must be called after the process exits. Background
+   * processes keep running.
    */
   close(): Promise<void>
 }
@@ -440,14 +425,13 @@ export interface Session {
  */
 export interface ContainerInspection {
   /**
-   * Attaches a client to the first process of the running container. Any number of clients can be
-   * attached, and a slow client does not slow the process down. `Session.kill` only detaches the
-   * client.
+   * Attaches a client to the running container's main process. Any number of clients can attach,
+   * and a slow client does not slow the process down. `Session.kill` only detaches the client.
    */
   attach(taskId: string, attach: Attach): Promise<Session>
-  /** Sends a signal to the first process of the running container. */
+  /** Sends a signal to the running container's main process. */
   signal(taskId: string, number: number): Promise<void>
-  /** Stops the container. Resolves when none of its processes runs any more. */
+  /** Stops the container. Resolves when all of its processes have exited. */
   stop(taskId: string, stop: Stop): Promise<void>
   /**
    * Returns the type, size and other properties of a file or folder. If the path leads to a
@@ -455,13 +439,13 @@ export interface ContainerInspection {
    */
   findFile(taskId: string, path: string): Promise<FileStat>
   /**
-   * Sends a file, or a folder with its contents, to `take` as a tar archive. `take` first gets the
-   * properties of the file or folder. This also works for an ended container until it is removed.
+   * Streams a file or folder to `take` as a tar archive, preceded by its metadata. This also works
+   * on an exited container until it is removed.
    */
   readFiles(taskId: string, path: string, take: FileTaker): Promise<void>
   /**
-   * Returns a tar archive with the container's own files, without the contents of its mounts. This
-   * also works for an ended container.
+   * Streams the container's filesystem as a tar archive, without the contents of its mounts. This
+   * also works on an exited container.
    */
   exportFiles(taskId: string, take: FileTaker['data']): Promise<void>
   /**
@@ -471,19 +455,16 @@ export interface ContainerInspection {
   listChanges(taskId: string): Promise<readonly FileChange[]>
   /** Unpacks an archive in a folder of the running container. */
   writeFiles(taskId: string, folder: string, archive: AsyncIterable<Uint8Array>): Promise<void>
-  /**
-   * Returns the resource usage of the running container. Returns undefined if the container has
-   * ended.
-   */
+  /** Returns the container's resource usage, or undefined if the container has exited. */
   measure(taskId: string): Promise<ContainerUsage | undefined>
   /**
-   * Returns the processor time that a container has used, and its memory without file caches. This
-   * is much cheaper than `measure`. Both values are 0 if the container does not run.
+   * Returns a container's CPU time and its memory usage, excluding the page cache. This is much
+   * cheaper than `measure`. Both values are 0 if the container is not running.
    */
   readCounters(taskId: string): { readonly cpuUs: number; readonly memoryBytes: number }
   /**
-   * Returns the processes of the running container as a table. `psArgs` are the arguments for the
-   * program `ps` of the host.
+   * Returns the running container's processes as a table. `psArgs` is passed to the host's `ps`
+   * command.
    */
   listProcesses(taskId: string, psArgs: string): Promise<ProcessTable>
 }
@@ -497,7 +478,7 @@ export type Exit = {
   readonly taskId: string
   readonly exitCode: number
   readonly oomKilled: boolean
-  /** The reason why the exit code is unknown, such as `runtime lost`. Empty if it is known. */
+  /** Why the exit code is unknown, such as `runtime lost`. Empty if the exit code is known. */
   readonly error: string
   readonly atMs: number
 }
@@ -509,13 +490,13 @@ export type LogOptions = {
   /** The number of lines to return, counted from the end of the log. -1 returns all lines. */
   readonly tail: number
   /**
-   * Only lines that were written from this time on are returned. The time is in milliseconds of the
-   * wall clock, and 0 means from the beginning.
+   * Only lines written at or after this wall-clock time (in milliseconds) are returned. 0 means no
+   * limit.
    */
   readonly sinceMs: number
   /**
-   * Only lines that were written until this time are returned. The time is in milliseconds of the
-   * wall clock, and 0 means until the end. It is not used together with `follow`.
+   * Only lines written up to this wall-clock time (in milliseconds) are returned. 0 means no limit.
+   * This option is not used with `follow`.
    */
   readonly untilMs: number
   /** Whether the container was ever started. If so, a missing log is an error. */

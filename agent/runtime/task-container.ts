@@ -12,11 +12,11 @@ import { isStandaloneId } from '../../proto/standalone-id.ts'
 import { expandContainer, type TemplateHost } from '../../proto/task-template.ts'
 
 export type ContainerHost = TemplateHost & {
-  /** The path of the socket with the API of this node's daemon. Undefined if there is none. */
+  /** The path of this daemon's API socket, if it has one. */
   readonly apiSocket?: string | undefined
 }
 
-/** The paths at which programs expect the socket of Docker's API. */
+/** The paths where programs expect to find Docker's API socket. */
 const DOCKER_SOCKETS = ['/var/run/docker.sock', '/run/docker.sock']
 /** `docker stack deploy` sets this label on all objects that it creates. */
 const STACK_LABEL = 'com.docker.stack.namespace'

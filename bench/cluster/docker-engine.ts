@@ -1,8 +1,8 @@
 /**
  * Runs a Docker Engine with a one-manager swarm, as the baseline for benchmarks of tsswarm's HTTP
- * API. The engine comes from Debian's package `docker.io`, and its data is in the benchmark's
- * folder. It has its own network and mount namespaces, so it leaves nothing on the machine and does
- * not conflict with other engines.
+ * API. The engine comes from Debian's `docker.io` package and keeps its data in the benchmark's
+ * folder. It has its own network and mount namespaces, so it leaves nothing behind and does not
+ * conflict with other engines.
  */
 import { spawn } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
@@ -19,8 +19,8 @@ export type DockerEngine = {
 }
 
 /**
- * Starts an engine that manages a swarm. Returns undefined if no Docker Engine is installed, or if
- * this user may not start one.
+ * Starts a Docker Engine as a swarm manager. Returns undefined if Docker is not installed or the
+ * user lacks permission to start it.
  */
 export async function startDockerEngine(folder: string): Promise<DockerEngine | undefined> {
   if (process.getuid?.() !== 0) return undefined

@@ -1,8 +1,7 @@
 /**
- * Runs a cluster of the database etcd with three members on loopback. The benchmarks compare the
- * writes of tsswarm with those of etcd. The program comes from Debian's package `etcd-server` and
- * has its default settings. Its data is in the benchmark's folder, and clients use the JSON
- * gateway.
+ * Runs a three-member etcd cluster on loopback, as the baseline for tsswarm's write benchmarks. The
+ * binary comes from Debian's `etcd-server` package and runs with default settings. It keeps its
+ * data in the benchmark's folder, and clients use the JSON gateway.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
@@ -15,12 +14,14 @@ const START_MS = 20_000
 
 export type Etcd = {
   readonly pids: readonly number[]
-  /** Returns the port on which the leader accepts clients. */
+  /** Returns the leader's client port. */
   findLeader(): Promise<number>
   stop(): void
 }
 
-/** Starts the members and waits until they answer. Returns undefined if etcd is not installed. */
+/**
+ * Starts the etcd members and waits until they respond. Returns undefined if etcd is not installed.
+ */
 export async function startEtcd(folder: string, members: number): Promise<Etcd | undefined> {
   const places: { readonly name: string; readonly client: number; readonly peer: number }[] = []
   for (let number = 1; number <= members; number++)

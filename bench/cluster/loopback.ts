@@ -1,9 +1,9 @@
 /**
- * Runs managers as daemons on loopback with the `process` runtime, for benchmarks of consensus and
- * the API. There is no containerd and no namespace, and all files are in one temporary folder. The
- * code of the quickstart (`deploy/quickstart/cluster.ts`) starts and ends the daemons. Ports and
- * flags differ from those of the quickstart, so that several such clusters and a quickstart can run
- * at the same time.
+ * Runs managers as daemons on loopback with the `process` runtime, for consensus and API
+ * benchmarks. They use neither containerd nor namespaces, and keep all files in one temporary
+ * folder. The quickstart code (`deploy/quickstart/cluster.ts`) starts and stops the daemons. They
+ * use different ports and flags, so several benchmark clusters can run alongside a quickstart
+ * cluster.
  */
 import { mkdirSync, mkdtempSync, realpathSync } from 'node:fs'
 import { createServer } from 'node:net'
@@ -22,7 +22,7 @@ import { removeFolder } from '../../deploy/quickstart/processes.ts'
 
 const FORM_MS = 30_000
 
-/** Creates a temporary folder on the disk that is measured. */
+/** Creates a temporary folder on the disk being benchmarked. */
 export function newBenchFolder(name: string): string {
   return mkdtempSync(join(process.env['TSSWARM_BENCH_DIR'] ?? tmpdir(), `tsswarm-bench-${name}-`))
 }
@@ -101,8 +101,8 @@ export async function listNodes(host: Host): Promise<readonly ApiNode[]> {
 }
 
 /**
- * Asks the manager on the host `asked` for the leader, and returns the leader's host. Returns
- * undefined if there is no leader.
+ * Returns the leader's host according to the manager on `asked`, or undefined if there is no
+ * leader.
  */
 export async function findLeader(state: State, asked: Host): Promise<Host | undefined> {
   const leader = (await listNodes(asked)).find((node) => node.ManagerStatus?.Leader === true)

@@ -7,8 +7,8 @@
 import { writeFileSync } from 'node:fs'
 
 /**
- * Sets the nice value of the autogroup (process session) of each given process. Prints a message if
- * the user lacks the permission.
+ * Sets the nice value of each given process's autogroup (session). Prints a message if the user
+ * lacks permission.
  */
 export function raisePriority(nice: number, pids: readonly number[]): void {
   if (nice === 0) return

@@ -1,7 +1,7 @@
 /**
- * Reads the CPU time and memory usage of processes from /proc. CPU time is reported for the whole
- * process and for its main thread. This file also reads the files in which `bench/load/slices.ts`
- * records how long a main thread was blocked.
+ * Reads process CPU time and memory usage from /proc. CPU time is reported for the whole process
+ * and for its main thread. This module also reads the main-thread blocking times that
+ * `bench/load/slices.ts` records.
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -13,9 +13,7 @@ export type CpuTime = { readonly allMs: number; readonly mainMs: number }
 /** The length of a clock tick in milliseconds. The kernel counts CPU time in clock ticks. */
 const TICK_MS = 10
 
-/**
- * Returns the CPU time since the start of the process. If the process has ended, the result is 0.
- */
+/** Returns the process's total CPU time, or 0 if the process has exited. */
 export function cpuTimeOf(pid: number): CpuTime {
   return {
     allMs: readTicks(`/proc/${pid}/stat`),
@@ -36,9 +34,9 @@ export function residentMb(pid: number): number {
 export type SliceSpan = { readonly fromMs: number; readonly toMs: number }
 
 /**
- * Returns the elapsed time and CPU time of each slice (an uninterrupted piece of work of the main
- * thread) in the given period. `workMs` is the CPU time minus the time in which the processor
- * itself was stalled, for example by a hypervisor.
+ * Returns the elapsed time and CPU time of each slice (an uninterrupted stretch of main-thread
+ * work) in the given period. `workMs` is the CPU time minus any time that the CPU itself was
+ * stalled, for example by a hypervisor.
  */
 export function readSlices(
   folder: string,

@@ -1,5 +1,5 @@
 /**
- * Starts and ends processes that each simulate many agents (`bench/load/agents.ts`), and adds up
+ * Starts and stops processes that each simulate many agents (`bench/load/agents.ts`), and sums
  * their reports.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
@@ -13,7 +13,7 @@ export type AgentsOptions = {
   readonly agents: number
   readonly processes: number
   readonly roundMs: number
-  /** The time limit in which all agents must join and get a session. */
+  /** The timeout for all agents to join and establish a session. */
   readonly waitMs: number
   /** The nice value for the processes that simulate agents (see `priority.ts`). */
   readonly nice: number

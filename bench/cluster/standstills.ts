@@ -1,8 +1,7 @@
 /**
- * Records the periods in which each processor was stalled, for example because the hypervisor
- * paused this virtual machine. No program can avoid these stalls, so the benchmarks subtract them
- * from their results. Detecting them (`load/standstills.ts`) needs root. Without root, nothing is
- * subtracted.
+ * Records when each CPU was stalled, for example because the hypervisor paused this virtual
+ * machine. No program can avoid these stalls, so the benchmarks subtract them from their results.
+ * Detecting them (`load/standstills.ts`) requires root. Without root, nothing is subtracted.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
@@ -29,7 +28,7 @@ export class Standstills {
     )
   }
 
-  /** Returns, for each processor, the periods in which it was stalled since the recording began. */
+  /** Returns each CPU's stalls since recording began. */
   readAll(): readonly (readonly Standstill[])[] {
     return this.#watchers.map((_, processor) => {
       const path = this.#pathOf(processor)

@@ -1,9 +1,8 @@
 /**
  * Runs many agents in one process. Each agent joins through the real API with its own key and
  * certificate, and has its own connection and session. It uses the same code as a real agent
- * (`node/agent/agent-shell.ts`). Only the runtime and the disk are simulated. The first argument of
- * this program contains the instructions as JSON (`AgentsOrder`), and its output consists of lines
- * of JSON.
+ * (`node/agent/agent-shell.ts`). Only the runtime and the disk are simulated. The program takes its
+ * configuration as JSON (`AgentsOrder`) in the first argument, and prints JSON lines.
  */
 import { type Log, silentLog } from '../../lib/log.ts'
 import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
@@ -18,10 +17,10 @@ import { emptyNodeDescription } from '../../proto/gen/objects.ts'
 import { InstantRuntime } from './instant-runtime.ts'
 
 export type AgentsOrder = {
-  /** The prefix of the agents' names. Each process needs its own, so that the names are unique. */
+  /** The agents' name prefix. Each process needs a different one to keep the names unique. */
   readonly prefix: string
   readonly agents: number
-  /** The addresses at which the managers accept agents. */
+  /** The manager addresses that the agents connect to. */
   readonly managers: readonly string[]
   readonly token: string
   readonly roundMs: number
@@ -33,7 +32,7 @@ export type AgentsReport = {
   readonly ready: number
   readonly started: number
   readonly rssMb: number
-  /** The number of ended sessions, grouped by the reason why they ended. */
+  /** The number of ended sessions, grouped by reason. */
   readonly losses: Readonly<Record<string, number>>
 }
 
@@ -43,15 +42,15 @@ export type AgentsReport = {
  */
 const JOINS_MAX = 2
 /**
- * The maximum number of attempts to join. It is high, because many processes compete for the
- * managers' connections, and managers may refuse an agent for a long time.
+ * The maximum number of join attempts. It is high because many processes compete for the managers'
+ * connections, so an agent may be refused for a long time.
  */
 const TRIES_MAX = 3_000
 const RETRY_MS = 200
 const REPORT_MS = 50
 /**
- * Ended sessions are grouped by the first characters of their error message, because the rest
- * differs between nodes. This is the length of that prefix.
+ * The length of the error message prefix used to group ended sessions. The rest of the message
+ * differs from node to node.
  */
 const REASON_LENGTH = 48
 
@@ -123,8 +122,8 @@ async function addAll(): Promise<void> {
 }
 
 /**
- * Adds an agent, and retries after a pause if the managers refuse it. They do so when too many
- * agents join from the same address at once.
+ * Adds an agent, retrying after a pause if the managers refuse it. Managers refuse joins when too
+ * many agents connect from the same address at once.
  */
 async function addInTheEnd(number: number): Promise<void> {
   for (let left = TRIES_MAX; ; left--) {

@@ -1,9 +1,8 @@
 /**
  * The load generator, which runs in a separate process and simulates several clients. Each client
- * has one connection and waits for each response before it sends the next request. The requests
- * write values of 1 KB or create services until the time is up. The first argument contains the
- * instructions as JSON, and the result is printed as JSON (`order.ts`). The created objects are
- * removed after the measurement.
+ * has one connection and waits for each response before it sends the next request. The clients
+ * write 1 KB values or create services until time is up. The first argument is the configuration as
+ * JSON, and the result is printed as JSON (`order.ts`). The created objects are removed afterwards.
  */
 import type { NetConnectOpts } from 'node:net'
 import { HttpClient } from './http-client.ts'

@@ -1,6 +1,6 @@
 /**
- * Defines the instructions for the load generator (`load/main.ts`) and its result. Starts the
- * generator in a separate process, so that it does not share an event loop with the bench.
+ * Defines the configuration and result types of the load generator (`load/main.ts`). Starts the
+ * generator in a separate process, so that it does not share an event loop with the benchmark.
  */
 import { execFile } from 'node:child_process'
 import { join } from 'node:path'
@@ -8,11 +8,11 @@ import { promisify } from 'node:util'
 
 export type LoadOrder = {
   /**
-   * The objects to create: configs of 1 KB in tsswarm, keys with values of 1 KB in etcd, or
-   * services without tasks in tsswarm or a Docker Engine.
+   * The objects to create: 1 KB configs in tsswarm, keys with 1 KB values in etcd, or services
+   * without tasks in tsswarm or a Docker Engine.
    */
   readonly kind: 'tsswarm' | 'etcd' | 'services'
-  /** The server: the path of a socket, or the number of a port on loopback. */
+  /** The server's socket path or loopback port. */
   readonly target: string | number
   readonly clients: number
   readonly seconds: number

@@ -1,16 +1,16 @@
 /**
- * Measures how long the main thread of a daemon is blocked. This module is preloaded
- * (`NODE_OPTIONS=--import`) and sets a timer for every millisecond. If the timer fires late, either
- * a long piece of work (a slice) has blocked the thread, or another process has used the core. The
- * thread's CPU time tells the two cases apart. The slices are written as JSON lines to a file in
- * the folder TSSWARM_BENCH_SLICES.
+ * Measures how long a daemon's main thread is blocked. This module is preloaded
+ * (`NODE_OPTIONS=--import`) and sets a 1 ms timer. If the timer fires late, either a long stretch
+ * of work (a slice) blocked the thread, or another process had the core. The thread's CPU time
+ * tells the two cases apart. The slices are written as JSON lines to a file in the folder named by
+ * TSSWARM_BENCH_SLICES.
  */
 import { appendFileSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { isMainThread } from 'node:worker_threads'
 
 export type SliceLine = {
-  /** The wall-clock time in milliseconds at the end of the last period in `slices`. */
+  /** When the last slice in `slices` ended, in wall-clock milliseconds. */
   readonly atMs: number
   /**
    * The slices recorded since the previous line of the file. A slice is the interval between two
@@ -20,8 +20,8 @@ export type SliceLine = {
 }
 
 /**
- * A piece of work that blocked the main thread: its elapsed time and CPU time in milliseconds. Long
- * slices also record the processor on which they ended.
+ * A stretch of work that blocked the main thread, with its elapsed time and CPU time in
+ * milliseconds. Long slices also record which CPU they ended on.
  */
 export type Slice = readonly [passedMs: number, cpuMs: number, processor?: number]
 
