@@ -1,6 +1,6 @@
 /**
- * Tests how an event with many committed entries is split. No entry may get lost, and the slices
- * must not be smaller than necessary.
+ * Tests how an event with many committed entries is split into slices. No entry may be lost, and
+ * the slices must be as large as possible.
  */
 import { expect, test } from 'vitest'
 import type { MainEvent } from './consensus/consensus-interface.ts'

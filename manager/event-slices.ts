@@ -1,8 +1,8 @@
 /**
- * Splits an event with many committed log entries into slices, which the main thread applies one
- * after another. After a pause, several megabytes of entries may be committed at the same time. If
- * they were applied in one step, the main thread could do nothing else for too long. So after each
- * slice, the main thread checks how much time has passed. The order of the entries does not change.
+ * Splits an event with many committed log entries into slices, which the main thread applies in
+ * order. After a pause, several megabytes of entries may be committed at once, and applying them in
+ * one step would block the main thread for too long. Instead, the main thread checks the elapsed
+ * time after each slice.
  */
 import type { CommittedEntry, MainEvent } from './consensus/consensus-interface.ts'
 

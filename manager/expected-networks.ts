@@ -1,7 +1,7 @@
 /**
- * Computes the network data that a node should have (see docs/doctor.md). The caller compares it
- * with the data that the node really has. The computation uses the same code that sends the network
- * data to nodes, so the two cannot differ by mistake.
+ * Computes the network data that a node should have (see docs/doctor.md), so that the caller can
+ * compare it with what the node actually has. It reuses the code that sends network data to nodes,
+ * so the two cannot drift apart.
  */
 import type { NetworkChange } from '../proto/gen/dispatcher.ts'
 import { AssignmentSet } from './dispatcher/assignments.ts'
@@ -9,8 +9,8 @@ import { NetworkBook } from './dispatcher/network-book.ts'
 import type { View } from './store/view.ts'
 
 /**
- * Returns a function that returns the complete data of all networks that a node should have. Its
- * argument is the id of the node.
+ * Returns a function that takes a node id and returns all the network data that the node should
+ * have.
  */
 export function expectedNetworks(view: View): (nodeId: string) => readonly NetworkChange[] {
   const book = new NetworkBook(view)

@@ -1,12 +1,11 @@
 /**
- * Creates a new Raft group from the log of one surviving manager, after the quorum was lost
- * permanently (see docs/disasters.md). Nodes, services and tasks are preserved. The new group also
- * keeps log entries that are not known to be committed, because a client may already have been
- * informed that such an entry succeeded.
+ * Creates a new Raft group from one surviving manager's log after the quorum is permanently lost
+ * (see docs/disasters.md). Nodes, services and tasks are preserved. The new group also keeps log
+ * entries that are not known to be committed, because a client may already have seen them succeed.
  *
- * The new group has a higher term and a new Raft id, so it ignores messages of the old members. The
- * cluster also gets a higher epoch number, so agents accept the new group even if they have seen a
- * higher log index before. `replaceLog` in `manager/wal` writes the result to disk.
+ * The new group has a higher term and a new Raft id, so it ignores messages from the old members.
+ * The cluster also gets a higher epoch, so agents accept the new group even if they have seen a
+ * higher log index. `replaceLog` in `manager/wal` writes the result to disk.
  */
 import { joinBytes } from '../lib/bytes.ts'
 import { SwarmError } from '../lib/errors.ts'
@@ -30,8 +29,8 @@ export type NewGroup = {
   readonly snapshot: Snapshot
   readonly epoch: number
   /**
-   * The number of entries in the log that this manager did not know to be committed. The new Raft
-   * group keeps them.
+   * The number of log entries that this manager did not know were committed. The new Raft group
+   * keeps them.
    */
   readonly uncommitted: number
 }
@@ -39,7 +38,7 @@ export type NewGroup = {
 /**
  * Returns the initial state of the new Raft group, whose only member is `member`. `wallMs` is the
  * current wall-clock time. Throws SwarmError 'failed-precondition' if the log contains no cluster
- * yet, and 'unimplemented' if a newer version of the program has written the log.
+ * yet, and 'unimplemented' if the log was written by a newer version of tsswarm.
  */
 export function planNewGroup(log: SurvivingLog, member: Member, wallMs: number): NewGroup {
   const store = storeOf(log.snapshot)
@@ -83,9 +82,8 @@ function storeOf(snapshot: Snapshot): Store {
 }
 
 /**
- * Returns the changes of the replicated state that a log entry contains. The result is empty for
- * membership changes and for the first entry of each leader, because these entries contain no such
- * changes.
+ * Returns the store changes in a log entry. Membership changes and each leader's first entry have
+ * none, so the result is empty for them.
  */
 function storeEntryOf(entry: Entry, store: Store): StoreEntry {
   return entry.type !== 'normal' || entry.data.length === 0

@@ -1,8 +1,7 @@
 /**
- * Predicts on which nodes the tasks of changed services would run, for the dry run (plan) of a
- * change. The leader's control loops run on a temporary copy of the cluster's state. In this copy,
- * updates happen at once: outdated tasks free their resources immediately, and no service waits for
- * another.
+ * Predicts where the tasks of changed services would run, for a dry run (plan). It runs the
+ * leader's control loops on a temporary copy of the cluster state. In that copy, updates are
+ * instantaneous: outdated tasks free their resources immediately, and no service waits for another.
  */
 import { newSeededRandom } from '../lib/random.ts'
 import { isWanted } from '../proto/task-state.ts'
@@ -18,15 +17,15 @@ import type { View } from './store/view.ts'
 /** The names of the control loops that create tasks and choose nodes for them. */
 const LOOPS: readonly string[] = ['replicated', 'global', 'jobs', 'allocator', 'scheduler']
 /**
- * The maximum number of control loop runs when the placement of tasks is predicted. This bounds the
- * time, so the prediction may be incomplete for a service with very many tasks.
+ * The maximum number of control loop runs in one placement prediction. This bounds the running
+ * time, but the prediction may be incomplete for a service with a very large number of tasks.
  */
 const RUNS_MAX = 500
 
 /**
- * Simulates how the control loops will place the tasks of these services, and returns the resulting
- * state. `view` must already contain the new specs of the services. In the result, tasks of removed
- * services no longer occupy resources.
+ * Simulates how the control loops will place these services' tasks, and returns the resulting
+ * state. `view` must already contain the new service specs. In the result, tasks of removed
+ * services no longer use resources.
  */
 export function forecastTasks(view: View, serviceIds: ReadonlySet<string>): View {
   const draft = new Draft(view)

@@ -1,4 +1,4 @@
-/** Tests when a write that waits for a leader is sent again, and when it is refused. */
+/** Tests when a write that is waiting for a leader is retried, and when it is refused. */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../lib/errors.ts'
 import { emptyWriteReply, type WriteRequest } from '../proto/gen/control.ts'

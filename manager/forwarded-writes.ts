@@ -1,9 +1,9 @@
 /**
- * ForwardedWrites contains writes that this manager cannot evaluate, because another manager is the
- * leader or there is no leader. The writes wait until there is a leader and are then forwarded to
- * it. A write is sent again only if the leader reports that it has not evaluated the write. Every
- * other result is returned to the caller. If no leader accepts a write in time, the write is
- * refused. `manager.ts` finds the leader and sends the requests.
+ * ForwardedWrites holds the writes that this manager cannot process because it is not the leader.
+ * They wait until there is a leader and are then forwarded to it. A write is retried only if the
+ * leader reports that it did not process it. Any other result is returned to the caller. If no
+ * leader accepts a write in time, the write is refused. `manager.ts` finds the leader and sends the
+ * requests.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { WriteReply, WriteRequest } from '../proto/gen/control.ts'
@@ -18,37 +18,37 @@ const DEADLINE_MS = 20_000
  * leader has processed it.
  */
 const FORWARD_RETRY_MS = 100
-/** The maximum number of writes that wait for a leader. Further writes are refused. */
+/** The maximum number of writes waiting for a leader. Further writes are refused. */
 const WAITING_MAX = 50_000
 
 /**
- * The origin of a write: the part of the manager that has sent it, and the id that this part has
- * given to the write.
+ * Identifies a write by its sender (the manager's shell or the dispatcher) and the id that the
+ * sender assigned.
  */
 export type Origin = { readonly from: 'shell' | 'dispatcher'; readonly id: number }
 export type PendingWrite = {
   readonly origin: Origin
   readonly request: WriteRequest
   /**
-   * If no leader has accepted the write by this time, it is refused. The value is monotonic time in
-   * milliseconds.
+   * The deadline for a leader to accept the write, in monotonic milliseconds. After that, the write
+   * is refused.
    */
   readonly deadlineMs: number
 }
 type Waiting = PendingWrite & {
-  /** The write is not forwarded before this time. The value is monotonic time in milliseconds. */
+  /** The earliest time to forward the write, in monotonic milliseconds. */
   readonly retryMs: number
 }
 
 export class ForwardedWrites {
-  /** Writes that wait for a leader, or for their next attempt. */
+  /** Writes waiting for a leader or for their next retry. */
   #waiting: Waiting[] = []
-  /** Writes that were forwarded to the leader and have no answer yet, by the id of the request. */
+  /** Writes that were forwarded to the leader and are waiting for a reply, by request id. */
   #forwarded = new Map<number, PendingWrite>()
   #lastForward = 0
 
   /**
-   * Adds a write that must wait for a leader. Returns false if too many writes are waiting already.
+   * Adds a write that must wait for a leader. Returns false if too many writes are already waiting.
    */
   add(origin: Origin, request: WriteRequest, nowMs: number): boolean {
     if (this.#waiting.length >= WAITING_MAX) return false
@@ -75,9 +75,8 @@ export class ForwardedWrites {
   }
 
   /**
-   * Processes the leader's answer to a forwarded write. Returns the write if this answer is final,
-   * so that its caller can be informed. Returns undefined if the write is unknown or will be
-   * forwarded again.
+   * Processes the leader's reply to a forwarded write. Returns the write if the reply is final, so
+   * that its sender can be answered. Returns undefined if the write is unknown or will be retried.
    */
   finish(id: number, outcome: WriteReply | SwarmError, nowMs: number): PendingWrite | undefined {
     const write = this.#forwarded.get(id)
@@ -111,8 +110,8 @@ export class ForwardedWrites {
 }
 
 /**
- * Returns whether the leader reports that it has not evaluated the write. Only then can the write
- * safely be sent again.
+ * Returns whether the leader reports that it did not process the write. Only then is it safe to
+ * retry.
  */
 function isUntouched(outcome: WriteReply | SwarmError): boolean {
   return outcome instanceof SwarmError && outcome.code === 'unavailable' && outcome.retriable

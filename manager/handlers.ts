@@ -1,6 +1,6 @@
 /**
- * The list of all request handlers, and the list of all reconcilers in the order in which they run.
- * New handlers and reconcilers must be added here.
+ * Lists all request handlers and all reconcilers, the latter in the order they run. New handlers
+ * and reconcilers must be added here.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { WriteRequest } from '../proto/gen/control.ts'

@@ -1,8 +1,8 @@
 /**
- * Leadership contains everything that a manager has only while it is the leader: the queue of
- * writes (the writer), the control loops, and the information about which nodes are alive. It is
- * created when the new leader has applied the first entry of its own term, and ends when the
- * manager loses the leadership. `manager.ts` sends writes and commits directly to the writer.
+ * Leadership holds everything that a manager has only while it is the leader: the write queue (the
+ * writer), the control loops, and node liveness tracking. It is created once the new leader has
+ * applied the first entry of its term, and discarded when the manager loses leadership.
+ * `manager.ts` passes writes and commits directly to the writer.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { RelayReply, RelayRequest, WriteRequest } from '../proto/gen/control.ts'
@@ -23,7 +23,7 @@ import { Writer, type WriterEffect } from './writer.ts'
 export type LeadershipConfig = Pick<ManagerConfig, 'random' | 'log' | 'handle' | 'loops'> & {
   readonly store: Store
   readonly term: number
-  /** When this manager was elected as the leader, as monotonic time in milliseconds. */
+  /** When this manager was elected leader, in monotonic milliseconds. */
   readonly electedMs: number
   readonly members: () => readonly MemberState[]
 }
@@ -34,8 +34,8 @@ export class Leadership {
   readonly #nodeStatus: NodeStatus
   readonly #loops: ControlLoops
   /**
-   * The Raft ids of members that must leave the Raft group, because their nodes should be workers.
-   * The control loop `roles` updates this list.
+   * The Raft ids of members that must leave the Raft group because their nodes are being demoted to
+   * workers. The `roles` control loop updates this list.
    */
   #leavingIds: readonly number[] = []
 
@@ -45,8 +45,8 @@ export class Leadership {
     this.#nodeStatus = new NodeStatus({ term, electedMs, log })
     this.#nodeStatus.tick(electedMs)
     this.#loops = new ControlLoops([
-      // A control loop with the property `tables` runs only after changes in the listed tables.
-      // This spares it the frequent changes of tasks.
+      // A control loop with a `tables` property runs only when one of those tables changes, so that
+      // frequent task changes do not wake it.
       {
         name: 'roles',
         reconcile: (round) => this.#reconcileRoles(round),
@@ -67,8 +67,8 @@ export class Leadership {
   }
 
   /**
-   * Updates the clock by which the leader detects silent nodes. `isReached` is false if the other
-   * managers cannot forward heartbeats to this one, and no node is marked as down in that case.
+   * Updates the clock that the leader uses to detect silent nodes. `isReached` is false if the
+   * other managers cannot forward heartbeats to this one. No node is marked as down in that case.
    */
   tick(monotonicMs: number, isReached: boolean): void {
     this.#nodeStatus.hold(!isReached)
@@ -80,33 +80,30 @@ export class Leadership {
     return this.writer.takeEffects()
   }
 
-  /**
-   * Makes the control loop `roles` run again, because the members of the Raft group or their
-   * connections have changed.
-   */
+  /** Reruns the `roles` control loop after the Raft members or their connections change. */
   noteMembers(): void {
     this.#loops.wake('roles')
   }
 
   /**
-   * Records the heartbeats that another manager has received from its agents, and returns the
-   * leader's answer to them.
+   * Records the heartbeats that another manager received from its agents, and returns the leader's
+   * reply.
    */
   relay(view: View, request: RelayRequest): RelayReply {
     return this.#nodeStatus.relay(view, request)
   }
 
   /**
-   * Returns the Raft id of the manager with which the node has its session. Returns undefined if it
-   * is not known.
+   * Returns the Raft id of the manager that holds the node's session, or undefined if it is not
+   * known.
    */
   findHolder(nodeId: string): number | undefined {
     return this.#nodeStatus.findHolder(nodeId)
   }
 
   /**
-   * Evaluates a request. If two hosts use the same node identity, the requests of the newer host
-   * are refused here, before they can change anything.
+   * Handles a request. If two hosts share a node identity, the newer host's requests are refused
+   * here, before they can change anything.
    */
   #handle(view: View, request: WriteRequest, context: HandlerContext): Handled {
     const from = findInstance(request)
@@ -124,8 +121,8 @@ export class Leadership {
 }
 
 /**
- * Returns the node id and the id of the agent process that has sent the request. Returns undefined
- * if the request does not contain them.
+ * Returns the ids of the node and the agent process that sent the request, or undefined if the
+ * request does not include them.
  */
 function findInstance(
   request: WriteRequest,

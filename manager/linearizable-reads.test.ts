@@ -1,6 +1,6 @@
 /**
- * Tests when linearizable reads are answered. Also tests that answers which write no log entry,
- * such as refusals, wait until a quorum has confirmed the leadership.
+ * Tests when linearizable reads are answered. Also tests that replies that write no log entry, such
+ * as refusals, wait until a quorum confirms that this manager is still the leader.
  */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../lib/errors.ts'

@@ -1,12 +1,11 @@
 /**
- * LinearizableReads contains all reads on the main thread that must be confirmed by a quorum. The
- * confirmation contains a log index, called the ReadIndex. The read can be answered when the local
- * store has reached this index.
+ * LinearizableReads tracks the main thread's reads that need confirmation from a quorum. The
+ * confirmation carries a log index, the ReadIndex, and the read is answered once the local store
+ * reaches that index.
  *
- * The leader also uses such confirmations for answers that depend on its state but write no log
- * entry, for example refusals. Such an answer waits until a quorum has confirmed that this manager
- * still leads, because the state of a former leader may be outdated. `consensus.ts` gets the
- * confirmations.
+ * The leader uses the same mechanism for replies that depend on its state but write no log entry,
+ * such as refusals. They wait until a quorum confirms that this manager is still the leader,
+ * because a deposed leader's state may be stale. `consensus.ts` obtains the confirmations.
  */
 import type { SwarmError } from '../lib/errors.ts'
 import type { WriteReply } from '../proto/gen/control.ts'
@@ -17,15 +16,14 @@ import { newNoLeader, newNotLeader } from './refusals.ts'
 const WAITING_MAX = 50_000
 
 /**
- * A party that waits until a quorum has confirmed that this manager is still the leader: the caller
- * of a read, an answer that the leader has already prepared, or the leader's write queue
- * (`writer.ts`).
+ * Anything that waits for a quorum to confirm the leadership: a read, a reply that the leader has
+ * already prepared, or the leader's write queue (`writer.ts`).
  */
 export type Reader =
   | { readonly kind: 'caller'; readonly origin: Origin }
   /**
-   * An answer that the leader has already prepared. It is held back until a quorum has confirmed
-   * that this manager still leads.
+   * A reply that the leader has already prepared. It is not sent until a quorum confirms that this
+   * manager is still the leader.
    */
   | {
       readonly kind: 'outcome'
@@ -33,8 +31,8 @@ export type Reader =
       readonly outcome: WriteReply | SwarmError
     }
   /**
-   * The leader's queue of writes (`writer.ts`). It reads no data, and only needs the confirmation
-   * that this manager still leads. `id` is the number that the queue has given to its request.
+   * The leader's write queue (`writer.ts`). It reads no data and only needs confirmation that this
+   * manager is still the leader. `id` is the queue's own request id.
    */
   | { readonly kind: 'writer'; readonly id: number }
 
@@ -46,24 +44,21 @@ export type ReadResult =
       readonly outcome: WriteReply | SwarmError
     }
   /**
-   * The answer to the leader's queue of writes (`writer.ts`), which has asked whether this manager
-   * still leads. `index` is undefined if a quorum did not confirm the leadership.
+   * The reply to a leadership check by the write queue (`writer.ts`). `index` is undefined if no
+   * quorum confirmed that this manager is still the leader.
    */
   | { readonly kind: 'writer'; readonly id: number; readonly index: number | undefined }
 
 export class LinearizableReads {
-  /**
-   * Reads that have not been confirmed yet. The keys are their ids in the consensus thread, in
-   * ascending order.
-   */
+  /** Unconfirmed reads, keyed by their ids in the consensus thread, in ascending order. */
   #asked = new Map<number, Reader>()
-  /** Reads that have been confirmed and wait until the store has reached the confirmed index. */
+  /** Confirmed reads that are waiting for the store to reach their ReadIndex. */
   #confirmed: { readonly origin: Origin; readonly index: number }[] = []
   #lastId = 0
 
   /**
-   * Adds a read. Returns the id under which the consensus thread must confirm it. Returns undefined
-   * if too many reads are waiting.
+   * Adds a read and returns the id to pass to the consensus thread for confirmation. Returns
+   * undefined if too many reads are waiting.
    */
   add(reader: Reader): number | undefined {
     if (reader.kind === 'caller' && this.#asked.size + this.#confirmed.length >= WAITING_MAX)
@@ -74,9 +69,8 @@ export class LinearizableReads {
   }
 
   /**
-   * Records that a quorum has confirmed a read. Returns the result of the read if it is available
-   * now. Otherwise returns undefined, and the read waits until the store has reached the log index
-   * `index`.
+   * Records that a quorum confirmed a read, and returns the result if it is available now.
+   * Otherwise returns undefined, and the read waits until the store reaches the log index `index`.
    */
   ready(id: number, index: number): ReadResult | undefined {
     const reader = this.#asked.get(id)
@@ -96,10 +90,7 @@ export class LinearizableReads {
     }
   }
 
-  /**
-   * Removes a request whose confirmation by a quorum has failed. Returns the result that reports
-   * this failure to the sender of the request.
-   */
+  /** Removes a read that no quorum confirmed. Returns the failure to report to its sender. */
   refused(id: number): ReadResult | undefined {
     const reader = this.#asked.get(id)
     this.#asked.delete(id)
@@ -118,7 +109,7 @@ export class LinearizableReads {
   }
 
   /**
-   * Removes and returns the reads that can be answered, because the store has reached the index
+   * Removes and returns the reads that can be answered now that the store has reached
    * `appliedIndex`.
    */
   takeReached(appliedIndex: number): readonly ReadResult[] {
@@ -129,10 +120,9 @@ export class LinearizableReads {
   }
 
   /**
-   * Must be called when this manager loses the leadership. Returns refusals for all prepared
-   * answers that were waiting for a quorum's confirmation. Also drops the confirmation requests of
-   * the leader's write queue, because the next term's queue reuses their ids and must not get old
-   * results.
+   * Must be called when this manager loses leadership. Returns refusals for all prepared replies
+   * that were waiting for a quorum. Also drops the write queue's leadership checks, because the
+   * next term's queue reuses their ids and must not get stale results.
    */
   stopLeading(): readonly ReadResult[] {
     const refused: ReadResult[] = []

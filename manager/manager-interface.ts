@@ -1,9 +1,8 @@
 /**
- * The inputs and outputs of the state machine Manager. Requests and answers are matched by id. A
- * caller chooses the id of its request and gets exactly one output with that id. For a request to
- * another manager, the state machine chooses the id, and the answer arrives as an input.
- * `manager.ts` makes the decisions. `node/manager/manager-shell.ts` or the simulator carries them
- * out.
+ * The inputs and outputs of the Manager state machine. Requests and answers are matched by id. A
+ * caller chooses its request id and gets exactly one output with that id. For a request to another
+ * manager, the state machine chooses the id, and the answer arrives as an input. `manager.ts` makes
+ * the decisions, and `node/manager/manager-shell.ts` or the simulator carries them out.
  */
 import type { SwarmError } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
@@ -21,9 +20,8 @@ import type { View } from './store/view.ts'
 export type ManagerInput =
   | { readonly kind: 'event'; readonly event: MainEvent }
   /**
-   * A request to change the cluster's state. `isForwarded` is true if another manager has forwarded
-   * it. If this manager is not the leader, it rejects a forwarded write, and the sender tries
-   * again.
+   * A request to change the cluster state. `isForwarded` is true if it came from another manager. A
+   * manager that is not the leader rejects forwarded writes, and the sender retries.
    */
   | {
       readonly kind: 'write'
@@ -32,9 +30,7 @@ export type ManagerInput =
       readonly isForwarded: boolean
     }
   | { readonly kind: 'read'; readonly id: number }
-  /**
-   * Heartbeats that another manager has forwarded, because it regards this manager as the leader.
-   */
+  /** Heartbeats forwarded by another manager that believes this one is the leader. */
   | { readonly kind: 'relay'; readonly id: number; readonly request: RelayRequest }
   | {
       readonly kind: 'forward-done'
@@ -43,11 +39,11 @@ export type ManagerInput =
     }
   | { readonly kind: 'relay-done'; readonly id: number; readonly reply: RelayReply | undefined }
   /**
-   * An event of an agent's session: it was opened or closed, a message arrived, or its send buffer
-   * is full or has space again.
+   * An event on an agent's session: it opened or closed, a message arrived, or its send buffer
+   * filled up or drained.
    */
   | { readonly kind: 'session'; readonly input: SessionInput }
-  /** A command for the agent of a node. The node may have its session with another manager. */
+  /** A command for a node's agent. The node may be connected to a different manager. */
   | {
       readonly kind: 'command'
       readonly id: number
@@ -58,8 +54,8 @@ export type ManagerInput =
     }
   | { readonly kind: 'pass-done'; readonly id: number; readonly isDelivered: boolean }
   /**
-   * Another manager has found that the managers' copies of the replicated state differ at this log
-   * index. It asks for the digest (hash) of this manager's copy.
+   * Another manager found that the managers' copies of the replicated state differ at this log
+   * index, and asks for a digest (hash) of this manager's copy.
    */
   | { readonly kind: 'digest-asked'; readonly id: number; readonly index: number }
   /**
@@ -73,14 +69,15 @@ export type ManagerInput =
       readonly digest: Uint8Array | undefined
     }
   /**
-   * The member `raftId` has connected to this manager's control port. So it can reach this manager.
+   * The member `raftId` connected to this manager's control port, which proves that it can reach
+   * this manager.
    */
   | { readonly kind: 'probed'; readonly raftId: number }
-  /** The daemon is about to stop, so this manager must hand over the leadership. */
+  /** The daemon is about to stop, so this manager must transfer leadership. */
   | { readonly kind: 'stop' }
   /**
-   * The last input that this manager gets. All waiting writes are then answered, and each answer
-   * says whether the write may have been carried out.
+   * The manager's final input. Every pending write gets an answer that says whether the write may
+   * have taken effect.
    */
   | { readonly kind: 'close' }
 
@@ -104,10 +101,10 @@ export type ManagerOutput =
     }
   | { readonly kind: 'command-answer'; readonly id: number; readonly isDelivered: boolean }
   /**
-   * The outputs `forward`, `relay` and `pass` are requests to other managers. `forward` sends a
-   * write to the leader, `relay` sends heartbeats of agents to the leader, and `pass` sends a
-   * command for an agent. The answers always arrive as the inputs `forward-done`, `relay-done` and
-   * `pass-done`.
+   * The `forward`, `relay` and `pass` outputs are requests to other managers. `forward` sends a
+   * write to the leader, `relay` sends agent heartbeats to the leader, and `pass` sends a command
+   * for an agent. Each always gets an answer, as a `forward-done`, `relay-done` or `pass-done`
+   * input.
    */
   | {
       readonly kind: 'forward'
@@ -130,22 +127,20 @@ export type ManagerOutput =
       readonly hops: number
     }
   /**
-   * Asks another manager for the digest of its state at a log index. The result always arrives as
-   * the input `digest-done`, even if the other manager does not answer.
+   * Asks another manager for the digest of its state at a log index. A `digest-done` input always
+   * follows, even if that manager does not answer.
    */
   | { readonly kind: 'ask-digest'; readonly to: Member; readonly index: number }
   | { readonly kind: 'digest-answer'; readonly id: number; readonly digest: Uint8Array }
   /**
-   * Connects to another manager to show that this manager can reach it. The other manager receives
-   * the input `probed`, and there is no answer.
+   * Connects to another manager to prove that it is reachable from this one. That manager receives
+   * a `probed` input and sends no answer.
    */
   | { readonly kind: 'probe'; readonly to: Member }
-  /** Ends the node's process. */
+  /** Terminates the node's process. */
   | { readonly kind: 'fatal'; readonly reason: string }
   | Extract<DispatcherOutput, { readonly kind: 'send' | 'close' }>
-  /**
-   * The replicated state has changed. `isReset` is true if a snapshot has replaced the whole state.
-   */
+  /** The replicated state changed. `isReset` is true if a snapshot replaced all of it. */
   | { readonly kind: 'applied'; readonly changes: readonly Change[]; readonly isReset: boolean }
 
 export type ManagerConfig = {
@@ -154,8 +149,8 @@ export type ManagerConfig = {
   readonly log: Log
   readonly handle: (view: View, request: WriteRequest, context: HandlerContext) => Handled
   /**
-   * Returns the reconcilers in the order in which they run. The reconcilers for the states and
-   * roles of nodes are not included, because they always run first.
+   * Returns the reconcilers in the order they run. The ones for node states and node roles are not
+   * included, because they always run first.
    */
   readonly loops: () => readonly Loop[]
   readonly now: ManagerNow
@@ -165,16 +160,13 @@ export type ManagerNow = {
   readonly monotonicMs: number
   readonly wallMs: number
   /**
-   * Returns whether this round of the main loop has used up its time. The remaining work must then
-   * wait for the next round.
+   * Returns whether this iteration of the main loop has used up its time budget. If so, the
+   * remaining work waits for the next iteration.
    */
   readonly isOver: () => boolean
 }
 
-/**
- * This manager's information about the Raft group. The commands `node ls` and `info` show it, and
- * so do the metrics.
- */
+/** This manager's view of the Raft group, as shown by `node ls`, `info` and the metrics. */
 export type ManagerStatus = {
   readonly term: number
   /** The Raft id of the leader, or 0 if the group has no leader. */

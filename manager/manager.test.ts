@@ -1,6 +1,6 @@
 /**
- * Tests Manager with events like those of the consensus thread. Every caller must get exactly one
- * answer, even if the leadership changes.
+ * Tests Manager with simulated events from the consensus thread. Every caller must get exactly one
+ * answer, even if the leader changes.
  */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../lib/errors.ts'
@@ -106,10 +106,7 @@ class Driver {
     return this.#drain()
   }
 
-  /**
-   * Returns all answers that the manager has given so far, in the form `id: result`. The id is that
-   * of the answered request.
-   */
+  /** Returns all of the manager's answers so far, in the form `request id: result`. */
   answers(): readonly string[] {
     return this.outputs.flatMap((output) =>
       output.kind === 'answer'

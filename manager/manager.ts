@@ -1,10 +1,10 @@
 /**
- * Manager is the state machine on the main thread. It contains all parts of a manager except the
- * Raft core. It applies committed log entries, answers linearizable reads, and manages the sessions
- * of agents. When Raft has elected this manager and the first entry of the new term has been
- * applied, it acts as the leader (`leadership.ts`). Otherwise it forwards writes to the leader.
+ * Manager is the state machine on the main thread. It contains every part of a manager except the
+ * Raft core. It applies committed log entries, answers linearizable reads, and manages agent
+ * sessions. Once it is elected and has applied the first entry of its term, it acts as the leader
+ * (`leadership.ts`). Otherwise it forwards writes to the leader.
  *
- * This file only passes the inputs to the right parts, which are in the other files of this folder.
+ * This file only routes inputs to the components in the other files of this folder.
  * `node/manager/manager-shell.ts` or the simulator carries out the outputs of `ready()`.
  */
 import { assert } from '../lib/assert.ts'
@@ -63,10 +63,7 @@ export class Manager {
   readonly #memberRequests: MemberRequests = new MemberRequests()
   readonly #digestWatch: DigestWatch
   readonly #reachability: Reachability
-  /**
-   * Whether a quorum of the managers can reach this manager. The value is the last one that was
-   * reported to the consensus thread.
-   */
+  /** Whether a quorum of managers can reach this one, as last reported to the consensus thread. */
   #isReached = true
   #outputs: ManagerOutput[] = []
 
@@ -75,11 +72,11 @@ export class Manager {
   #leaderId = 0
   #isRaftLeader = false
   /**
-   * The state that a manager has only while it leads, such as its queue of writes. Undefined if
-   * this manager does not lead, or has not applied the first entry of its term yet.
+   * Leader-only state, such as the write queue. Undefined if this manager is not the leader or has
+   * not yet applied the first entry of its term.
    */
   #leadership: Leadership | undefined
-  /** Whether the disk with the Raft log is full. In this case, no write can be stored. */
+  /** Whether the disk that holds the Raft log is full, so that no write can be stored. */
   #isDiskFull = false
 
   constructor(config: ManagerConfig) {
@@ -93,8 +90,8 @@ export class Manager {
   }
 
   /**
-   * Returns the replicated state that this manager has applied. It may be outdated. To get an
-   * up-to-date state, the caller must first send the input `read` and wait for its answer.
+   * Returns the replicated state that this manager has applied, which may be stale. For up-to-date
+   * state, first send a `read` input and wait for its answer.
    */
   view(): View {
     return this.#replica.view()
@@ -123,8 +120,8 @@ export class Manager {
   }
 
   /**
-   * Called at the start of each round of the main loop, with the current time. Ends requests whose
-   * time limits have passed, and does the work that is due at this time.
+   * Called with the current time at the start of each main loop iteration. Times out expired
+   * requests and does any work that is due.
    */
   tick(now: ManagerNow): void {
     this.#now = now
@@ -192,7 +189,7 @@ export class Manager {
 
   /**
    * Returns the outputs to carry out now, or undefined if there are none. The write queue and the
-   * dispatcher run here, once per round of the main loop, so that all inputs of the round are
+   * dispatcher run here, once per main loop iteration, so that all of the iteration's inputs are
    * batched into one Raft proposal. Each proposal costs a message between threads and a disk sync.
    */
   ready(): readonly ManagerOutput[] | undefined {
@@ -204,8 +201,8 @@ export class Manager {
   }
 
   /**
-   * Alternately runs the leader's work (if this manager leads) and the dispatcher, until neither
-   * has anything left to do.
+   * Alternates between the leader's work (if this manager is the leader) and the dispatcher until
+   * both are idle.
    */
   #pump(): void {
     do this.#runLeadership()
@@ -277,9 +274,8 @@ export class Manager {
   }
 
   /**
-   * Notifies the dispatcher whether heartbeats can be forwarded to the leader, which requires the
-   * leader's address. If the leader or this manager has joined recently, this manager may know only
-   * the leader's Raft id.
+   * Tells the dispatcher whether it can forward heartbeats, which requires the leader's address. If
+   * the leader or this manager joined recently, only the leader's Raft id may be known.
    */
   #tellSessionsOfLeader(): void {
     const isKnown = this.#isRaftLeader || this.#findLeader() !== undefined
@@ -419,10 +415,7 @@ export class Manager {
     }
   }
 
-  /**
-   * Returns the leader if it is another member. Returns undefined if this manager leads or if the
-   * leader is not known.
-   */
+  /** Returns the leader, or undefined if the leader is unknown or is this manager. */
   #findLeader(): Member | undefined {
     if (this.#isRaftLeader) return undefined
     return this.#members.find((member) => member.raftId === this.#leaderId)
@@ -434,8 +427,8 @@ export class Manager {
   }
 
   /**
-   * Checks whether the other managers can connect to this one. As long as they cannot, this manager
-   * marks no node as down. If it is the leader, it must hand over the leadership.
+   * Checks whether the other managers can connect to this one. While they cannot, this manager
+   * marks no node as down, and it must transfer leadership if it is the leader.
    */
   #watchReachability(): void {
     const [cluster] = this.view().clusters.list()
@@ -480,8 +473,8 @@ export class Manager {
   }
 
   /**
-   * Requests that members leave the Raft group, because their nodes should be workers. If this
-   * manager is one of them, it first hands over the leadership.
+   * Requests the removal of Raft members whose nodes are being demoted to workers. If this manager
+   * is one of them, it transfers leadership first.
    */
   #askToLeave(raftIds: readonly number[]): void {
     for (const raftId of this.#memberRequests.leave(raftIds, this.#now.monotonicMs)) {
@@ -497,8 +490,8 @@ export class Manager {
   }
 
   /**
-   * Requests a confirmation from a quorum, which a linearizable read needs. Returns false if too
-   * many reads are waiting.
+   * Requests the quorum confirmation for a linearizable read. Returns false if too many reads are
+   * waiting.
    */
   #askForRead(reader: Reader): boolean {
     const id = this.#reads.add(reader)
@@ -562,8 +555,8 @@ export class Manager {
   }
 
   /**
-   * Handles a batch of agents' heartbeats that another manager has relayed, and answers it. If this
-   * manager is not the leader, the answer is an error.
+   * Answers a batch of agent heartbeats relayed by another manager. If this manager is not the
+   * leader, the answer is an error.
    */
   #relay(id: number, request: RelayRequest): void {
     const outcome = this.#leadership?.relay(this.#replica.view(), request) ?? newNotLeader()
@@ -581,7 +574,7 @@ export class Manager {
 }
 
 /**
- * The identity of clients on the local API socket. Everyone who can access this socket has full
+ * The identity of clients on the local API socket. Anyone with access to the socket has full
  * rights.
  */
 export const localCaller: Caller = { ...emptyCaller, role: 'manager' }

@@ -1,6 +1,6 @@
 /**
- * Tests which Raft ids new members get, how the address of a member changes, and which nodes may
- * not join.
+ * Tests which Raft ids new members get, how a member's address changes, and which nodes are
+ * refused.
  */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../lib/random.ts'
@@ -76,8 +76,8 @@ test.each([
 })
 
 test('a new raft id is neither zero nor the id of a member', () => {
-  // Each Raft id is made from two random values. The first pair gives the id zero and the second
-  // the id of an existing member, so both must be rejected. The third pair gives a free id.
+  // Each Raft id is built from two random values. The first pair yields zero and the second an
+  // existing member's id, so both must be rejected. The third pair yields an unused id.
   const draws = [0, 0, 0, 11, 0, 12]
   const scripted = { ...random, integer: () => draws.shift() ?? 99 }
 

@@ -1,9 +1,9 @@
 /**
- * Decides which membership change is necessary when a node asks to join the Raft group. A Raft id
- * always belongs to one data directory. If a member returns with its directory, it keeps its Raft
- * id, and only its address may change. If the directory is empty, the node gets a new Raft id, and
- * the same change removes its old member from the group. If the Raft id does not belong to a member
- * any more, the node must join again with an empty directory.
+ * Decides which membership change is needed when a node asks to join the Raft group. A Raft id is
+ * tied to one data directory. A member that returns with its directory keeps its Raft id, and only
+ * its address may change. If the directory is empty, the node gets a new Raft id, and the same
+ * change removes its old id from the group. A node whose Raft id is no longer a member must rejoin
+ * with an empty directory.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { Random } from '../lib/random.ts'
@@ -13,13 +13,13 @@ import type { MembershipChange } from './consensus/consensus-interface.ts'
 import type { View } from './store/view.ts'
 import { refuseOldVersion } from './versions.ts'
 
-/** A member of the Raft group, and whether the leader is connected to it now. */
+/** A member of the Raft group, and whether the leader is currently connected to it. */
 export type JoinedMember = Member & { readonly isConnected: boolean }
 
 export type JoinPlan =
   /**
-   * The node may join the Raft group as `member`. `change` is the membership change that this
-   * requires. It is undefined if the group already contains the member with the right addresses.
+   * The node may join the Raft group as `member`. `change` is the required membership change, or
+   * undefined if the member is already in the group with the right addresses.
    */
   | { readonly member: Member; readonly change: MembershipChange | undefined }
   /** The Raft id in the join request is no longer a member of the group. */
@@ -53,9 +53,9 @@ export function planMemberJoin(
   // The join request contains the Raft id of a former member. This id is no longer valid, so the
   // node must join again with an empty data directory.
   if (request.raftId !== 0) return { member: undefined, change: undefined }
-  // A node asks for a new Raft id only if it has lost its data directory. A node that is still
-  // connected as a member has its directory, so this must be an old, delayed request. It is
-  // refused, because it would remove the node's current membership.
+  // A node asks for a new Raft id only after losing its data directory. A connected member still
+  // has its directory, so this request must be an old, delayed one. Accepting it would remove the
+  // node's current membership.
   if (known?.isConnected === true)
     throw new SwarmError(
       'unavailable',
@@ -67,8 +67,8 @@ export function planMemberJoin(
 }
 
 /**
- * Returns a new random Raft id below 2^53 that no member has. There are 2^52 possible ids, so it is
- * very unlikely that the id of a former member is chosen again.
+ * Returns an unused random Raft id below 2^53. With 2^52 possible ids, reusing a former member's id
+ * is very unlikely.
  */
 export function newRaftId(options: {
   readonly members: readonly Member[]

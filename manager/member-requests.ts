@@ -1,9 +1,8 @@
 /**
- * MemberRequests tracks requests to add or remove members of the Raft group. It runs on the
- * leader's main thread. A node that wants to join gets its answer when the membership change has
- * been applied. If a member must leave because its node should be a worker, its removal is
- * requested repeatedly until it succeeds. `member-join.ts` decides which change is necessary, and
- * `consensus.ts` carries it out.
+ * MemberRequests tracks requests to add or remove Raft members. It runs on the leader's main
+ * thread. A joining node gets its answer once the membership change is applied. When a node is
+ * demoted to worker, its removal is retried until it succeeds. `member-join.ts` decides which
+ * change is needed, and `consensus.ts` carries it out.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { Random } from '../lib/random.ts'
@@ -25,7 +24,7 @@ export const LEAVING_RETRY_MS = 5_000
 
 type Joining = { readonly origin: Origin; readonly member: Member }
 
-/** A change of the Raft group that the consensus thread must carry out. */
+/** A membership change for the consensus thread to carry out. */
 export type MemberChange = {
   readonly kind: 'change-members'
   readonly id: number
@@ -51,7 +50,7 @@ export type JoinSituation = GroupNow & {
 }
 
 export class MemberRequests {
-  /** Requests to join that are in progress, by the id of their membership change. */
+  /** Pending join requests, by the id of their membership change. */
   #joining = new Map<number, Joining>()
   /** The Raft ids in the latest request to remove members from the Raft group. */
   #askedIds: readonly number[] = []
@@ -61,15 +60,15 @@ export class MemberRequests {
    */
   #askedMs = 0
   /**
-   * The id of the last membership change. Ids are never used again. Otherwise the late result of an
-   * earlier change could be mistaken for the result of a newer one.
+   * The id of the last membership change. Ids are never reused, so a late result for an earlier
+   * change cannot be mistaken for that of a newer one.
    */
   #lastId = 0
 
   /**
-   * Evaluates the request of a node to join the Raft group. Returns the necessary membership
-   * change. If no change is necessary, or if the request is refused, returns the answer. A quorum
-   * must confirm that this manager still leads before the node may receive this answer.
+   * Handles a node's request to join the Raft group. Returns the required membership change, or the
+   * answer if the request is refused or needs no change. That answer must not be sent until a
+   * quorum confirms that this manager is still the leader.
    */
   join(
     origin: Origin,
@@ -77,8 +76,8 @@ export class MemberRequests {
     situation: JoinSituation,
   ): MemberChange | ({ readonly kind: 'outcome' } & MemberAnswer) {
     try {
-      // Each node can have only one request to join the Raft group in progress. With two requests
-      // at the same time, one node could become two members.
+      // A node can have only one pending join request. With two concurrent requests, it could
+      // become two members.
       for (const { member } of this.#joining.values())
         if (member.nodeId === request.nodeId) throw newJoinUnderWay(request.nodeId)
       const { member, change } = planMemberJoin(situation.view, request, situation)
@@ -94,8 +93,8 @@ export class MemberRequests {
   }
 
   /**
-   * Returns the answer for the node that has requested this membership change, which has now been
-   * applied. Returns undefined if the change was not requested by a node that wants to join.
+   * Called when a membership change is applied. Returns the answer for the joining node, or
+   * undefined if the change was not for a join.
    */
   joined(id: number, group: GroupNow): MemberAnswer | undefined {
     const joining = this.#take(id)
@@ -103,9 +102,8 @@ export class MemberRequests {
   }
 
   /**
-   * Ends a membership change that was refused or whose outcome is unknown. Returns the answer for
-   * the node that wanted to join by this change. Returns undefined if no joining node has requested
-   * the change.
+   * Called when a membership change is refused or its outcome is unknown. Returns the answer for
+   * the joining node, or undefined if the change was not for a join.
    */
   refused(id: number, reason: string): MemberAnswer | undefined {
     const joining = this.#take(id)
@@ -114,8 +112,7 @@ export class MemberRequests {
   }
 
   /**
-   * Answers all pending join requests with "outcome unknown", because this manager has lost the
-   * leadership.
+   * Answers all pending join requests with "outcome unknown" when this manager loses leadership.
    */
   stopLeading(): readonly MemberAnswer[] {
     const joining = [...this.#joining.values()]
@@ -124,9 +121,8 @@ export class MemberRequests {
   }
 
   /**
-   * Rate-limits the requests to remove members from the Raft group. Returns all of `raftIds` if
-   * their removal must be requested now, or an empty list if it was already requested for all of
-   * them a short time ago.
+   * Rate-limits requests to remove Raft members. Returns all of `raftIds` if their removal should
+   * be requested now, or an empty list if it was recently requested for all of them.
    */
   leave(raftIds: readonly number[], nowMs: number): readonly number[] {
     if (raftIds.length === 0) return []
@@ -154,8 +150,8 @@ function newJoinUnderWay(nodeId: string): SwarmError {
 }
 
 /**
- * Returns the reply to a node that has asked to join. `member` is undefined if the node's Raft id
- * does not belong to a member any more.
+ * Returns the reply to a join request. `member` is undefined if the node's Raft id is no longer in
+ * the group.
  */
 function newJoinReply(member: Member | undefined, { index, members }: GroupNow): WriteReply {
   if (member === undefined) return { ...emptyWriteReply, index, members }

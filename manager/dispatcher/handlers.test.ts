@@ -222,7 +222,7 @@ test.each<[TaskState, TaskState, boolean]>([
   ['running', 'remove', false],
   ['assigned', 'pending', false],
   // After a recovery with `--force-new-cluster`, the surviving manager may not know that the task
-  // was assigned. So it ignores the agent's report about this task.
+  // was assigned, so it ignores the agent's report for the task.
   ['pending', 'running', false],
   ['new', 'shutdown', false],
 ])('a task in state %s can change to %s: %s', (state, reported, isTaken) => {

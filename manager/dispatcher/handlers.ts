@@ -1,9 +1,9 @@
 /**
- * Handles the writes of agents: the registration of a node, the statuses of its tasks, and the
- * announcement that the node leaves. The handlers run on the leader and are idempotent. A task's
- * status can only advance, and only the node to which the task is assigned can report it (see
- * docs/task-model.md). A node becomes ready only when its agent registers. Before these handlers
- * run, `NodeStatus.findRefusal` refuses agents with a cloned identity.
+ * Handles writes from agents: node registrations, task status reports, and announcements that a
+ * node is leaving. The handlers run on the leader and are idempotent. A task's status can only
+ * advance, and only the task's own node can report it (see docs/task-model.md). A node becomes
+ * ready only when its agent registers. Before these handlers run, `NodeStatus.findRefusal` rejects
+ * agents with a cloned identity.
  */
 
 import { findHostAddress, findSubnet } from '../../lib/cidr.ts'
@@ -34,7 +34,7 @@ import { checkDescription } from './node-description.ts'
  */
 export const STATUS_UPDATES_MAX = 1_024
 /**
- * The maximum length of strings and lists that an agent reports only for display. Longer ones are
+ * The maximum length of display-only strings and lists that an agent reports. Longer ones are
  * truncated.
  */
 const TEXT_LENGTH_MAX = 1_024
@@ -45,17 +45,16 @@ const WARNINGS_MAX = 100
 const CLOSED_PORTS_MAX = 64
 const LOADED_IMAGES_MAX = 64
 /**
- * Empty values for the fields of a node's description that were added in cluster version 3. They
- * are stored instead of the real values until the cluster has this version, because older managers
- * do not know the fields.
+ * Empty values for the node description fields that were added in cluster version 3. Older managers
+ * do not know these fields, so the empty values are stored until the cluster reaches version 3.
  */
 const BEFORE_VERSION_3: Partial<NodeDescription> = {
   ...{ diskFull: false, routes: [], closedPorts: [], attachments: [] },
   ...{ imagePort: 0, loadedImages: [] },
 }
 /**
- * The longest absence that a node can announce when it disconnects: one hour. A longer absence is
- * capped at this value.
+ * The longest downtime that a node can announce when it disconnects. Longer values are capped at
+ * one hour.
  */
 export const RETURN_MAX_MS: number = 60 * 60_000
 
@@ -89,8 +88,8 @@ export const handleNodeRegister: Handle<NodeRegister> = (view, request, context)
 }
 
 /**
- * If a standalone container has moved to this node, its former node may still list it. Returns all
- * such former nodes, with the container removed from their descriptions.
+ * When a standalone container moves to this node, its previous node may still report it. Returns
+ * those previous nodes, with the container removed from their descriptions.
  */
 function listRobbed(view: View, { id, description }: Node): readonly Node[] {
   const ids = new Set(description?.attachments.map(({ containerId }) => containerId))
@@ -104,10 +103,7 @@ function listRobbed(view: View, { id, description }: Node): readonly Node[] {
   })
 }
 
-/**
- * Stores the task statuses that are new and ignores all others. So reports that arrive twice or
- * late do no harm.
- */
+/** Stores new task statuses and ignores the rest, so duplicate or late reports are harmless. */
 export const handleStatusReport: Handle<StatusReport> = (view, request, context) => {
   getCallersNode(view, request.nodeId, context)
   if (request.updates.length > STATUS_UPDATES_MAX)
@@ -129,10 +125,10 @@ export const handleStatusReport: Handle<StatusReport> = (view, request, context)
 }
 
 /**
- * Updates the state of a node that has announced that it leaves. If the node has also announced
- * when it will return, it is marked as disconnected until then. Otherwise the node is marked as
- * down and gives up the addresses of its standalone containers. If the node has never had a
- * session, its join has failed. In this case, the node is deleted and its certificate is revoked.
+ * Handles a node's announcement that it is leaving. If the node says when it will be back, it is
+ * marked as disconnected until then. Otherwise it is marked as down, and the addresses of its
+ * standalone containers are released. A node that never had a session failed to join, so it is
+ * deleted and its certificate is revoked.
  */
 export const handleNodeLeave: Handle<NodeLeave> = (view, request, context) => {
   const node = getCallersNode(view, request.nodeId, context)
@@ -163,8 +159,8 @@ export const handleNodeLeave: Handle<NodeLeave> = (view, request, context) => {
 }
 
 /**
- * Removes the fields that do not exist in the current cluster version. Older managers would not
- * store these fields, but all managers must store the same state.
+ * Removes fields that the current cluster version does not support. Older managers would drop them,
+ * and all managers must store the same state.
  */
 function toKnown(
   view: View,
@@ -176,8 +172,7 @@ function toKnown(
 }
 
 /**
- * Removes the start time of the container if this field does not exist in the current cluster
- * version.
+ * Removes the container's start time if the current cluster version does not support that field.
  */
 function toKnownStatus(view: View, status: TaskStatus): TaskStatus {
   const { container } = status
@@ -186,8 +181,8 @@ function toKnownStatus(view: View, status: TaskStatus): TaskStatus {
 }
 
 /**
- * Returns whether the cluster has at least version 3. Only then may fields that were introduced
- * with version 3 be stored.
+ * Returns whether the cluster version is at least 3. Fields added in version 3 must not be stored
+ * before that.
  */
 function areKnown(view: View): boolean {
   const [cluster] = view.clusters.list()
@@ -198,9 +193,7 @@ function shortenReason(port: ClosedPort): ClosedPort {
   return { ...port, reason: shortenText(port.reason) }
 }
 
-/**
- * Returns the node that has sent the request. Throws an error if the request concerns another node.
- */
+/** Returns the node that sent the request. Throws if the request is for a different node. */
 function getCallersNode(view: View, nodeId: string, { caller }: HandlerContext): Node {
   if (caller.nodeId !== nodeId)
     throw new SwarmError('permission-denied', `node ${caller.nodeId} may not speak for ${nodeId}`)
@@ -211,8 +204,8 @@ function getCallersNode(view: View, nodeId: string, { caller }: HandlerContext):
 }
 
 /**
- * Task states that are ignored in the reports of agents. Some of them are set only by managers, and
- * the others are only used as desired states.
+ * Task states that are ignored if an agent reports them. Some are set only by managers, and the
+ * rest are used only as desired states.
  */
 const NOT_OBSERVED: ReadonlySet<TaskState> = new Set([
   'new',
@@ -225,15 +218,14 @@ const NOT_OBSERVED: ReadonlySet<TaskState> = new Set([
 function isNews(task: Task, reported: TaskStatus): boolean {
   const state = getState(task)
   if (NOT_OBSERVED.has(reported.state) || isTerminal(state)) return false
-  // A report about an unassigned task is ignored. The log entry with the assignment was lost when
-  // the cluster lost its quorum. The agent will stop the task, because its next assignments do not
-  // contain it, and the scheduler may assign the task again.
+  // Ignores a report for an unassigned task. This happens if the log entry that assigned the task
+  // was lost along with the quorum. The agent will stop the task when its next assignments omit it,
+  // and the scheduler may assign the task again.
   if (compareTaskState(state, 'assigned') < 0) return false
   if (!canAdvance(task, reported.state)) return false
   if (reported.state !== state) return true
-  // The stored and the reported status have the same state. If only one of them describes the
-  // task's container, that one is newer and must be kept, because it contains data such as the
-  // container's ports.
+  // If two statuses have the same state but only one includes container details, such as ports,
+  // that one is newer and must be kept.
   const isOlder = task.status?.container !== undefined && reported.container === undefined
   return !isOlder && !isEqual(task.status, shorten(reported))
 }

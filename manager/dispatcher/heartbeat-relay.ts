@@ -1,12 +1,11 @@
 /**
- * HeartbeatRelay forwards the heartbeats of this manager's agents to the leader and evaluates the
- * answers. It sends a batch every 250 ms, with only one batch in flight. Only the newest heartbeat
- * of each session is queued. Unanswered heartbeats are sent again with the next batch.
+ * HeartbeatRelay forwards heartbeats from this manager's agents to the leader and processes the
+ * replies. It sends a batch every 250 ms, with only one batch in flight. Only the newest heartbeat
+ * of each session is queued. Unanswered heartbeats are resent with the next batch.
  *
- * An agent's heartbeat is answered only after the leader has answered. If that takes long, the
- * agent gets a notice that this manager is still waiting. The last heartbeat of a broken session is
- * still sent once, so that an agent that switches managers several times does not look silent to
- * the leader.
+ * An agent gets its reply only after the leader replies. If the leader is slow, the agent is
+ * notified that this manager is still waiting. When a session breaks, its last heartbeat is still
+ * forwarded once, so that an agent that keeps switching managers does not look dead to the leader.
  */
 import type { RelayReply, RelayRequest } from '../../proto/gen/control.ts'
 import type { Session } from './session.ts'
@@ -16,13 +15,13 @@ const RELAY_INTERVAL_MS = 250
 /** If the leader has not answered a batch within this time, the batch is considered lost. */
 const RELAY_TIMEOUT_MS = 4_000
 /**
- * If the leader has not answered a heartbeat within this time, in milliseconds, the agent gets a
- * notice that this manager is still waiting for the leader.
+ * How long a heartbeat can go unanswered before the agent is notified that this manager is still
+ * waiting for the leader, in milliseconds.
  */
 const HELD_MS = 1_000
 /**
- * The last heartbeat of an ended session is still sent to the leader if it is at most this old, in
- * milliseconds.
+ * When a session ends, its last heartbeat is still forwarded to the leader unless it is older than
+ * this, in milliseconds.
  */
 const ENDED_MS_MAX = 1_000
 
@@ -35,8 +34,8 @@ export type Answer = {
   readonly session: Session
   readonly sequence: number
   /**
-   * The reason why the leader has refused the heartbeat, so that the session must end. Undefined if
-   * the leader has accepted the heartbeat.
+   * Why the leader refused the heartbeat, or undefined if it was accepted. A refusal ends the
+   * session.
    */
   readonly refusal: string | undefined
   readonly isReady: boolean
@@ -47,16 +46,13 @@ export class HeartbeatRelay {
   readonly #holder: number
   #waiting = new Map<Session, number>()
   /**
-   * Heartbeats that the leader has not answered yet and whose agents have not been informed about
+   * Heartbeats that are waiting for the leader's reply and whose agents have not been notified of
    * the delay.
    */
   #unreported = new Map<Session, number>()
   /** Sessions that ended before their last heartbeat was sent to the leader. */
   #ended: Session[] = []
-  /**
-   * The monotonic time since which heartbeats have been waiting for an answer of the leader, in
-   * milliseconds.
-   */
+  /** When heartbeats started waiting for a reply from the leader, in monotonic milliseconds. */
   #silentSinceMs = 0
   #inFlight: { readonly id: number; readonly heartbeats: Heartbeats } | undefined
   /**
@@ -65,17 +61,14 @@ export class HeartbeatRelay {
    */
   #sentMs = Number.NEGATIVE_INFINITY
   #lastId = 0
-  /** The highest Raft term that this manager knows. */
+  /** The highest Raft term that this manager has seen. */
   #term = 0
 
   constructor(holder: number) {
     this.#holder = holder
   }
 
-  /**
-   * Records the current term. The answer of a leader with an older term is ignored, because that
-   * leader was replaced.
-   */
+  /** Records the current term, so that replies from a deposed leader can be ignored. */
   observeTerm(term: number, nowMs: number): void {
     if (term <= this.#term) return
     this.#term = term
@@ -89,8 +82,8 @@ export class HeartbeatRelay {
   }
 
   /**
-   * Records that the connection of a session has broken. The agent gets no answer to its last
-   * heartbeat, but the leader still receives this heartbeat.
+   * Records that a session's connection broke. Its last heartbeat is still forwarded to the leader,
+   * but the agent gets no reply.
    */
   end(session: Session): void {
     if (this.#waiting.has(session)) this.#ended.push(session)
@@ -98,8 +91,8 @@ export class HeartbeatRelay {
   }
 
   /**
-   * Drops a session's queued heartbeat instead of sending it to the leader. This is done when the
-   * session has ended, or when its node has announced that it disconnects.
+   * Drops a session's queued heartbeat without sending it to the leader. Called when the session
+   * ends or its node announces a disconnect.
    */
   forget(session: Session): void {
     this.#waiting.delete(session)
@@ -107,16 +100,16 @@ export class HeartbeatRelay {
   }
 
   /**
-   * Returns for how many milliseconds no leader has answered, although heartbeats are waiting for
-   * an answer. Returns 0 if no heartbeats are waiting.
+   * Returns how long heartbeats have been waiting without any reply from a leader, in milliseconds.
+   * Returns 0 if none are waiting.
    */
   silentMs(nowMs: number): number {
     return this.#isWaiting() ? nowMs - this.#silentSinceMs : 0
   }
 
   /**
-   * Returns the heartbeats that have waited for the leader for a long time, so that their agents
-   * can be informed. Each heartbeat is returned only once.
+   * Returns the heartbeats that the leader is slow to answer, so that their agents can be notified.
+   * Each heartbeat is returned only once.
    */
   takeHeld(nowMs: number): Heartbeats {
     if (this.#unreported.size === 0 || this.silentMs(nowMs) < HELD_MS) return NONE
@@ -141,8 +134,8 @@ export class HeartbeatRelay {
     }
     if (this.#waiting.size === 0 && this.#ended.length === 0 && !isUrgent) return undefined
     if (nowMs - this.#sentMs < RELAY_INTERVAL_MS) return undefined
-    // If the batch contains no heartbeats that await an answer, the measurement of how long the
-    // leader has been silent starts again.
+    // If no heartbeats are waiting for a reply, restarts the timer that measures how long the
+    // leader has been unresponsive.
     if (this.#waiting.size === 0) this.#silentSinceMs = nowMs
     const id = this.#lastId + 1
     this.#lastId = id

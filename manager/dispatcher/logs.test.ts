@@ -1,4 +1,4 @@
-/** Tests subscriptions to logs on the manager that received the client's request. */
+/** Tests log subscriptions on the manager that received the client's request. */
 import { expect, test } from 'vitest'
 import type { NodeState, TaskState } from '../../proto/gen/types.ts'
 import { applyTo, node, service, storeWith, task } from '../../test/build.ts'
@@ -164,7 +164,7 @@ test('a followed task is requested again from its last line on when its node has
   nodeIs('ready')
   logs.tick(4_000)
   const back = take(logs)
-  // Simulates that the request for logs does not reach the agent, so this attempt returns no lines.
+  // Simulates a log request that never reaches the agent, so this attempt returns no lines.
   logs.step({ kind: 'command-failed', ask: 's/2' })
   logs.tick(6_000)
   const again = take(logs)

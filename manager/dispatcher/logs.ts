@@ -1,13 +1,13 @@
 /**
- * Logs finds the nodes that must send log lines for a client's subscription, and detects when all
- * lines have arrived. A subscription selects services, nodes or tasks. Each node that runs some of
- * these tasks receives a command and then opens a stream to this manager. The command is sent
- * through the manager that holds the node's session.
+ * Logs decides which nodes must send log lines for a client's subscription, and detects when all
+ * lines have arrived. A subscription selects services, nodes or tasks. Each node that runs a
+ * selected task receives a command through the manager that holds its session, and then opens a
+ * stream to this manager.
  *
- * If a subscription follows the logs, this class also requests the logs of new tasks as soon as
- * their containers have started. If a stream breaks, the class requests the lines after the last
- * one that arrived. The log lines do not pass through this class, because its caller handles the
- * streams and their flow control. Messages for users are the same as in Docker Swarm.
+ * In follow mode, this class also requests the logs of new tasks as soon as their containers start.
+ * If a stream breaks, it resumes after the last line received. The log lines themselves do not pass
+ * through this class: the caller handles the streams and their flow control. User-facing messages
+ * match Docker Swarm's.
  */
 import { Outbox } from '../../lib/outbox.ts'
 import type { AgentCommand } from '../../proto/gen/dispatcher.ts'
@@ -18,9 +18,9 @@ import type { View } from '../store/view.ts'
 
 /** The maximum number of subscriptions. Further subscriptions end immediately with a warning. */
 const SUBSCRIPTIONS_MAX = 256
-/** The time within which a node must open its stream after a request. */
+/** How long a node has to open its log stream after a request. */
 const DIAL_TIMEOUT_MS = 10_000
-/** If the stream with the logs of a task breaks, the logs are requested again after this delay. */
+/** The delay before a task's logs are requested again after the stream breaks. */
 const RETRY_MS = 1_000
 
 export type LogSelector = {
@@ -36,14 +36,11 @@ export type LogRequest = {
   /** The number of lines to send from the end of each task's log. -1 means all lines. */
   readonly tail: number
   /**
-   * Only log lines from this time on are sent. The value is wall-clock time in milliseconds, and 0
-   * means that the logs are sent from the beginning.
+   * Log lines older than this wall-clock time (in milliseconds) are skipped. 0 sends the log from
+   * the beginning.
    */
   readonly sinceMs: number
-  /**
-   * Only log lines up to this time are sent. The value is wall-clock time in milliseconds, and 0
-   * means that there is no limit.
-   */
+  /** Log lines newer than this wall-clock time (in milliseconds) are skipped. 0 means no limit. */
   readonly untilMs: number
 }
 
@@ -59,13 +56,13 @@ export type LogsInput =
       readonly request: LogRequest
     }
   /**
-   * The client that reads the logs has disconnected. The subscription is cancelled, and no `end`
-   * output is emitted for it.
+   * The client that was reading the logs disconnected. The subscription is cancelled without an
+   * `end` output.
    */
   | { readonly kind: 'cancel'; readonly id: string }
   /**
-   * An agent has opened its stream with the requested logs, and the first message has arrived.
-   * `ask` is the id of the request that the agent answers.
+   * An agent opened its log stream, and the first message arrived. `ask` is the id of the log
+   * request.
    */
   | { readonly kind: 'started'; readonly ask: string }
   /**
@@ -87,8 +84,8 @@ export type LogsInput =
 
 export type LogsOutput =
   /**
-   * A command that requests logs from a node. The caller of this class must send it to the manager
-   * with which the node has its session.
+   * A command that requests logs from a node. The caller must send it to the manager that holds the
+   * node's session.
    */
   | {
       readonly kind: 'command'
@@ -96,10 +93,7 @@ export type LogsOutput =
       readonly nodeId: string
       readonly command: AgentCommand
     }
-  /**
-   * A request to a node for log lines has ended, because it is complete or was given up. Its stream
-   * is no longer needed.
-   */
+  /** A log request to a node was completed or abandoned. Its stream is no longer needed. */
   | { readonly kind: 'closed'; readonly ask: string }
   /**
    * The subscription has ended. `warning` says why some lines are missing, or is empty if none are
@@ -109,23 +103,23 @@ export type LogsOutput =
 
 export type LogsOptions = {
   readonly view: View
-  /** Returns the address at which agents can reach this manager, as `host:port`. */
+  /** Returns the address that agents use to reach this manager, as `host:port`. */
   readonly addr: () => string
   /** The current time of the monotonic clock, in milliseconds. */
   readonly nowMs: number
   /**
-   * Returns a new id for a request to a node. The id must be unpredictable, because a node that
-   * presents it is allowed to answer the request.
+   * Returns a new id for a log request. The id must be unpredictable, because it also authorizes a
+   * node to answer the request.
    */
   readonly newId: () => string
   /**
-   * Returns how far a task's log has been received, as wall-clock time in milliseconds. After a
-   * stream has broken, lines are requested again from this time on.
+   * Returns the point to resume from when a task's log stream breaks, as wall-clock time in
+   * milliseconds. Earlier lines have already been received.
    */
   readonly findReadMs: (id: string, taskId: string, extent: LogExtent) => number
 }
 
-/** The part of a task's log that is requested: the number of lines and the start time. */
+/** How much of a task's log to request: the number of lines and the start time. */
 export type LogExtent = Pick<LogRequest, 'tail' | 'sinceMs'>
 
 type Ask = {
@@ -134,7 +128,7 @@ type Ask = {
   /** The ids of the tasks whose logs are not complete yet. */
   readonly open: Set<string>
   /**
-   * The monotonic time by which the node must open its stream, in milliseconds. Undefined once the
+   * The deadline for the node to open its stream, in monotonic milliseconds. Undefined once the
    * stream is open.
    */
   dialMs: number | undefined
@@ -142,13 +136,13 @@ type Ask = {
 }
 
 /**
- * A task whose logs must be requested again, because its stream broke or its node was not
- * available. Only subscriptions that follow the logs make such further attempts.
+ * A task whose logs must be requested again because its stream broke or its node was unavailable.
+ * Retries happen only in follow mode.
  */
 type Lost = {
   readonly nodeId: string
   readonly extent: LogExtent
-  /** The monotonic time in milliseconds at which the manager requests the task's logs again. */
+  /** When to request the task's logs again, in monotonic milliseconds. */
   readonly retryMs: number
 }
 
@@ -156,11 +150,11 @@ type Subscription = {
   readonly id: string
   readonly selector: LogSelector
   readonly request: LogRequest
-  /** The requests that nodes have not answered completely yet, by the id of the request. */
+  /** Outstanding log requests to nodes, by request id. */
   readonly asks: Map<string, Ask>
   /**
-   * Tasks whose logs must be requested again, by task id. This map is always empty if the
-   * subscription does not follow the logs.
+   * Tasks whose logs must be requested again, by task id. Always empty unless the subscription is
+   * in follow mode.
    */
   readonly lost: Map<string, Lost>
   /**
@@ -168,7 +162,7 @@ type Subscription = {
    * their nodes were not available.
    */
   readonly seen: Set<string>
-  /** The reasons why lines are missing, without duplicates. */
+  /** The distinct reasons why log lines are missing. */
   readonly reasons: Set<string>
 }
 
@@ -241,9 +235,8 @@ export class Logs {
   }
 
   /**
-   * Sets the current time, and ends or repeats requests whose time limits have passed. `nowMs` is
-   * the monotonic time. The caller must call this method about every second, and also each time
-   * before it passes on new inputs.
+   * Sets the current monotonic time, and fails or retries requests that are past their deadlines.
+   * Call it about once a second, and before passing in new inputs.
    */
   tick(nowMs: number): void {
     this.#nowMs = nowMs
@@ -255,7 +248,7 @@ export class Logs {
   }
 
   /**
-   * Returns the ids of the tasks whose logs the request `ask` asked for. Returns undefined if this
+   * Returns the ids of the tasks covered by the log request `ask`. Returns undefined if that
    * request was not sent to the node `nodeId`.
    */
   findAsked(ask: string, nodeId: string): ReadonlySet<string> | undefined {
@@ -318,8 +311,8 @@ export class Logs {
   }
 
   /**
-   * Ends a request whose remaining lines will not arrive. If the subscription follows the logs, the
-   * lines are requested again later.
+   * Ends a log request whose remaining lines will not arrive. In follow mode, they are requested
+   * again later.
    */
   #lose(ask: string, what: string): void {
     const subscription = this.#subscriptions.get(subscriptionOf(ask))
@@ -338,10 +331,7 @@ export class Logs {
     this.#endIfComplete(subscription)
   }
 
-  /**
-   * If a stream of logs has broken and the node is available again, requests the missing logs from
-   * the node.
-   */
+  /** Requests the missing logs of broken streams once their nodes are available again. */
   #retry(subscription: Subscription): void {
     const { lost, reasons, selector } = subscription
     for (const [taskId, { nodeId, extent, retryMs }] of lost) {
@@ -399,18 +389,15 @@ export class Logs {
     return [...found.values()]
   }
 
-  /**
-   * Requests the logs of tasks. The logs of each task are requested only once, as soon as the
-   * task's node can answer.
-   */
+  /** Requests each task's logs once, as soon as the task's node can answer. */
   #ask(subscription: Subscription, tasks: readonly Task[], extent: LogExtent): void {
     const { request, seen, reasons, lost } = subscription
     const byNode = new Map<string, string[]>()
     for (const task of tasks) {
       const { id, nodeId } = task
       if (seen.has(id)) continue
-      // A task without a container is skipped for now. If its logs were requested this early, the
-      // agent would assume that the container has already ended.
+      // Skips tasks that have no container yet. If their logs were requested now, the agent would
+      // assume that the container had already exited.
       if (request.follow && !hasLog(task)) continue
       if (compareTaskState(task.status?.state ?? 'new', 'assigned') < 0 || nodeId === '') {
         reasons.add(`task ${id} has not been scheduled`)
@@ -447,8 +434,8 @@ export class Logs {
   }
 
   /**
-   * Ends the subscription if all lines have arrived. In follow mode, it ends only if there can be
-   * no more lines, for example because its service was removed.
+   * Ends the subscription if all lines have arrived. In follow mode, it ends only when no more
+   * lines can come, for example because the service was removed.
    */
   #endIfComplete(subscription: Subscription): void {
     const { id, asks, lost, request, reasons } = subscription
@@ -457,9 +444,7 @@ export class Logs {
     this.#outbox.push({ kind: 'end', id, warning: [...reasons].join(', ') })
   }
 
-  /**
-   * Returns whether new tasks may still appear whose logs the subscription would have to request.
-   */
+  /** Returns whether new tasks that match the subscription may still appear. */
   #canGrow(subscription: Subscription): boolean {
     const { selector, seen } = subscription
     return (
@@ -475,8 +460,8 @@ export class Logs {
 }
 
 /**
- * Returns whether the task's logs can be requested now. This is the case if the task has a
- * container, or if it has ended without one.
+ * Returns whether the task's logs can be requested now: the task either has a container or ended
+ * without one.
  */
 function hasLog({ status }: Task): boolean {
   return status?.container !== undefined || compareTaskState(status?.state ?? 'new', 'running') >= 0

@@ -1,10 +1,9 @@
 /**
- * NetworkBook contains the data that nodes need about each network (see docs/overlay.md). This data
- * includes the endpoints of the network and their hosts, the virtual IPs of services, and whether
- * an endpoint accepts new connections. An endpoint is a task, a standalone container or a node on
- * the network. All sessions of a manager share one NetworkBook. It is updated with each changed
- * object of the store, and returns which networks have changed. `session-networks.ts` selects the
- * data for each node.
+ * NetworkBook holds the data that nodes need about each network (see docs/overlay.md): its
+ * endpoints, their hosts, whether they accept new connections, and the virtual IPs of services. An
+ * endpoint is a task, a standalone container or a node on the network. All of a manager's sessions
+ * share one NetworkBook. It receives every change to the store and reports which networks are
+ * affected. `session-networks.ts` selects the data for each node.
  */
 import { isEqual } from '../../lib/equal.ts'
 import { isEncrypted } from '../../proto/encryption.ts'
@@ -33,15 +32,12 @@ import { getState } from '../model/task.ts'
 import { type Change, changedId } from '../store/change.ts'
 import type { View } from '../store/view.ts'
 
-/** The label with which Docker's clients mark the services of a stack. */
+/** The label that Docker clients put on the services of a stack. */
 const STACK_LABEL = 'com.docker.stack.namespace'
 
 export type Page = {
   network: Network
-  /**
-   * The endpoints of the network. The key is the id of the task, standalone container or node to
-   * which an endpoint belongs.
-   */
+  /** The network's endpoints, keyed by the id of their task, standalone container or node. */
   readonly endpoints: Map<string, Endpoint>
   readonly services: Map<string, NetworkService>
 }
@@ -62,13 +58,13 @@ const NOWHERE: ReadonlySet<string> = new Set()
 export class NetworkBook {
   #pages: Map<string, Page> = new Map()
   /**
-   * The ids of the networks to which each endpoint or service is attached. The key is the id of the
-   * endpoint or service. Those without networks are left out.
+   * Maps each endpoint or service id to the ids of the networks it is attached to. Those with no
+   * networks are omitted.
    */
   #places: Map<string, readonly string[]> = new Map()
   /**
-   * Maps each node to the ids of its standalone containers, and to the ids of the networks to which
-   * these containers are attached.
+   * Maps each node to the ids of its standalone containers and of the networks they are attached
+   * to.
    */
   #attached: Map<string, Attached> = new Map()
   /**
@@ -82,8 +78,8 @@ export class NetworkBook {
   }
 
   /**
-   * Computes the data of all networks again from the cluster's state. This is necessary at the
-   * start, and after the whole state was replaced.
+   * Rebuilds the data for all networks from the cluster state. Needed at startup and after the
+   * whole state is replaced.
    */
   reset(view: View): void {
     this.#pages = new Map()
@@ -109,15 +105,15 @@ export class NetworkBook {
     return this.#pages.values()
   }
 
-  /** Returns the ids of the networks to which standalone containers of the node are attached. */
+  /** Returns the ids of the networks that the node's standalone containers are attached to. */
   attachedTo(nodeId: string): ReadonlySet<string> {
     return this.#attached.get(nodeId)?.networkIds ?? NOWHERE
   }
 
   /**
-   * Updates the networks' data after changes of the store. Returns, for each network, the ids of
-   * the services and endpoints whose data may have changed. An endpoint is a task, or a node's own
-   * address on the ingress network.
+   * Updates the network data after the store changes. Returns, for each network, the ids of the
+   * services and endpoints that may have changed. An endpoint is a task, or a node's own address on
+   * the ingress network.
    */
   apply(view: View, changes: readonly Change[]): ReadonlyMap<string, Touched> {
     for (const change of changes)
@@ -130,23 +126,23 @@ export class NetworkBook {
 
   #note(view: View, change: Change): void {
     const id = changedId(change)
-    // The task is read from the change itself, because most changes concern tasks, and a lookup in
-    // the store would cost more than the rest of the work.
+    // Most changes are to tasks, so the task is read from the change itself. A store lookup would
+    // cost more than all the remaining work.
     if (change.table === 'tasks')
       this.#noteTask(view, id, change.kind === 'remove' ? undefined : change.object)
     else if (change.table === 'services') this.#noteService(view, id)
     else if (change.table === 'nodes') {
       this.#noteEnd(view, id)
       this.#noteAttached(view, id)
-      // A change of a node also affects the network data of its tasks. This data contains the
-      // node's address, and says that the tasks get no new connections while the node is down.
+      // A change to a node also affects its tasks' endpoints: they include the node's address, and
+      // they accept no new connections while the node is down.
       for (const task of view.tasks.by('node', id)) this.#noteTask(view, task.id, task)
     }
   }
 
   /**
-   * Updates the data of a network. The data is created when the network has been allocated, is
-   * renewed when an encrypted network gets new keys, and is deleted when the network is removed.
+   * Creates a network's data when the network is allocated, refreshes it when its encryption keys
+   * change, and deletes it when the network is removed.
    */
   #noteNetwork(view: View, id: string): void {
     const network = view.networks.get(id)
@@ -271,8 +267,8 @@ export class NetworkBook {
 }
 
 /**
- * Returns whether the task may have network interfaces. They can exist from the task's assignment
- * until its agent has reported that they are removed.
+ * Returns whether the task may have network interfaces. They can exist from the time the task is
+ * assigned until its agent reports them removed.
  */
 function isThere(task: Task): boolean {
   return compareTaskState(getState(task), 'assigned') >= 0 && !hasLeftNetworks(task)
@@ -301,7 +297,7 @@ function endpointOf(
     serviceId: task.serviceId,
     name: formatTaskName(task),
     serving: isMeantToRun && getState(task) === 'running',
-    // Only a task with a health check is marked as starting. Any other task is running a moment
+    // Only tasks with a health check are marked as starting. Other tasks are running a moment
     // later, so the flag is not worth an extra message to all nodes.
     starting: isMeantToRun && getState(task) === 'starting' && isChecked(task),
     path: pathOf(node, network),
@@ -336,8 +332,8 @@ function endOf(node: Node, { addresses }: NetworkAddress, network: Network): End
 }
 
 /**
- * Returns the endpoint of a standalone container on the network. Returns undefined if the data path
- * address of the container's node is not known yet.
+ * Returns a standalone container's endpoint on the network, or undefined if its node's data path
+ * address is not known yet.
  */
 function guestOf(
   node: Node,
@@ -354,8 +350,8 @@ function guestOf(
 }
 
 /**
- * Returns the additional names of a standalone container on the network. They are represented as a
- * service without a virtual IP.
+ * Returns a standalone container's aliases on the network, represented as a service without a
+ * virtual IP.
  */
 function aliasesOf(node: Node, id: string, network: Network): NetworkService | undefined {
   const [name, ...aliases] = findAttachment(node, id, network)?.aliases ?? []
@@ -382,10 +378,7 @@ function pathOf({ id, description }: Node, network: Network): NodePath | undefin
   return isEncrypted(network) ? { nodeId: id, keys: description?.pathKeys ?? [] } : undefined
 }
 
-/**
- * Returns the networks on which the service's name can be resolved, each with the service's virtual
- * IPs.
- */
+/** Returns the networks where the service's name resolves, each with the service's virtual IPs. */
 function listServiceNetworks(view: View, service: Service): readonly NetworkAddress[] {
   const ids = listAttachments(service.spec?.task).map(({ target }) => target)
   const ingress = isIngressPublished(service.spec?.endpoint) ? findIngress(view) : undefined

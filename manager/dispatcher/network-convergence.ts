@@ -1,9 +1,9 @@
 /**
- * NetworkConvergence tracks the log index up to which the nodes have applied their network changes.
- * Before a task stops, it is removed from the network tables of all nodes, and waits until no node
- * can open new connections to it (docs/overlay.md). Each manager tracks the nodes that are
- * connected to it, and reports their progress to the leader with the heartbeats. The leader
- * determines the index that all nodes of the cluster have reached.
+ * NetworkConvergence tracks how far the nodes have gotten in applying network changes, as a log
+ * index. Before a task stops, it is removed from every node's network tables, and it keeps running
+ * until no node can open new connections to it (docs/overlay.md). Each manager tracks the nodes
+ * connected to it and sends their progress to the leader along with the heartbeats. The leader
+ * computes the index that every node in the cluster has reached.
  */
 import type { Session } from './session.ts'
 
@@ -14,45 +14,43 @@ export class NetworkConvergence {
   /** The nodes that have not yet confirmed all of their network changes, by session. */
   readonly #behind: Map<Session, Behind> = new Map()
   /**
-   * The sessions whose nodes have a task that is waiting to stop. The value is a log index: the
-   * task may stop when all nodes of the cluster have applied the network changes up to this index.
+   * The sessions whose nodes have a task waiting to stop, each mapped to a log index. The task may
+   * stop once every node has applied the network changes up to that index.
    */
   readonly #waiting: Map<Session, number> = new Map()
-  /** The index of the last log entry that has changed any network. */
+  /** The index of the last log entry that changed a network. */
   #changedIndex = 0
   /**
-   * The last log index that this manager has reported to the leader. The nodes with a session on
-   * this manager have applied all network changes up to this index. 0 if the leader has received no
-   * report yet.
+   * The last progress reported to the leader: all nodes connected to this manager have applied the
+   * network changes up to this log index. 0 if the leader has no report yet.
    */
   #reportedIndex = 0
 
   /**
-   * Returns whether this manager must contact the leader immediately. It must do so if its nodes
-   * have applied network changes that were not reported yet, or if a task cannot stop until the
-   * leader confirms that all nodes have applied a network change. `index` is the last log index
-   * that the local store has applied.
+   * Returns whether this manager must contact the leader immediately: either its nodes have applied
+   * network changes that it has not reported yet, or a task cannot stop until the leader confirms
+   * that all nodes have applied a change. `index` is the local store's last applied log index.
    */
   isUrgent(index: number): boolean {
     const news = Math.min(this.findSettled(index), this.#changedIndex)
     return this.#waiting.size > 0 || this.#reportedIndex < news
   }
 
-  /** Records that the log entry at `index` has changed a network. */
+  /** Records that the log entry at `index` changed a network. */
   changed(index: number): void {
     this.#changedIndex = index
   }
 
   /**
-   * Records that this manager has reported `index` to the leader. This means that all nodes with a
-   * session on this manager have applied the network changes up to this log index. The value 0
-   * means that the leader has no report, because the report got lost or there is a new leader.
+   * Records the progress reported to the leader: all nodes connected to this manager have applied
+   * the network changes up to the log index `index`. Pass 0 if the report was lost or the leader
+   * changed.
    */
   reported(index: number): void {
     this.#reportedIndex = index
   }
 
-  /** Records that the log entry at `index` has changed the network data of the session's node. */
+  /** Records that the log entry at `index` changed the network data for the session's node. */
   noteChange(session: Session, index: number): void {
     const behind = this.#behind.get(session)
     if (behind === undefined) this.#behind.set(session, { first: index, last: index })
@@ -70,8 +68,8 @@ export class NetworkConvergence {
   }
 
   /**
-   * Records that a task on the session's node is waiting to be stopped. It is stopped only when all
-   * nodes of the cluster have applied the network changes up to the log index `index`.
+   * Records that a task on the session's node is waiting to stop. It may stop only after every node
+   * has applied the network changes up to the log index `index`.
    */
   wait(session: Session, index: number): void {
     this.#waiting.set(session, index)
@@ -83,8 +81,8 @@ export class NetworkConvergence {
   }
 
   /**
-   * Returns the log index up to which all nodes with a session on this manager have applied their
-   * network changes. `index` is the last log index that the local store has applied.
+   * Returns the highest log index whose network changes have been applied by all nodes connected to
+   * this manager. `index` is the local store's last applied log index.
    */
   findSettled(index: number): number {
     let settled = index
@@ -93,8 +91,8 @@ export class NetworkConvergence {
   }
 
   /**
-   * Returns the sessions whose waiting tasks may stop now, because all nodes of the cluster have
-   * applied the network changes up to the log index `index`. Each session is returned only once.
+   * Returns the sessions whose waiting tasks may stop, now that every node has applied the network
+   * changes up to the log index `index`. Each session is returned only once.
    */
   takeSettled(index: number): readonly Session[] {
     const done = [...this.#waiting]

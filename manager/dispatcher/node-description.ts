@@ -1,8 +1,8 @@
 /**
  * Validates the description that a node sends about itself. Other nodes build firewall rules and
- * tunnels from its address and keys, the MTU of networks depends on it, and people and scripts read
- * its names. An invalid description is refused with the reason, and the stored description does not
- * change.
+ * tunnels from the address and keys in it, network MTUs depend on it, and people and scripts read
+ * the names in it. An invalid description is refused with a reason, and the stored one stays
+ * unchanged.
  */
 import { findAddress, findHostAddress, findSubnet, formatSubnet } from '../../lib/cidr.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -13,8 +13,8 @@ import { isStandaloneId } from '../../proto/standalone-id.ts'
 
 const TEXT_LENGTH_MAX = 1_024
 /**
- * The maximum total size of the root certificates that the node trusts, in characters. During a
- * rotation of the root certificate, a node trusts two of them.
+ * The maximum total size of a node's trusted root certificates, in characters. During a root
+ * rotation, a node trusts two.
  */
 const PEM_LENGTH_MAX = 65_536
 const ENTRIES_MAX = 1_024
@@ -24,8 +24,8 @@ const ENTRIES_MAX = 1_024
  */
 const [MTU_MIN, MTU_MAX] = [576, 65_535] as const
 /**
- * The maximum number of encryption keys in the description of a node. While keys are being
- * replaced, a node has both the old and the new ones.
+ * The maximum number of encryption keys in a node's description. During key rotation, a node has
+ * both the old and the new keys.
  */
 const KEYS_MAX = 4
 const DIGEST = /^sha256:[0-9a-f]{64}$|^sha512:[0-9a-f]{128}$/
@@ -95,8 +95,8 @@ function checkText(field: string, text: string): void {
 }
 
 /**
- * Refuses incomplete names of loaded images, and names without a digest. Services are pinned to
- * these names, so they must identify exactly one image.
+ * Refuses loaded images whose names are incomplete or lack a digest. Services are pinned to these
+ * names, so each must identify exactly one image.
  */
 function checkImages({ imagePort, loadedImages }: NodeDescription): void {
   if (imagePort > 65_535) throw refusal('image_port', `${imagePort} is not a port`)
@@ -143,10 +143,10 @@ function checkKeys(nodeId: string, { pathKeys }: NodeDescription, others: Iterab
 }
 
 /**
- * Refuses a standalone container whose id another node has already reported, because that node's
- * container would lose its connections. Nodes that are down are ignored: one of them may be this
- * same host before it rejoined with a new node id. Duplicate names are allowed, and such containers
- * share the traffic for the name, as in Docker.
+ * Refuses a standalone container whose id is already reported by another node, because the
+ * container on that node would lose its connections. Nodes that are down are ignored, since one of
+ * them may be this same host under its previous node id. Duplicate names are allowed: as in Docker,
+ * containers with the same name share its traffic.
  */
 function checkAttachments(
   nodeId: string,

@@ -1,18 +1,17 @@
 /**
  * NodeSessions indexes this manager's sessions by node. Normally a node has one session. A new
- * session of the same agent process replaces the old one immediately, because the old connection
- * must have broken. A session of another process may come from a restarted node or from a clone. It
- * replaces the old session only when the leader has accepted its registration, so a refused clone
- * does not interrupt the original node. `dispatcher.ts` closes replaced sessions, and
+ * session from the same agent process replaces the old one immediately, because the old connection
+ * must have broken. A session from a different process may come from a restarted node or from a
+ * clone. It replaces the old session only after the leader accepts its registration, so a refused
+ * clone does not interrupt the original node. `dispatcher.ts` closes replaced sessions, and
  * `clone-detection.ts` detects clones.
  */
 import type { Session } from './session.ts'
 
 export class NodeSessions {
   /**
-   * The sessions of each node, in the order in which their `hello` messages arrived. If a node has
-   * several sessions, they belong to different agent processes, and only the first can be
-   * registered.
+   * Each node's sessions, in the order their `hello` messages arrived. If a node has several, they
+   * come from different agent processes, and only the first can be registered.
    */
   #byNode = new Map<string, readonly Session[]>()
 
@@ -27,8 +26,8 @@ export class NodeSessions {
   }
 
   /**
-   * Records that the leader has accepted the registration of a session. Returns the node's older
-   * sessions, which are replaced now.
+   * Records that the leader accepted a session's registration. Returns the node's older sessions,
+   * which the accepted one replaces.
    */
   accept(session: Session): readonly Session[] {
     const known = this.#listOf(session)
@@ -41,7 +40,7 @@ export class NodeSessions {
     else this.#byNode.set(session.nodeId, left)
   }
 
-  /** Returns the session through which the node receives its tasks. */
+  /** Returns the session that delivers the node's tasks. */
   findRunning(nodeId: string): Session | undefined {
     return this.#byNode.get(nodeId)?.find((session) => session.phase === 'running')
   }

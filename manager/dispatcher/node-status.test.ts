@@ -34,7 +34,7 @@ class Leader {
     this.store = storeWith({ timeMs: 0, clusters: [cluster()], nodes })
   }
 
-  /** Lets the simulated time pass until `nowMs`. */
+  /** Advances the simulated time to `nowMs`. */
   wait(nowMs: number): void {
     while (this.#nowMs < nowMs) {
       this.#nowMs = Math.min(nowMs, this.#nowMs + TICK_MS)
@@ -42,15 +42,15 @@ class Leader {
     }
   }
 
-  /** Simulates that the leader's process is suspended until `nowMs`. */
+  /** Simulates suspending the leader's process until `nowMs`. */
   standStill(nowMs: number): void {
     this.#nowMs = nowMs
     this.status.tick(nowMs)
   }
 
   /**
-   * Runs the reconciler at `nowMs` with the given changed nodes. Returns the cluster time of the
-   * next necessary run.
+   * Runs the reconciler at `nowMs` with the given changed nodes. Returns when it must run next, in
+   * cluster time.
    */
   round(nowMs: number, changed: readonly string[] = [], clusterMs = nowMs): number | undefined {
     this.wait(nowMs)
@@ -75,9 +75,9 @@ class Leader {
   }
 
   /**
-   * Simulates a report of the manager `holder`: all nodes that are connected to it have applied
-   * their network changes up to the log index `settledIndex`. Returns the log index that all nodes
-   * of the cluster have reached.
+   * Simulates the manager `holder` reporting that all its nodes have applied their network changes
+   * up to the log index `settledIndex`. Returns the log index that every node in the cluster has
+   * reached.
    */
   settle(nowMs: number, holder: number, settledIndex: number): number {
     this.wait(nowMs)
@@ -116,8 +116,8 @@ test('all nodes are checked at intervals, even if the next one is due very soon'
   const firstMs = leader.round(ELECTED_MS) ?? 0
   const clusterMs = 1_000_000_000
 
-  // The time until the next check is smaller than the precision of cluster time. The leader must
-  // not check all nodes in an endless loop because of this.
+  // The time until the next check is below the precision of cluster time. This must not send the
+  // leader into an endless loop of node checks.
   const nextMs = leader.round(firstMs - 1e-11, [], clusterMs)
 
   expect(nextMs).toBe(clusterMs + 250)
@@ -254,9 +254,8 @@ test('a restart is not a clone, also when late heartbeats of the old process fol
     leader.beat(21_000, 'new'),
     leader.beat(21_500, 'old'),
     leader.beat(22_900, 'old'),
-    // This heartbeat of the old process arrives more than one heartbeat period after the new
-    // process appeared. A single late heartbeat does not mean that two machines use the same
-    // identity.
+    // The old process's heartbeat arrives more than one heartbeat period after the new process
+    // appeared. A single late heartbeat does not mean that two machines share an identity.
     leader.beat(23_500, 'old'),
     ...[24_000, 30_000, 45_000].map((nowMs) => leader.beat(nowMs, 'new')),
   ]
@@ -323,8 +322,8 @@ test('a refused instance can register when the other one has died, and is heard 
     leader.beat(nowMs + 100, 'first')
   }
 
-  // The refused process never sends a heartbeat, because the refusal of its registration ends its
-  // session.
+  // The refused process never sends a heartbeat, because its session ends when its registration is
+  // refused.
   leader.wait(35_900)
   const early = leader.findRefusal('n1', 'first')
   leader.round(36_300)
@@ -363,8 +362,8 @@ test('the network progress of all nodes is that of the slowest manager', () => {
   const behind = leader.settle(ELECTED_MS + 1_100, 1, 8)
   leader.settle(ELECTED_MS + 1_200, 2, 8)
   const all = leader.settle(ELECTED_MS + 1_300, 1, 9)
-  // Manager 2 has not reported its nodes' network progress for a long time, because it has no nodes
-  // left or has failed. So its last report is ignored.
+  // Manager 2 has failed or has no nodes left, so it has not reported network progress for a long
+  // time. Its stale report is ignored.
   const alone = leader.settle(ELECTED_MS + 30_000, 1, 12)
 
   expect([early, behind, all, alone]).toEqual([0, 5, 8, 12])

@@ -1,10 +1,10 @@
 /**
  * NodeStatus runs on the leader and determines which nodes are alive. It uses the leader's
- * monotonic clock, and its state is not replicated. So a new leader starts with a new NodeStatus,
- * which treats every node as if its last heartbeat had arrived one period after the election.
- * NodeStatus answers the heartbeats that managers relay, tracks which manager has the session of
- * each node, and detects cloned identities. It marks silent nodes as down. A node becomes ready
- * only when it registers (`handlers.ts`).
+ * monotonic clock, and its state is not replicated. A new leader therefore starts from scratch, as
+ * if every node's last heartbeat arrived one period after the election. NodeStatus answers the
+ * heartbeats that managers relay, tracks which manager holds each node's session, detects cloned
+ * identities, and marks silent nodes as down. A node becomes ready only when it registers
+ * (`handlers.ts`).
  */
 import { LivedTime } from '../../lib/lived-time.ts'
 import type { Log } from '../../lib/log.ts'
@@ -25,15 +25,15 @@ import {
 /** A ready node is marked as down after this many heartbeat periods without a heartbeat. */
 const MISSED_PERIODS_MAX = 5
 /**
- * The extra grace period before a node is marked as down, in milliseconds per node that is silent
- * at the same time. If many nodes are silent together, they have probably lost their manager and
- * need time to reconnect one after another.
+ * Extra grace period before a node is marked as down, in milliseconds per currently silent node.
+ * When many nodes go silent together, they have probably lost their manager and need time to
+ * reconnect one by one.
  */
 const RETURN_MS_EACH = 5
 
 /**
- * The number of heartbeat periods for which the leader relies on a manager's report of the network
- * changes that its nodes have applied.
+ * How long a manager's report of the network changes applied by its nodes stays valid, in heartbeat
+ * periods.
  */
 const SETTLED_PERIODS = 2
 /**
@@ -42,19 +42,19 @@ const SETTLED_PERIODS = 2
  */
 const SETTLED_MS = 1_000
 
-/** One process of a node's agent. */
+/** Identifies one agent process on a node. */
 type Process = { readonly nodeId: string; readonly instance: string }
 
 export type NodeStatusOptions = {
   readonly term: number
-  /** The monotonic time at which this manager became the leader, in milliseconds. */
+  /** When this manager became the leader, in monotonic milliseconds. */
   readonly electedMs: number
   readonly log: Log
 }
 
 /**
- * The minimum time between two scans of all nodes, in milliseconds. Thousands of silent nodes each
- * time out at a different moment. Without this limit, the scans would leave the leader no time to
+ * The minimum time between scans of all nodes, in milliseconds. Thousands of silent nodes can each
+ * time out at a different moment, and without this limit the leader would be too busy scanning to
  * receive heartbeats. Changed nodes are always checked immediately.
  */
 const LOOK_MS_MIN = 250
@@ -73,20 +73,16 @@ export class NodeStatus {
   /** Information about the heartbeats of each node, by node id. */
   #heard = new Map<string, CloneDetection>()
   /**
-   * The ids of nodes that must be checked in the next run of the reconciler, although they have not
-   * changed in the store.
+   * The ids of nodes that the next reconciler run must check even though they have not changed in
+   * the store.
    */
   #toLook = new Set<string>()
   /**
-   * The latest report of each manager, by the manager's Raft id. The report says that all nodes
-   * which are connected to the manager have applied the network changes up to the log index
-   * `index`. It arrived at the time `atMs`.
+   * Each manager's latest progress report, by Raft id: all of the manager's nodes have applied the
+   * network changes up to the log index `index`. `atMs` is when the report arrived.
    */
   readonly #settled: Map<number, { readonly index: number; readonly atMs: number }> = new Map()
-  /**
-   * The time of the next check of all nodes, in milliseconds. Before this time, no node can have
-   * been silent for too long.
-   */
+  /** When all nodes are checked next, in milliseconds. No node can time out before then. */
   #nextScanMs: number
   /**
    * The peak number of nodes that were silent at the same time. It is reset when a scan finds no
@@ -104,24 +100,24 @@ export class NodeStatus {
   }
 
   /**
-   * Stops or restarts the clock that measures how long nodes have been silent. It is stopped while
-   * the other managers cannot reach this one, so that no node is marked as down during that time.
+   * Pauses or resumes the clock that measures how long nodes have been silent. It is paused while
+   * the other managers cannot reach this one, so that no node is marked as down in the meantime.
    */
   hold(isHeld: boolean): void {
     this.#isHeld = isHeld
   }
 
   /**
-   * Updates the time. In each round of the main loop, the caller must call this method before all
-   * other methods of this class. `nowMs` is the monotonic time.
+   * Sets the current monotonic time. Call it before any other method in each iteration of the main
+   * loop.
    */
   tick(nowMs: number): void {
     if (!this.#isHeld) this.#nowMs = this.#time.at(nowMs)
   }
 
   /**
-   * Records the heartbeats that a manager has relayed for its sessions, and returns the answer to
-   * that manager. `view` is the state of the leader's store.
+   * Records the heartbeats that a manager relayed for its sessions, and returns the reply for that
+   * manager. `view` is the state of the leader's store.
    */
   relay(view: View, request: RelayRequest): RelayReply {
     const periodMs = heartbeatPeriodOf(view)
@@ -138,9 +134,9 @@ export class NodeStatus {
   }
 
   /**
-   * Records the report of a manager that all nodes which are connected to it have applied their
-   * network changes up to the log index `settledIndex`. Returns the index that all nodes of the
-   * cluster have reached, or 0 if this is not known yet.
+   * Records a manager's report that all its nodes have applied their network changes up to the log
+   * index `settledIndex`. Returns the index that every node in the cluster has reached, or 0 if it
+   * is not known yet.
    */
   #noteSettled({ holder, settledIndex }: RelayRequest, periodMs: number): number {
     this.#settled.set(holder, { index: settledIndex, atMs: this.#nowMs })
@@ -163,8 +159,8 @@ export class NodeStatus {
   }
 
   /**
-   * Returns the reason why this agent process must not register or send reports for its node.
-   * Returns undefined if the process is accepted.
+   * Returns why this agent process may not register or send reports for its node, or undefined if
+   * it may.
    */
   findRefusal(view: View, asker: Process): string | undefined {
     const heard = this.#heard.get(asker.nodeId)
@@ -204,9 +200,8 @@ export class NodeStatus {
       this.#toLook.add(nodeId)
       const refused = heard.refused.instance
       this.#log.warn({ node: nodeId, inUse: instance, refused }, 'cloned identity found')
-      // A clone, which is another host with the same identity, has registered as this node. The
-      // stored description, such as the address, therefore belongs to the clone. The original host
-      // must register again.
+      // A clone (another host with the same identity) registered as this node, so the stored
+      // address and description are the clone's. The original host must register again.
       return `another host, ${refused}, registered as this node: register anew`
     }
     return reason
@@ -222,8 +217,8 @@ export class NodeStatus {
   }
 
   /**
-   * Returns the nodes that must be checked now. If a node may have been silent for too long, these
-   * are all nodes. Otherwise, these are only the nodes that have changed.
+   * Returns the nodes to check now: all of them if any node may have timed out, and otherwise only
+   * those that changed.
    */
   #nodesToLook({ view, changed }: Round, periodMs: number): Iterable<Node> {
     if (changed.all || this.#nowMs >= this.#nextScanMs) {
@@ -291,9 +286,9 @@ export class NodeStatus {
   }
 
   /**
-   * Returns the information about a node's heartbeats. If a node has just become ready, this counts
-   * as a heartbeat. If nothing is known about a node yet, its last heartbeat counts as received one
-   * heartbeat period after the election of this leader.
+   * Returns a node's heartbeat record. Becoming ready counts as a heartbeat. For a node with no
+   * record yet, the last heartbeat is assumed to arrive one heartbeat period after this leader's
+   * election.
    */
   #heardOf(node: Node, periodMs: number): CloneDetection {
     const known = this.#heard.get(node.id)

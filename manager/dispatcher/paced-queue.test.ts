@@ -1,6 +1,5 @@
 /**
- * Tests PacedQueue, which limits how many writes are in flight at the same time: the order in which
- * the writes start, and the limit.
+ * Tests that PacedQueue starts writes in the right order and limits how many are in flight at once.
  */
 import { expect, test } from 'vitest'
 import { PacedQueue } from './paced-queue.ts'

@@ -1,9 +1,8 @@
 /**
- * PacedQueue limits how many writes of one kind are in flight at the same time. The queue contains
- * keys that identify the writes, usually the sessions to which they belong. Writes start in the
- * order in which their keys were added. After a temporary failure, the whole queue pauses. Each key
- * is in the queue at most once, so the queue cannot become longer than the number of sessions. If a
- * key is added while its write is in flight, another write follows.
+ * PacedQueue limits how many writes of one kind are in flight at once. Each write is identified by
+ * a key, usually its session. Writes start in FIFO order. After a temporary failure, the whole
+ * queue pauses. A key is queued at most once, so the queue is never longer than the number of
+ * sessions. If a key is added while its write is in flight, another write follows.
  */
 import { assert } from '../../lib/assert.ts'
 
@@ -11,11 +10,11 @@ export class PacedQueue<K extends object> {
   readonly #inFlightMax: number
   #waiting = new Set<K>()
   /**
-   * The keys whose writes are in flight. The value of a key is true if another write for this key
-   * was requested in the meantime.
+   * The keys whose writes are in flight, each mapped to whether another write was requested in the
+   * meantime.
    */
   #inFlight = new Map<K, boolean>()
-  /** The monotonic time at which the pause of the queue ends, in milliseconds. */
+  /** The queue is paused until this time, in monotonic milliseconds. */
   #restUntilMs = 0
 
   constructor(inFlightMax: number) {
@@ -46,8 +45,8 @@ export class PacedQueue<K extends object> {
   }
 
   /**
-   * Returns the key of the next write, which counts as in flight from now on. Returns undefined if
-   * no write is waiting, or if none may start now.
+   * Returns the key of the next write and marks it as in flight. Returns undefined if no write is
+   * waiting or none may start now.
    */
   take(nowMs: number): K | undefined {
     if (nowMs < this.#restUntilMs || this.#inFlight.size >= this.#inFlightMax) return undefined

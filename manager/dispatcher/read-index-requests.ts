@@ -5,10 +5,7 @@
  * because the earlier answer may be stale for them. At most one request is in flight.
  */
 
-/**
- * If a request has failed or was not answered in time, the next one is sent after this delay, in
- * milliseconds.
- */
+/** The delay before retrying a ReadIndex request that failed or timed out, in milliseconds. */
 const READ_RETRY_MS = 250
 const READ_TIMEOUT_MS = 5_000
 
@@ -33,9 +30,8 @@ export class ReadIndexRequests<S extends object> {
   }
 
   /**
-   * Begins a new request for all waiting sessions and returns its id. The request asks which log
-   * index the local store must reach before these sessions can start. Returns undefined if no
-   * session is waiting, or if no request may be sent now.
+   * Starts one ReadIndex request for all waiting sessions and returns its id. Returns undefined if
+   * no session is waiting or no request may be sent now.
    */
   take(nowMs: number): number | undefined {
     if (this.#inFlight !== undefined && nowMs - this.#askedMs >= READ_TIMEOUT_MS)

@@ -1,6 +1,6 @@
 /**
- * Tests which network data each node receives. After any sequence of changes, the messages together
- * must contain the same data as the store.
+ * Tests which network data each node receives. After any sequence of changes, the messages must add
+ * up to the same data as in the store.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
@@ -59,7 +59,7 @@ class Desk {
     this.tell()
   }
 
-  /** Applies the changes. Returns whether the node will receive a message because of them. */
+  /** Applies the changes. Returns whether they trigger a message to the node. */
   apply(...changes: readonly Change[]): boolean {
     applyTo(this.store, changes)
     const view = this.store.view()
@@ -312,9 +312,8 @@ function changeFor(view: View, what: string, number: number, variant: number): C
 }
 
 /**
- * Returns the ids of the endpoints that node n1 must have received for each network. An endpoint is
- * a task, a container or a node on the network. The ids are computed directly from the store, for
- * comparison.
+ * Returns the ids of the endpoints (tasks, containers and nodes) that node n1 should have received
+ * for each network, computed directly from the store.
  */
 function expected(view: View): ReadonlyMap<string, readonly string[]> {
   const there = [...view.tasks.list()].filter(

@@ -1,9 +1,9 @@
 /**
- * SessionNetworks selects the network data for one node and records which data was sent. A node
- * receives the data of the ingress network, and of all networks to which its tasks and standalone
- * containers are attached. Each node also has its own address on the ingress network. These
- * addresses are sent only to nodes with a task on that network, because only such tasks send reply
- * packets to them (docs/overlay.md).
+ * SessionNetworks selects the network data for one node and records what was sent. A node receives
+ * data for the ingress network and for every network that its tasks and standalone containers are
+ * attached to. Each node also has its own address on the ingress network. These addresses are sent
+ * only to nodes with a task on that network, because only those tasks send reply packets to them
+ * (docs/overlay.md).
  */
 import {
   type Endpoint,
@@ -31,8 +31,8 @@ export class SessionNetworks {
   readonly #nodeId: string
   readonly #book: NetworkBook
   /**
-   * The part of each network's data that was already sent to the node, by network id. The value is
-   * undefined if all data of the network must be sent again.
+   * Which part of each network's data the node has received, by network id. Undefined means that
+   * the whole network must be resent.
    */
   #sent: Map<string, Part | undefined> = new Map()
   /**
@@ -46,9 +46,8 @@ export class SessionNetworks {
   }
 
   /**
-   * Records that these endpoints and services of a network may have changed, so that the next
-   * message to the node includes their changes. Returns false if the node does not need the data of
-   * this network.
+   * Marks these endpoints and services as possibly changed, so that the next message to the node
+   * includes their changes. Returns false if the node does not need this network's data.
    */
   touch(networkId: string, ids: Touched): boolean {
     if (!this.#sent.has(networkId))
@@ -62,7 +61,7 @@ export class SessionNetworks {
     return true
   }
 
-  /** Makes the next message contain the complete data of all networks. */
+  /** Forces the next message to include the full data for every network. */
   touchAll(): void {
     for (const id of this.#sent.keys()) this.#sent.set(id, undefined)
   }
@@ -77,8 +76,7 @@ export class SessionNetworks {
   }
 
   /**
-   * Returns the changes of network data that must be sent to a node with these tasks, and records
-   * them as sent.
+   * Returns the network changes to send to a node that runs these tasks, and records them as sent.
    */
   next(tasks: Iterable<Task>): NetworkNews {
     const parts = this.#listParts(tasks)

@@ -1,8 +1,8 @@
 /**
- * SessionUpdates sends changes of the store to the connected agents: their assignments, the object
- * of their own node, and the addresses of the managers. Changes for a node are batched and sent at
- * intervals. For a slow connection, only the difference between the last sent state and the newest
- * one is kept, so memory use depends only on the number of the node's tasks.
+ * SessionUpdates sends store changes to the connected agents: their assignments, their own node
+ * object, and the managers' addresses. Changes for a node are batched and sent at intervals. For a
+ * slow connection, only the difference between the last state sent and the newest state is kept, so
+ * memory use depends only on how many tasks the node has.
  */
 import type { Code } from '../../lib/errors.ts'
 import type { Assignments, ManagerAddress, SessionMessage } from '../../proto/gen/dispatcher.ts'
@@ -16,14 +16,14 @@ import { NetworkConvergence } from './network-convergence.ts'
 import { listManagers, type Session, takeNews } from './session.ts'
 
 /**
- * Changes for a node are collected for this time and then sent together. They are sent earlier if
- * there are `CHANGES_MAX` of them.
+ * How long changes for a node are batched before they are sent. A batch is sent early once it has
+ * `CHANGES_MAX` changes.
  */
 const INTERVAL_MS = 100
 const CHANGES_MAX = 100
 /**
- * The maximum total size of the secrets and configs in flight to all nodes, in bytes. At this
- * limit, further ones wait until earlier ones have been delivered.
+ * The maximum total size of the secrets and configs in flight to all nodes, in bytes. Once the
+ * limit is reached, new ones wait until earlier ones are delivered.
  */
 const CARRIED_BYTES_MAX = 64 * 2 ** 20
 
@@ -41,7 +41,7 @@ export class SessionUpdates {
   readonly convergence: NetworkConvergence = new NetworkConvergence()
   #managers: readonly ManagerAddress[]
   #sessions = new Map<string, Session>()
-  /** Sessions with assignments that must still be sent. */
+  /** Sessions with unsent assignments. */
   #due = new Set<Session>()
   /** The size of the secrets and configs that are being sent to each session, in bytes. */
   #carried = new Map<Session, number>()
@@ -59,9 +59,9 @@ export class SessionUpdates {
   }
 
   /**
-   * Sends the addresses of all managers to an agent as soon as it connects, even if its session is
-   * then refused. The agent may know only this manager, which may have left the cluster, and needs
-   * the addresses to find another one.
+   * Sends all managers' addresses to an agent as soon as it connects, even if its session is later
+   * refused. This manager may have left the cluster, and an agent that knows no other manager needs
+   * the addresses to find one.
    */
   sendManagers(session: Pick<Session, 'id'>): void {
     if (this.#managers.length > 0)
@@ -86,7 +86,7 @@ export class SessionUpdates {
     this.convergence.forget(session)
   }
 
-  /** Informs all sessions that are affected by these changes of the store. */
+  /** Notifies the sessions affected by these store changes. */
   apply(view: View, changes: readonly Change[], nowMs: number): void {
     const before = this.#view
     this.#view = view
@@ -121,8 +121,8 @@ export class SessionUpdates {
   }
 
   /**
-   * Informs all sessions that the whole store was replaced. Each agent then gets the differences
-   * between the data that it has already received and the new state.
+   * Notifies all sessions that the whole store was replaced. Each agent gets the difference between
+   * what it has already received and the new state.
    */
   reset(view: View, nowMs: number): void {
     this.#view = view
@@ -136,8 +136,8 @@ export class SessionUpdates {
   }
 
   /**
-   * Sends the waiting assignments of all sessions for which the interval `INTERVAL_MS` since the
-   * last message has passed.
+   * Sends the pending assignments of every session whose last message was at least `INTERVAL_MS`
+   * ago.
    */
   tick(nowMs: number): void {
     for (const session of this.#carried.keys())
@@ -146,8 +146,7 @@ export class SessionUpdates {
   }
 
   /**
-   * Sends the waiting assignments of a session, unless the last message was sent less than
-   * `INTERVAL_MS` ago.
+   * Sends a session's pending assignments, unless its last message was less than `INTERVAL_MS` ago.
    */
   sendAssignments(session: Session, nowMs: number): void {
     const { assignments } = session
@@ -182,8 +181,8 @@ export class SessionUpdates {
   }
 
   /**
-   * Returns whether the session's secrets and configs fit within the limit on bytes in flight. If
-   * so, reserves their size against this limit.
+   * Returns whether the session's secrets and configs fit within the limit on bytes in flight, and
+   * reserves the bytes if they do.
    */
   #mayCarry(session: Session): boolean {
     const bytes = session.assignments.measureDependencies(this.#view)

@@ -1,9 +1,9 @@
 /**
- * SessionWrites sends the writes of agents to the leader: registrations, task statuses and goodbyes
- * (announcements that a node leaves). Each kind of write has a queue with a limit on the writes in
- * flight. Only the newest write of each session is queued, so no queue is longer than the number of
- * sessions. All writes are idempotent and are retried after temporary failures. `handlers.ts`
- * evaluates them on the leader.
+ * SessionWrites forwards agents' writes to the leader: registrations, task statuses and goodbyes
+ * (announcements that a node is leaving). Each kind of write has its own queue, which limits the
+ * writes in flight. Only a session's newest write is queued, so no queue is longer than the number
+ * of sessions. All writes are idempotent and are retried after temporary failures. `handlers.ts`
+ * processes them on the leader.
  */
 import { defined } from '../../lib/assert.ts'
 import type { SwarmError } from '../../lib/errors.ts'
@@ -14,20 +14,19 @@ import { PacedQueue } from './paced-queue.ts'
 import type { Session } from './session.ts'
 
 /**
- * The maximum numbers of registrations and of status reports that are in flight. Several writes are
- * sent at the same time, because the leader can commit them together.
+ * The limits on registrations and status reports in flight. Writes are sent concurrently, because
+ * the leader can commit them together.
  */
 const REGISTRATIONS_MAX = 64
 const REPORTS_MAX = 256
 /**
- * The backoff after a write has failed temporarily, for example for lack of a leader, in
- * milliseconds. No write of the same kind starts during this time.
+ * The backoff after a temporary write failure, such as a missing leader, in milliseconds. No write
+ * of the same kind starts during this time.
  */
 const RETRY_MS = 250
 /**
- * The time limit for storing a node's goodbye, the message in which the node announces that it
- * leaves or restarts. If the goodbye is not stored in time, the leader marks the node as down
- * later, because its heartbeats are missing.
+ * The timeout for storing a node's announcement that it is leaving or restarting. If it expires,
+ * the leader eventually marks the node as down for missing its heartbeats.
  */
 const LEAVE_TIMEOUT_MS = 10_000
 
@@ -36,8 +35,8 @@ export type WriteOutcome =
   | { readonly kind: 'refused'; readonly error: SwarmError }
 
 /**
- * The announcement of an agent that its node leaves (a goodbye). It is written even if the agent
- * has already closed the connection.
+ * An agent's announcement that its node is leaving (a goodbye). It is stored even if the agent has
+ * already closed the connection.
  */
 type Leave = { readonly session: Session; readonly body: NodeLeave; readonly untilMs: number }
 
@@ -46,12 +45,12 @@ type Job =
   | { readonly kind: 'report'; readonly session: Session; readonly batch: StatusBatch }
   | { readonly kind: 'leave'; readonly session: Session; readonly leave: Leave }
 
-/** The result of a write, and the session to which it belongs. */
+/** The result of a write, and the session that requested it. */
 export type Finished =
   | { readonly kind: 'registered'; readonly session: Session; readonly index: number }
   | { readonly kind: 'reported'; readonly session: Session; readonly sequence: number }
   | { readonly kind: 'left'; readonly session: Session }
-  /** The leader has refused the write permanently, so it is not repeated. */
+  /** The leader refused the write permanently, so it is not retried. */
   | { readonly kind: 'refused'; readonly session: Session; readonly error: SwarmError }
 
 export class SessionWrites {
@@ -93,9 +92,9 @@ export class SessionWrites {
   }
 
   /**
-   * Records in the cluster's state that the session's node has ended its connection. The node is
-   * marked as disconnected if it has announced its return, and otherwise as down. All other writes
-   * of the session are cancelled.
+   * Records in the cluster state that the session's node is leaving. The node is marked as
+   * disconnected if it said that it will return, and as down otherwise. The session's other writes
+   * are cancelled.
    */
   leave(session: Session, returnMs: number, nowMs: number): void {
     this.forget(session)
@@ -106,8 +105,8 @@ export class SessionWrites {
   }
 
   /**
-   * Cancels the registration and the status reports of a session that has ended. If the node has
-   * announced that it ends its connection, this is still recorded in the cluster's state.
+   * Cancels the pending registration and status reports of an ended session. A pending announcement
+   * that the node is leaving is still stored.
    */
   forget(session: Session): void {
     this.#registrations.remove(session)
@@ -115,8 +114,8 @@ export class SessionWrites {
   }
 
   /**
-   * Returns the next change of the cluster's state that a session has requested, such as the
-   * registration of its node. Returns undefined if no change may be requested now.
+   * Returns the next write to send to the leader, such as a node registration. Returns undefined if
+   * none may start now.
    */
   take(nowMs: number): { readonly id: number; readonly request: WriteRequest } | undefined {
     const job = this.#takeJob(nowMs)
@@ -129,8 +128,8 @@ export class SessionWrites {
   }
 
   /**
-   * Returns the result of a write. Returns undefined if the write will be repeated or if its
-   * session has ended.
+   * Returns the result of a write, or undefined if the write will be retried or its session has
+   * ended.
    */
   finish(id: number, outcome: WriteOutcome, nowMs: number): Finished | undefined {
     const job = this.#inFlight.get(id)
@@ -149,8 +148,8 @@ export class SessionWrites {
   }
 
   /**
-   * Abandons all goodbyes (announcements that a node leaves) that the leader has not stored within
-   * the time limit. Returns their sessions.
+   * Abandons the goodbyes (announcements that a node is leaving) that the leader did not store in
+   * time. Returns their sessions.
    */
   giveUp(nowMs: number): readonly Session[] {
     const late = [...this.#leaves].filter((leave) => leave.untilMs <= nowMs)
@@ -245,10 +244,7 @@ function isOpen(session: Session): boolean {
   return session.phase !== 'leaving' && session.phase !== 'closed'
 }
 
-/**
- * If the error is temporary, adds the write to the queue again and returns true. Otherwise returns
- * false.
- */
+/** Requeues the write and returns true if the error is temporary. Otherwise returns false. */
 function retry<K extends object>(
   queue: PacedQueue<K>,
   key: K,

@@ -1,7 +1,7 @@
 /**
- * The state of an agent's session in the dispatcher. This file also computes the messages that
- * inform the agent about the heartbeat period, about its own node and about the addresses of the
- * managers. docs/sessions.md describes the phases of a session, and `dispatcher.ts` changes them.
+ * The state of an agent's session in the dispatcher. This file also builds the messages that give
+ * the agent its heartbeat period, its own node object and the managers' addresses. docs/sessions.md
+ * describes the phases of a session, and `dispatcher.ts` moves sessions between them.
  */
 import type {
   Hello,
@@ -17,9 +17,8 @@ import { AssignmentSet } from './assignments.ts'
 import type { NetworkBook } from './network-book.ts'
 
 /**
- * During a root rotation, the certificate renewals are spread over time, because the managers could
- * not sign them all at once. The period is this many milliseconds per node, so 20 s for 1,000
- * nodes.
+ * During a root rotation, certificate renewals are spread out, because the managers cannot sign
+ * them all at once. The window is this many milliseconds per node, or 20 s for 1,000 nodes.
  */
 const RENEWAL_MS_EACH = 20
 
@@ -37,8 +36,8 @@ export type Phase =
   | 'registering'
   | 'running'
   /**
-   * The agent has announced that its node leaves. The session waits until the leader has stored
-   * this.
+   * The agent announced that its node is leaving. The session waits until the leader has stored the
+   * announcement.
    */
   | 'leaving'
   | 'closed'
@@ -49,13 +48,13 @@ export type Session = {
   readonly peerAddr: string
   phase: Phase
   /**
-   * The agent's opening message. Undefined until it has arrived, which starts the phase
-   * `confirming`.
+   * The agent's opening message, or undefined until it arrives. Its arrival starts the `confirming`
+   * phase.
    */
   hello: Hello | undefined
   /**
-   * The newest description of the node that the agent has sent. Undefined until the agent's opening
-   * message has arrived.
+   * The latest node description from the agent. Undefined until the agent's opening message
+   * arrives.
    */
   description: NodeDescription | undefined
   /**
@@ -65,7 +64,7 @@ export type Session = {
   catchUpIndex: number
   /** When the current phase of the session began, as monotonic time in milliseconds. */
   phaseMs: number
-  /** The log index at which the node was last registered, or 0 before the first registration. */
+  /** The log index of the node's latest registration, or 0 before the first one. */
   registeredIndex: number
   /** The monotonic time of the last message from the agent, in milliseconds. */
   heardMs: number
@@ -73,8 +72,8 @@ export type Session = {
   /** The monotonic time at which assignments were last sent, in milliseconds. */
   assignedMs: number
   /**
-   * The monotonic time, in milliseconds, since which the connection's send buffer has been full.
-   * Undefined while it has space.
+   * When the connection's send buffer filled up, in monotonic milliseconds. Undefined while it has
+   * space.
    */
   blockedMs: number | undefined
   /** The batch of task statuses that is being written or will be written next. */
@@ -114,8 +113,8 @@ export function newSession(
 }
 
 /**
- * Returns messages with all values that have changed since they were last sent to this agent, and
- * records them as sent. Assignments of tasks are not included.
+ * Returns messages for the values that changed since they were last sent to this agent, and records
+ * them as sent. Task assignments are not included.
  */
 export function takeNews(
   session: Session,
@@ -143,7 +142,7 @@ export function takeNews(
   return news
 }
 
-/** Returns the addresses of the managers, in ascending order of their node ids. */
+/** Returns the managers' addresses, sorted by node id. */
 export function listManagers(view: View): readonly ManagerAddress[] {
   const managers: ManagerAddress[] = []
   for (const node of view.nodes.by('manager', 'manager'))

@@ -1,7 +1,7 @@
 /**
  * Defines the access control model (docs/access.md). A permission is a verb on a kind of object,
- * and a role is a list of permissions. A token has a role, and can be limited to stacks or labels
- * (its scope). `grants.ts` decides which privileges the services of a caller may use.
+ * and a role is a list of permissions. A token has a role and can be limited to certain stacks or
+ * labels (its scope). `grants.ts` decides which privileges a caller's services may use.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Identity, Token } from '../../proto/gen/access.ts'
@@ -11,9 +11,7 @@ import { STACK_LABEL } from './stacks.ts'
 
 export type { Identity } from '../../proto/gen/access.ts'
 
-/**
- * The verbs that permissions can name for each kind of object. Tasks and jobs count as services.
- */
+/** The verbs that permissions can use for each kind of object. Tasks and jobs count as services. */
 export const VERBS = {
   service: ['read', 'create', 'update', 'delete', 'logs'],
   stack: ['read', 'update', 'delete'],
@@ -33,7 +31,7 @@ export type Kind = keyof typeof VERBS
 export type Permission = { [K in Kind]: `${K}:${(typeof VERBS)[K][number]}` }[Kind]
 export type Labels = ReadonlyMap<string, string>
 
-/** The person or program that has sent a request, with its rights. */
+/** The person or program that sent a request, and their rights. */
 export type ApiCaller = Identity & {
   /** The name of the caller's token, or `local` if the caller needs none. */
   readonly name: string
@@ -69,9 +67,9 @@ export const BUILT_IN_ROLES: ReadonlyMap<string, readonly string[]> = new Map([
 ])
 
 /**
- * Permissions that take effect only if the caller also has the grant `privileged`. A standalone
- * container or a build can access its whole host, and a changed image can replace the program of
- * any service.
+ * Permissions that take effect only if the caller also has the `privileged` grant. A standalone
+ * container or a build can access the whole host, and changing an image can change what any service
+ * runs.
  */
 const NEEDS_PRIVILEGED = /^(?:container:create|image:update)$/
 /**
@@ -83,9 +81,7 @@ const NEEDS_NO_SCOPE =
 
 const NO_LABELS: Labels = new Map()
 
-/**
- * The administrator identity of clients on the local socket and on the listener with mutual TLS.
- */
+/** The administrator identity of clients on the local socket and on the mutual TLS listener. */
 export const ADMIN: ApiCaller = {
   ...{ tokenId: '', narrowedTo: '', name: 'local', role: 'admin', isAdmin: true },
   ...{ allowed: new Set(PERMISSIONS), stacks: [], labels: NO_LABELS, grants: [] },
@@ -109,8 +105,8 @@ export function findPermissions(view: View, role: string): readonly string[] | u
 }
 
 /**
- * Returns a restricted copy of the identity, which keeps only those rights that the given built-in
- * role has too.
+ * Returns a copy of the identity that is restricted to the rights it shares with the given built-in
+ * role.
  */
 export function narrow({ tokenId, narrowedTo }: Identity, role: string): Identity {
   if (role === '' || role === 'admin') return { tokenId, narrowedTo }
@@ -196,8 +192,8 @@ export function isInScope(caller: ApiCaller, labels: Labels = NO_LABELS): boolea
 }
 
 /**
- * Returns whether the caller has the permission. If the labels of an object are given, the object
- * must also be in the caller's scope. For a task, these are the labels of its service.
+ * Returns whether the caller has the permission. If an object's labels are passed, the object must
+ * also be in the caller's scope. For a task, pass its service's labels.
  */
 export function may(caller: ApiCaller, permission: Permission, labels?: Labels): boolean {
   if (caller.isAdmin) return true
@@ -227,7 +223,7 @@ export function checkUnscoped(caller: ApiCaller, action: string): void {
     throw newDenial(caller, `may not ${action}, because it is limited to stacks or labels`)
 }
 
-/** Returns the labels that an object needs to be in the caller's scope, as text for an error. */
+/** Returns the labels that put an object in the caller's scope, formatted for an error message. */
 export function formatScope({ stacks, labels }: ApiCaller): string {
   const all = [...labels].map(([name, value]) => `${name}=${value}`).join(' and ')
   const choices = [...stacks.map((stack) => `${STACK_LABEL}=${stack}`), ...(all ? [all] : [])]

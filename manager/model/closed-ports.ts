@@ -1,7 +1,8 @@
 /**
- * Finds published ports that some nodes could not open, for example because another program uses
- * them. The nodes report such ports in their descriptions. The service itself may run well, but
- * clients that connect to the port on one of these nodes reach another program or nothing at all.
+ * Finds published ports that some nodes could not open, for example because another program is
+ * using them. Nodes report these ports in their descriptions. The service itself may be healthy,
+ * but a client that connects to the port on one of these nodes reaches a different program or
+ * nothing at all.
  */
 import type { ClosedPort, Node, Service } from '../../proto/gen/objects.ts'
 import { isWanted } from '../../proto/task-state.ts'
@@ -23,8 +24,8 @@ export function listClosedPorts({ nodes }: View): ReadonlyMap<string, readonly P
 }
 
 /**
- * Returns the published ports of one service that some nodes could not open, in the order of the
- * service's ports.
+ * Returns a service's published ports that some nodes could not open, in the order the service
+ * lists them.
  */
 export function findClosedPorts(
   closed: ReadonlyMap<string, readonly PortClosedOn[]>,
@@ -37,9 +38,9 @@ export function findClosedPorts(
 }
 
 /**
- * Returns the service's host-mode ports that keep one of its tasks from running because they could
- * not be opened. Nodes do not report such ports in their descriptions, so they are read from the
- * errors of failed tasks.
+ * Returns the service's host-mode ports that could not be opened and so keep a task from running.
+ * Nodes do not report these ports in their descriptions, so they are taken from the errors of
+ * failed tasks.
  */
 export function findFailedHostPorts(view: View, service: Service): readonly PortClosedOn[] {
   const ports = listPorts(service).filter(({ publishMode }) => publishMode === 'host')

@@ -1,6 +1,6 @@
 /**
- * The cluster version that this program supports. It increases with each change of the stored data
- * that an older program would not understand. `spec-versions.ts` lists the new fields, and
+ * The cluster version that this build supports. It increases whenever the stored data changes in a
+ * way that an older build would not understand. `spec-versions.ts` lists the new fields, and
  * `manager/versions.ts` raises the version of a running cluster.
  */
 

@@ -1,8 +1,8 @@
 /**
- * Parses placement constraints and checks whether a node satisfies them. The rules are those of
- * SwarmKit, which users of `--constraint` know. A node must satisfy all constraints of a placement.
- * An unknown key is valid, but no node satisfies such a constraint. Values may contain the special
- * characters of globs and regular expressions, but these characters have no special meaning.
+ * Parses placement constraints and checks whether a node satisfies them. The rules are the same as
+ * for `--constraint` in SwarmKit. A node must satisfy all of a placement's constraints. A
+ * constraint with an unknown key is valid but matches no node. Glob and regular expression
+ * metacharacters in values are treated literally.
  */
 import { findAddress, findSubnet, isInSubnet, isSameAddress } from '../../lib/cidr.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -15,10 +15,7 @@ export type Constraint = {
   readonly value: string
 }
 
-/**
- * The operators of constraints. If a string contains both operators, the first one in this list is
- * used.
- */
+/** The constraint operators. If a string contains both, the one listed first wins. */
 const OPERATORS = ['==', '!='] as const
 const KEY = /^[a-z_][a-z0-9\-_.]+$/i
 const VALUE = /^[a-z0-9:\-_ \t\n\f\r.*()?+[\]\\^$|/]+$/i
@@ -26,8 +23,7 @@ const NODE_LABELS = 'node.labels.'
 const ENGINE_LABELS = 'engine.labels.'
 
 /**
- * Parses a constraint. If the text is invalid, throws SwarmError 'invalid-argument', whose message
- * contains the text.
+ * Parses a constraint. Throws SwarmError 'invalid-argument', quoting the text, if it is invalid.
  */
 export function parseConstraint(text: string): Constraint {
   for (const operator of OPERATORS) {
@@ -45,8 +41,8 @@ export function parseConstraint(text: string): Constraint {
 const parsed = new WeakMap<Placement, readonly Constraint[]>()
 
 /**
- * Returns the parsed constraints of a placement, in the same order. The result is cached for each
- * placement, because the managers check the tasks of a service repeatedly.
+ * Returns a placement's parsed constraints, in order. The result is cached per placement, because
+ * the managers check a service's tasks repeatedly.
  */
 export function parseConstraints(placement: Placement | undefined): readonly Constraint[] {
   if (placement === undefined || placement.constraints.length === 0) return []
@@ -71,8 +67,8 @@ function matchesConstraint(constraint: Constraint, node: Node): boolean {
 }
 
 /**
- * Returns the node's value for the key of a constraint. Returns '' for a missing label, and
- * undefined if the key is unknown.
+ * Returns the node's value for a constraint key: '' for a missing label, and undefined if the key
+ * is unknown.
  */
 function findActual(key: string, node: Node): string | undefined {
   const description = node.description
@@ -94,8 +90,7 @@ function findActual(key: string, node: Node): string | undefined {
 
 /**
  * Returns the node's label for a key of the form `node.labels.X` or `engine.labels.X`, or '' if the
- * node has no such label. Returns undefined for other keys. The part before the label's name is
- * case-insensitive.
+ * node has no such label. Returns undefined for other keys. The prefix is case-insensitive.
  */
 export function findLabel(key: string, node: Node): string | undefined {
   const lower = key.toLowerCase()
@@ -115,8 +110,8 @@ export function isLabelKey(key: string): boolean {
 }
 
 /**
- * Returns whether the node's address satisfies a constraint, whose value must be an IP address or a
- * subnet. If it is something else, no node satisfies the constraint.
+ * Returns whether the node's address satisfies a constraint. The constraint's value must be an IP
+ * address or a subnet. Any other value matches no node.
  */
 function matchesIp(constraint: Constraint, node: Node): boolean {
   const actual = findAddress(node.status?.addr ?? '')

@@ -1,7 +1,7 @@
 /**
- * Demands are the requirements of a task that do not depend on a node's other tasks: constraints,
- * platforms, and the drivers and MTUs of the task's networks. The scheduler uses them to choose a
- * node. An update also checks them before it stops a task to make room for the task's successor.
+ * Demands are a task's requirements that do not depend on what else runs on a node: constraints,
+ * platforms, and the drivers and MTUs of its networks. The scheduler uses them to choose a node. An
+ * update also checks them before it stops a task to make room for its successor.
  */
 import { isEncrypted } from '../../proto/encryption.ts'
 import type { Network, Node } from '../../proto/gen/objects.ts'
@@ -20,8 +20,8 @@ export type NetworkDemand = {
 export type Demands = {
   readonly constraints: readonly Constraint[]
   /**
-   * The requirements of the task's networks. Only the requirements are stored and not the networks,
-   * because many networks have the same requirements.
+   * What the task's networks require of a node. The requirements are stored instead of the
+   * networks, because many networks share the same ones.
    */
   readonly networks: readonly NetworkDemand[]
   readonly platforms: readonly Platform[]

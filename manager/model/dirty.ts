@@ -1,12 +1,11 @@
 /**
- * Determines whether a task is out of date, so that an update must replace it. For this purpose,
- * the task's spec is compared with the current spec of the service. Comparing the version numbers
- * of the specs is not enough, because scaling or relabelling a service increases the version
- * although its tasks remain up to date.
+ * Determines whether a task is out of date and must be replaced by an update, by comparing its spec
+ * with the service's current spec. Comparing spec version numbers is not enough, because scaling or
+ * relabelling a service bumps the version while its tasks stay up to date.
  *
- * There are two exceptions, as in SwarmKit. A changed placement does not affect a task if its node
- * still satisfies the constraints. Changed registry credentials do not affect a task whose node
- * already has the image.
+ * As in SwarmKit, there are two exceptions. A placement change does not affect a task whose node
+ * still satisfies the constraints. A change of registry credentials does not affect a task whose
+ * node already has the image.
  */
 import { isEqual } from '../../lib/equal.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
@@ -15,7 +14,7 @@ import { compareTaskState } from '../../proto/task-state.ts'
 import { matchesConstraints, parseConstraints } from './constraint.ts'
 import { getState } from './task.ts'
 
-/** The differences between the spec of a task and the current spec of its service. */
+/** The differences between a task's spec and its service's current spec. */
 type SpecDifference = {
   readonly placement: boolean
   readonly registryAuth: boolean
@@ -48,17 +47,17 @@ function getRest({ container, ...spec }: TaskSpec): TaskSpec {
 }
 
 /**
- * Returns whether the task no longer matches the current spec of its service, so that an update
- * must replace it. `node` is undefined if the task has no node or its node was removed.
+ * Returns whether the task no longer matches its service's current spec and must be replaced by an
+ * update. `node` is undefined if the task has no node or its node was removed.
  */
 export function isTaskDirty(task: Task, service: Service, node: Node | undefined): boolean {
   return isDirtyBy(compareSpecs(task, service), task, { service, node })
 }
 
 /**
- * Returns a function that does the same as `isTaskDirty` and is faster for many tasks of one
- * service. It compares each version of the spec only once, because all tasks of a version have the
- * same spec, apart from renewed registry credentials.
+ * Returns a faster equivalent of `isTaskDirty` for checking many tasks of one service. It compares
+ * each spec version only once, because all tasks with that version have the same spec, apart from
+ * renewed registry credentials.
  */
 export function newDirtyTest(
   service: Service,
@@ -86,19 +85,18 @@ function isDirtyBy(
 }
 
 /**
- * Returns whether a new task in place of this one would run the same program with the same
- * settings. This is the case if the task's spec differs from the service's current spec at most in
- * its placement and registry credentials.
+ * Returns whether this task's successor would run the same program with the same settings, that is,
+ * whether its spec matches the service's current spec apart from placement and registry
+ * credentials.
  */
 export function isSameProgram(task: Task, service: Service): boolean {
   return !compareSpecs(task, service).more
 }
 
 /**
- * Returns whether the node no longer satisfies the constraints of the task because the node itself
- * has changed, for example its labels. If only the constraints of the service have changed, the
- * result is false, because an update then replaces the task. The result is also false for nodes
- * that are paused or drained.
+ * Returns whether the node no longer satisfies the task's constraints because of a change to the
+ * node itself, such as its labels. Returns false if only the service's constraints changed, since
+ * an update replaces the task in that case. Also returns false for paused or drained nodes.
  */
 export function isMisplaced(task: Task, service: Service, node: Node): boolean {
   return (

@@ -1,12 +1,11 @@
 /**
  * The rules for tasks on nodes that the managers cannot reach (see docs/disconnect.md). They
- * determine when such a task is replaced, whether its agent stops it, and whether the old task
- * continues when the node returns. The orchestrators apply these rules.
+ * determine when such a task is replaced, whether its agent stops it, and whether it keeps running
+ * when the node returns. The orchestrators apply these rules.
  *
- * A task is called fenced if its agent stops it after some time without contact to the managers.
- * This file calculates when the container of a fenced task is guaranteed to have stopped, so that
- * the replacement never runs at the same time. The calculation does not compare the clocks of two
- * hosts.
+ * A task is fenced if its agent stops it after losing contact with the managers for some time. This
+ * file calculates when a fenced task's container is guaranteed to have stopped, so that it never
+ * runs alongside its successor. The calculation never compares two hosts' clocks.
  */
 import { DAY_MS, SECOND_MS } from '../../lib/clock.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -14,35 +13,35 @@ import type { TaskSpec } from '../../proto/gen/specs.ts'
 import { isJobTask } from './task.ts'
 
 /**
- * If a node returns within this time after it was marked as down, it gets its tasks back, unless
- * the service of a task has its own rule. The time covers a network outage of 30 s and up to 10 s
- * more in which the agent searches for a manager.
+ * A node that returns within this time after being marked as down gets its tasks back, unless a
+ * task's service sets its own rule. This covers a 30 s network outage plus up to 10 s for the agent
+ * to find a manager.
  */
 export const SHORT_OUTAGE_MS: number = 45 * SECOND_MS
 /**
- * How long a node may be down and still get its original task back, if the service has the
- * disconnect option `Keep`. If the service waits longer than this before it replaces lost tasks,
- * that longer time applies.
+ * How long a node may be down and still get its original task back, if the service has the `Keep`
+ * disconnect option. If the service's delay before replacing lost tasks is longer, that delay
+ * applies instead.
  */
 const KEEP_MAX_MS = DAY_MS
 
 /** The default time between SIGTERM and SIGKILL when a container is stopped. */
 export const STOP_GRACE_MS: number = 10 * SECOND_MS
 /**
- * The safety margin that is added to the stop grace period (from SIGTERM to SIGKILL). A busy agent
- * may start to stop a container late, and the container may be slow to exit.
+ * The safety margin added to the stop grace period (SIGTERM to SIGKILL). A busy agent may be late
+ * in stopping a container, and the container may be slow to exit.
  */
 const STOP_MARGIN_MS = 10 * SECOND_MS
 /**
- * The safety factor for clock drift, 11/9. It covers an agent's clock that is 10% too slow together
- * with a leader's clock that is 10% too fast.
+ * The safety factor for clock drift, 11/9. It allows for an agent's clock running 10% slow while
+ * the leader's clock runs 10% fast.
  */
 const RATE = { of: 11, in: 9 } as const
 
 /**
- * Returns how long after its node was marked as down a container with this spec is guaranteed to
- * have stopped, in milliseconds. This applies if the spec tells the agent to stop the container
- * after losing contact with the managers. Otherwise, returns 0.
+ * Returns how long to wait after a node is marked as down until a container with this spec is
+ * guaranteed to have stopped, in milliseconds. Returns 0 unless the spec tells the agent to stop
+ * the container after losing contact with the managers.
  */
 export function getFenceMs(spec: TaskSpec | undefined): number {
   const stopAfterMs = spec?.disconnect?.stopAfterMs ?? 0
@@ -60,8 +59,8 @@ export function getLostAfterMs(spec: TaskSpec | undefined): number {
 }
 
 /**
- * Returns whether the task is fenced, which means that its agent stops the container after some
- * time without contact to the managers. So the task never runs at the same time as its replacement.
+ * Returns whether the task is fenced: its agent stops the container after losing contact with the
+ * managers for some time, so that the task never runs alongside its successor.
  */
 export function isFenced(task: Task): boolean {
   return (task.spec?.disconnect?.stopAfterMs ?? 0) > 0
@@ -76,8 +75,8 @@ export function isKept(task: Task): boolean {
 }
 
 /**
- * Returns how many milliseconds a node can be marked as down before the task loses its slot for
- * good. Returns 0 if the task cannot get its slot back at all.
+ * Returns how long a node can be down before the task loses its slot for good, in milliseconds.
+ * Returns 0 if the task can never get its slot back.
  */
 export function getKeepMs(task: Task): number {
   const disconnect = task.spec?.disconnect
@@ -86,8 +85,8 @@ export function getKeepMs(task: Task): number {
 }
 
 /**
- * Returns whether the agent stopped the task because it had no contact to the managers. Such an end
- * does not count as a failure of the task.
+ * Returns whether the agent stopped the task after losing contact with the managers. This does not
+ * count as a task failure.
  */
 export function wasFenced(task: Task): boolean {
   return task.status?.fenced === true

@@ -1,7 +1,7 @@
 /**
- * Compares settings that clients write in different ways although they mean the same. `docker stack
- * deploy` and `tsswarm stack deploy` convert the same Compose file to slightly different specs. A
- * deployment with the other client must not restart the tasks of a stack because of this.
+ * Compares settings that mean the same thing but are written differently by different clients.
+ * `docker stack deploy` and `tsswarm stack deploy` turn the same Compose file into slightly
+ * different specs, and switching between them must not restart a stack's tasks.
  */
 import { isEqual } from '../../lib/equal.ts'
 import {
@@ -74,7 +74,7 @@ const TASK: Meanings<TaskSpec> = {
     ),
 }
 
-/** Docker's label with the image of a service as it is written in the Compose file. */
+/** The Docker label that holds a service's image as written in the Compose file. */
 const IMAGE_LABEL = 'com.docker.stack.image'
 
 const SERVICE: Meanings<ServiceSpec> = {
@@ -87,8 +87,8 @@ const SERVICE: Meanings<ServiceSpec> = {
 }
 
 /**
- * Removes the digest from the name of an image, so that `web:1@sha256:…` becomes `web:1`. If the
- * name has no tag, the digest is kept.
+ * Removes the digest from an image name, so that `web:1@sha256:…` becomes `web:1`. If the name has
+ * no tag, the digest is kept.
  */
 function withoutDigest(image: string): string {
   const [name = ''] = image.split('@')
@@ -96,8 +96,8 @@ function withoutDigest(image: string): string {
 }
 
 /**
- * Returns the requested spec, but with the previous spec's value wherever the two values are
- * equivalent. So the result equals the previous spec if nothing has really changed.
+ * Returns the requested spec, keeping the previous spec's value wherever the two are equivalent. If
+ * nothing really changed, the result equals the previous spec.
  */
 export function keepEquivalent(before: ServiceSpec, asked: ServiceSpec): ServiceSpec {
   const spec = keepFields(before, asked, SERVICE)

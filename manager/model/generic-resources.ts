@@ -1,15 +1,14 @@
 /**
- * Generic resources are countable resources of a node other than CPUs and memory, such as GPUs. A
- * node has either a number of resources of one kind, or a list with the name of each resource. A
- * task requests a number of resources. If the node has names for this kind, the task gets some of
- * the named resources. This file parses the values of Docker's flags and selects the names for a
- * task. The scheduler selects the node.
+ * Generic resources are a node's countable resources other than CPUs and memory, such as GPUs. For
+ * each kind, a node advertises either a count or a list of names. A task requests a count, and is
+ * assigned specific names if the node has them. This file parses the values of Docker's flags and
+ * picks the names for a task. The scheduler picks the node.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { emptyGenericResource, type GenericResource } from '../../proto/gen/types.ts'
 
 type Taken = {
-  /** The number of used resources of one kind that have no name. */
+  /** The number of unnamed resources of one kind that are in use. */
   readonly count: number
   /**
    * The number of tasks that hold each named resource. It is 2 while an old task hands the resource
@@ -18,24 +17,24 @@ type Taken = {
   readonly names: ReadonlyMap<string, number>
 }
 
-/** The used generic resources of a node, by kind. */
+/** A node's generic resources that are in use, by kind. */
 export type Claims = ReadonlyMap<string, Taken>
 
 export const NO_CLAIMS: Claims = new Map()
 const NO_NAMES: ReadonlyMap<string, number> = new Map()
 
 /**
- * The kind of a resource becomes part of the name of an environment variable,
- * `DOCKER_RESOURCE_KIND`. So only these characters are allowed.
+ * A resource's kind becomes part of an environment variable name (`DOCKER_RESOURCE_KIND`), so only
+ * these characters are allowed.
  */
 const KIND = /^[a-zA-Z0-9_.-]{1,64}$/
 const NAME = /^[^\s,=]{1,128}$/
 const COUNT = /^-?\d+$/
 
 /**
- * Parses the resources of a node from strings like `KIND=VALUE`, which may be joined by commas. The
- * value is either the number of resources of this kind or the name of one resource. If a string is
- * invalid, the function throws a SwarmError 'invalid-argument' whose message contains the string.
+ * Parses a node's resources from `KIND=VALUE` strings, which may be comma-separated. The value is
+ * either a count or the name of one resource. Throws SwarmError 'invalid-argument', quoting the
+ * string, if one is invalid.
  */
 export function parseGenericResources(texts: readonly string[]): readonly GenericResource[] {
   const byKind = new Map<string, string[]>()
@@ -103,9 +102,8 @@ function isFree(
 }
 
 /**
- * Returns the resources that are assigned to a task with the request `wanted`. The caller has
- * checked that enough resources are free. If the node's resources have names, the first free names
- * in the node's order are used.
+ * Returns the resources to assign to a task that requests `wanted`. The caller must have checked
+ * that enough are free. For named resources, the first free names in the node's list are used.
  */
 export function claimGeneric(
   wanted: readonly GenericResource[],
@@ -125,9 +123,7 @@ export function claimGeneric(
   })
 }
 
-/**
- * Returns the used resources of a node after a task was added (`sign` 1) or removed (`sign` -1).
- */
+/** Returns a node's resources in use after adding (`sign` 1) or removing (`sign` -1) a task. */
 export function withClaims(
   claims: Claims,
   given: readonly GenericResource[],
@@ -154,8 +150,8 @@ function countLeft(kind: string, total: readonly GenericResource[], claims: Clai
   const named = ofKind.filter(({ name }) => name !== '')
   const used = taken.count + taken.names.size
   if (named.length === 0) return ofKind.reduce((sum, { count }) => sum + count, -used)
-  // Tasks may still use named resources that were removed from the node's list. Such resources do
-  // not reduce the number of free ones.
+  // Tasks may still hold named resources that were removed from the node's list. These do not
+  // reduce the free count.
   const free = named.filter(({ name }) => !taken.names.has(name)).length
   return free - taken.count
 }

@@ -1,7 +1,7 @@
 /**
- * A grant allows a caller's containers to use something outside their isolation or outside the
- * caller's scope, such as a path of the host (docs/access.md). This file finds the grants that a
- * container needs. A grant has the form `NAME` or `NAME=VALUE`.
+ * A grant lets a caller's containers use something outside their isolation or outside the caller's
+ * scope, such as a host path (docs/access.md). This file determines which grants a container needs.
+ * A grant has the form `NAME` or `NAME=VALUE`.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Mount, NetworkSpec, TaskSpec } from '../../proto/gen/specs.ts'
@@ -64,7 +64,7 @@ export function hasGrant({ isAdmin, grants }: ApiCaller, needed: string): boolea
   )
 }
 
-/** Throws SwarmError `permission-denied` that names the missing grants, if there are any. */
+/** Throws SwarmError `permission-denied`, listing the missing grants, if the caller lacks any. */
 export function checkGrants(caller: ApiCaller, needed: readonly string[], action: string): void {
   const missing = [...new Set(needed)].filter((grant) => !hasGrant(caller, grant))
   if (missing.length === 0) return
@@ -99,7 +99,7 @@ function listHostGrants({ container, logDriver }: TaskSpec): readonly string[] {
     ...(isUnconfined ? ['unconfined'] : []),
     ...(container.pidHost || container.ipcHost ? ['host-namespaces'] : []),
     // Log drivers that send to a server need a grant, because the node connects to the server as
-    // root and reads the files that the driver's options name.
+    // root and reads any files named in the driver's options.
     ...(isServerDriver(logDriver?.name ?? '') ? ['log-server'] : []),
     ...container.capabilityAdd.map((name) => `capability=${name}`),
     ...container.devices.map(({ pathOnHost }) => `device=${pathOnHost}`),
@@ -111,8 +111,8 @@ function listMountGrants(mount: Mount): readonly string[] {
   if (mount.type !== 'bind') return listVolumeGrants(mount.volumeOptions)
   if (API_SOCKETS.includes(mount.source)) return ['api-socket']
   const isReadOnly = mount.readOnly && !mount.readOnlyNonRecursive
-  // A path that contains a template or ends with `:ro` needs the unrestricted grant `host-path`.
-  // Otherwise, a writable mount of such a path could match a read-only grant.
+  // A path that contains a template or ends with `:ro` needs the unrestricted `host-path` grant.
+  // Otherwise, a writable mount of that path could match a read-only grant.
   if (mount.source.includes(TEMPLATE) || mount.source.endsWith(READ_ONLY)) return ['host-path']
   return [`host-path=${mount.source}${isReadOnly ? READ_ONLY : ''}`]
 }
@@ -129,14 +129,14 @@ export function listVolumeGrants(options: ReadonlyMap<string, string>): readonly
   if (flags.every((flag) => ['bind', 'rbind', 'ro', 'rw'].includes(flag)) && o.includes('bind'))
     return [`host-path=${device}`]
   // With options such as `bind` or `move`, mount(8) ignores the file system type and treats the
-  // device as a path of the host. Such a volume does not count as remote.
+  // device as a host path, so the volume does not count as remote.
   const isRemote = REMOTE_TYPES.includes(type) && !/bind|move|remount|loop|x-/i.test(o)
   return isRemote ? ['remote-volumes'] : ['host-path']
 }
 
 /**
- * Returns the grants that a network needs. Every network except an ordinary overlay needs
- * `host-network`, because it reaches the networks or ports of the hosts.
+ * Returns the grants that a network needs. Anything other than a plain overlay needs
+ * `host-network`, because it has access to the hosts' networks or ports.
  */
 export function listNetworkGrants(spec: NetworkSpec | undefined): readonly string[] {
   return spec?.driver === 'overlay' && !spec.ingress ? [] : ['host-network']
@@ -170,9 +170,9 @@ function listForeignGrants(view: View, caller: ApiCaller, task: TaskSpec): reado
 }
 
 /**
- * Returns whether a name belongs to one of the caller's stacks. Docker's clients prefix the names
- * of a stack's objects with `<stack>_`. For volumes, which the managers do not store, this prefix
- * is the only sign of their stack.
+ * Returns whether a name belongs to one of the caller's stacks. Docker clients prefix the names of
+ * a stack's objects with `<stack>_`. The managers do not store volumes, so this prefix is the only
+ * way to tell a volume's stack.
  */
 export function isOwnName(view: View, caller: ApiCaller, name: string): boolean {
   return (
@@ -182,8 +182,8 @@ export function isOwnName(view: View, caller: ApiCaller, name: string): boolean 
 }
 
 /**
- * Returns a stack outside the caller's scope to which the name may belong. If the stacks `shop` and
- * `shop_eu` both exist, `shop_eu_data` belongs to `shop_eu`.
+ * Returns a stack outside the caller's scope that may own this name. For example, if the stacks
+ * `shop` and `shop_eu` both exist, `shop_eu_data` belongs to `shop_eu`.
  */
 export function findForeignStack(view: View, caller: ApiCaller, name: string): string | undefined {
   const own = caller.stacks.filter((stack) => name.startsWith(`${stack}_`))

@@ -1,6 +1,6 @@
 /**
- * Tests from which other nodes a node gets an image, which nodes may read an image, and which image
- * a name refers to.
+ * Tests which peers a node gets an image from, which nodes may read an image, and which image a
+ * name refers to.
  */
 import { expect, test } from 'vitest'
 import type { Node, Task } from '../../proto/gen/objects.ts'
@@ -27,8 +27,8 @@ function newTask(nodeId: string, state: TaskState, image = IMAGE): Task {
 }
 
 /**
- * Returns a view with the nodes n1, n2 and so on. Each node has one task. `states` contains the
- * states of these tasks in the same order.
+ * Returns a view with nodes n1, n2 and so on, each with one task. `states` lists the tasks' states
+ * in the same order.
  */
 function viewOf(states: readonly TaskState[], others: readonly Node[] = []): View {
   const ids = states.map((_, at) => `n${at + 1}`)
@@ -58,8 +58,8 @@ test('of nodes that need an image at once, one asks the registry and each serves
 
   expect(first).toHaveLength(1)
   expect(Math.max(...readers.values())).toBe(2)
-  // Each node fetches the image from another node, and every such chain ends at the node that pulls
-  // from the registry. So nodes never wait for each other in a cycle.
+  // Every chain of nodes fetching the image from each other ends at the node that pulls from the
+  // registry, so they cannot deadlock.
   for (const id of ids) if (id !== first[0]) expect(peersOf(view, id).at(-1)).toBe(first[0])
 })
 
@@ -87,7 +87,7 @@ test('nodes that cannot send images are left out', () => {
   const { nodes, tasks } = viewOf(states)
   const changed = [...nodes.list()].map((each) => {
     if (each.id === 'n2') return newNode('n2', { status: { state: 'down', addr: '10.0.0.2' } })
-    // The program on node n3 is an older version, which cannot send images to other nodes.
+    // Node n3 runs an older version of tsswarm, which cannot send images to other nodes.
     return each.id === 'n3' ? newNode('n3', { description: { imagePort: 0 } }) : each
   })
   const view = storeWith({ nodes: changed, tasks: [...tasks.list()] }).view()

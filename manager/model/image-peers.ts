@@ -1,9 +1,9 @@
 /**
- * Decides from which other nodes a node fetches an image, and which nodes may fetch it. All nodes
- * that need the same image are sorted in an order that is the same on every manager, with those
- * that already have the image first. This order forms a tree: each node fetches from its parent and
- * serves at most two children. If no node has the image, the first one pulls it from the registry.
- * A parent always comes before its children, so nodes never wait for each other in a cycle.
+ * Decides which peers a node fetches an image from, and which nodes may fetch it. Every manager
+ * sorts the nodes that need an image in the same order, starting with those that already have it.
+ * This order defines a tree: each node fetches from its parent and serves at most two children. If
+ * no node has the image, the first one pulls it from the registry. A parent always precedes its
+ * children, so the nodes cannot deadlock.
  */
 import { crc32c } from '../../lib/crc32c.ts'
 import { formatReference, type ImageReference, parseReference } from '../../lib/image-reference.ts'
@@ -19,14 +19,14 @@ import { getState } from './task.ts'
 const READERS_OF_NODE = 2
 const PEERS_MAX = 8
 /**
- * The maximum number of fallback nodes that also have the image. They are returned in case the
- * preferred source fails.
+ * The maximum number of fallback nodes to return in case the preferred source of an image fails.
+ * They all have the image already.
  */
 const SPARE_MAX = 3
 
 type Ranked = { readonly node: Node; readonly rank: number }
 
-/** Returns the nodes from which node `nodeId` can read the image, with the best one first. */
+/** Returns the nodes that `nodeId` can fetch the image from, best first. */
 export function listImagePeers(view: View, nodeId: string, image: string): readonly ImagePeer[] {
   const holders = new Map<string, Ranked>()
   const wanting = new Map<string, Ranked>()
@@ -56,9 +56,9 @@ export function listImagePeers(view: View, nodeId: string, image: string): reado
 }
 
 /**
- * Returns whether the node may read the image from other nodes. This is allowed if one of the
- * node's tasks uses the image. Also returns whether one of these tasks has credentials for the
- * image's registry.
+ * Returns whether the node may fetch the image from other nodes, which requires that one of its
+ * tasks uses the image. Also returns whether any of those tasks has credentials for the image's
+ * registry.
  */
 export function findImageReader(view: View, nodeId: string, image: string): ImageReader {
   const key = imageKey(image)
@@ -85,9 +85,9 @@ function hasCredentials({ spec }: Task): boolean {
 }
 
 /**
- * Returns the image that was loaded on nodes from an archive under this name, so that it need not
- * be in a registry. Images on managers take precedence over those on workers. Returns undefined if
- * there is no such image, and 'ambiguous' if the nodes have different images under this name.
+ * Finds an image that was loaded onto nodes from an archive under this name and so needs no
+ * registry. Images on managers take precedence over those on workers. Returns undefined if there is
+ * none, and 'ambiguous' if nodes have different images with this name.
  */
 export function findLoadedImage(
   view: View,
@@ -105,16 +105,15 @@ export function findLoadedImage(
 }
 
 /**
- * Nodes pass an image on in a tree, in which each node reads from its parent. Returns the positions
- * of all nodes above the position `own`, from its parent up to the root. `holders` is the number of
- * nodes that already have the image.
+ * Images are distributed along a tree in which each node fetches from its parent. Returns the
+ * positions of the ancestors of position `own`, from its parent up to the root. `holders` is the
+ * number of nodes that already have the image.
  */
 function listAbove(own: number, holders: number): readonly number[] {
   const above: number[] = []
   for (let at = own; at >= Math.max(holders, 1); ) {
-    // Each node reads the image from its parent in the tree, whose position is computed here. If no
-    // node has the image yet, the node at position 0 is the root and downloads the image from the
-    // registry.
+    // Computes the position of the parent that the node fetches the image from. If no node has the
+    // image yet, the node at position 0 is the root and pulls it from the registry.
     at = Math.floor((at - Math.max(holders, 1)) / READERS_OF_NODE)
     above.push(at)
   }
@@ -157,8 +156,8 @@ function toPeer({ id, status, description }: Node, holder: boolean): ImagePeer {
 }
 
 /**
- * Returns a number that determines the node's position in the order for this image. The order
- * differs between images, so that the same nodes are not always first.
+ * Returns the node's sort key for distributing this image. The order differs from image to image,
+ * so that the same nodes are not always first.
  */
 function rankOf(image: string, nodeId: string): number {
   return crc32c(new TextEncoder().encode(`${nodeId} ${imageKey(image)}`))

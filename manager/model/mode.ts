@@ -1,6 +1,6 @@
 /**
- * Functions for the modes of services. The mode determines whether a service has one task on each
- * node or a number of replicas, and whether its tasks run to completion.
+ * Helpers for service modes. The mode determines whether a service has one task per node or a fixed
+ * number of replicas, and whether its tasks run to completion.
  */
 import type { Service } from '../../proto/gen/objects.ts'
 

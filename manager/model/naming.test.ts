@@ -1,6 +1,4 @@
-/**
- * Tests the rules for names of services, secrets and configs, and the names of tasks.
- */
+/** Tests the naming rules for services, secrets and configs, and how tasks are named. */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { task } from '../../test/build.ts'

@@ -1,6 +1,6 @@
 /**
- * The rules for names of services, secrets, configs and networks, and the names of tasks. The rules
- * and error messages are those of Docker Swarm, because some clients evaluate the messages. The
+ * The naming rules for services, secrets, configs and networks, and the format of task names. The
+ * rules and error messages match Docker Swarm's, because some clients parse the messages. The
  * request handlers check whether a name is already in use.
  */
 import { SwarmError } from '../../lib/errors.ts'
@@ -34,8 +34,8 @@ export function checkSecretName(name: string): void {
 }
 
 /**
- * Throws SwarmError 'invalid-argument' if a network cannot have this name. Throws
- * 'permission-denied' for the names of the three predefined networks that every node has.
+ * Throws SwarmError 'invalid-argument' if the network name is invalid, and 'permission-denied' if
+ * it is one of the three predefined networks that every node has.
  */
 export function checkNetworkName(name: string): void {
   if (name === '') throw refusal(name, 'name must be provided')
