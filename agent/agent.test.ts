@@ -1,6 +1,7 @@
 /**
- * Scenarios of an agent, the part of a node that runs tasks: which tasks it accepts from the
- * managers, which containers it takes over after a restart, what it saves to disk, and how it ends.
+ * Scenario tests for the agent, which runs a node's tasks: which tasks it accepts from the
+ * managers, which containers it adopts after a restart, what it saves to disk, and how it shuts
+ * down.
  */
 import { expect, test, vi } from 'vitest'
 import { SwarmError } from '../lib/errors.ts'
@@ -219,8 +220,8 @@ test('operations and reports wait until the changes that they depend on are on d
   host.done('start t1')
   const exit = { taskId: 't1', exitCode: 1, oomKilled: false, error: '', atMs: 0 }
   host.step({ kind: 'exited', exit })
-  // The write to disk that is in progress contains the task in the state "running". The next write
-  // contains the exit of the task.
+  // The disk write in progress records the task as "running". The next write records the task's
+  // exit.
   host.persisted()
   const beforeEnd = host.reported()['t1']
   host.persisted()
@@ -500,8 +501,8 @@ test('managers named by one that cannot start a session are tried too, and added
 
   host.receive({ kind: 'managers', managers: { managers: [{ nodeId: 'm2', addr: 'm2' }] } })
 
-  // Before the session starts, the manager sends a list of managers that may be outdated. The agent
-  // therefore merges this list into its own, instead of replacing its own.
+  // The list of managers that arrives before the session starts may be outdated, so the agent
+  // merges it into its own list instead of replacing that list.
   expect(host.log).toEqual([])
   const heard = decodeAgentState(host.persists[0]?.state ?? new Uint8Array(0))
   expect(heard.managers.map(({ addr }) => addr)).toEqual(['m2', 'm1'])
@@ -648,8 +649,8 @@ test('a failed start is stopped only after the failure is on disk, and stays fai
   const before = host.underway()
   host.persisted()
   const after = host.underway()
-  // The container ended normally after it was told to stop, but the agent crashed before it
-  // recorded the end.
+  // The container exited normally after the stop request, but the agent crashed before it could
+  // record the exit.
   const exit = { taskId: 't1', exitCode: 0, oomKilled: false, error: '', atMs: 5 }
   const ended = { ...container('t1', 'exited'), exit }
   const state = host.saved ?? new Uint8Array()

@@ -1,9 +1,9 @@
 /**
- * Agent: the part of a node that runs tasks, written as one state machine. It combines the session
- * with a manager (`session.ts`), the tasks (`worker.ts`), the statuses that are not reported yet
- * (`reporter.ts`) and the time since the last contact with the managers (`manager-contact.ts`). The
- * agent does no I/O itself. Its caller connects to managers, sends messages, calls the container
- * runtime, stores the state on disk, and passes the results to `step()`. See docs/sessions.md.
+ * Agent: the state machine that runs a node's tasks. It ties together the session with a manager
+ * (`session.ts`), the tasks (`worker.ts`), the unreported task statuses (`reporter.ts`) and the
+ * time since the last manager contact (`manager-contact.ts`). The agent does no I/O itself. Its
+ * caller connects to managers, sends messages, calls the container runtime, saves the state to
+ * disk, and passes the results to `step()`. See docs/sessions.md.
  */
 import { assert } from '../lib/assert.ts'
 import type { SwarmError } from '../lib/errors.ts'
@@ -37,18 +37,18 @@ import { Worker, type WorkerEffect } from './worker.ts'
 
 export type AgentInput =
   /**
-   * The node's resources and features. The agent opens no session with a manager before it has this
-   * description.
+   * The node's resources and features. The agent waits for this description before it opens a
+   * session with a manager.
    */
   | { readonly kind: 'described'; readonly description: NodeDescription }
   /**
-   * All containers that exist on this node when the agent starts. This input is sent once. The
-   * agent opens no session with a manager before it has the list.
+   * All containers that exist on this node when the agent starts. This input is sent once, and the
+   * agent waits for it before opening a session with a manager.
    */
   | { readonly kind: 'containers'; readonly list: readonly Container[] }
   /**
-   * Additional managers to which the agent can connect. They come from the configuration, from the
-   * command that joined the cluster, or from the Raft log of a manager on this node.
+   * More managers that the agent can connect to. They come from the configuration, the join
+   * command, or the Raft log of a manager on this node.
    */
   | { readonly kind: 'managers'; readonly managers: readonly ManagerAddress[] }
   | { readonly kind: 'connected'; readonly session: number }
@@ -64,13 +64,13 @@ export type AgentInput =
     }
   | { readonly kind: 'persisted'; readonly version: number }
   /**
-   * The agent's state cannot be saved at the moment, because the disk is full. The caller repeats
-   * the write until it succeeds.
+   * The agent's state cannot be saved right now because the disk is full. The caller retries the
+   * write until it succeeds.
    */
   | { readonly kind: 'not-persisted'; readonly error: string }
   /**
-   * Tells the agent that the networks which it requested with a `networks` output are now
-   * configured in the kernel. `mark` is copied from that output and identifies the request.
+   * Acknowledges a `networks` output: the requested networks are now configured in the kernel.
+   * `mark` is copied from that output and identifies the request.
    */
   | { readonly kind: 'networks-held'; readonly mark: AssignmentMark }
   | { readonly kind: 'operation-done'; readonly id: number; readonly result: OperationResult }
@@ -82,14 +82,14 @@ export type AgentInput =
   | { readonly kind: 'probe-done'; readonly id: number; readonly result: ProbeResult }
   | { readonly kind: 'exited'; readonly exit: Exit }
   /**
-   * Tells the agent that the daemon is about to stop and will start again within `returnMs`
-   * milliseconds. The containers keep running in the meantime. When the agent has finished its
-   * work, it returns the output `done`.
+   * Tells the agent that the daemon is about to stop and will be back within `returnMs`
+   * milliseconds. Containers keep running in the meantime. The agent emits `done` when it is ready
+   * to exit.
    */
   | { readonly kind: 'stop'; readonly returnMs: number }
   /**
-   * The node leaves the cluster: all tasks are stopped and removed. The agent then answers with the
-   * output `done`.
+   * Tells the agent that the node is leaving the cluster. The agent stops and removes all tasks,
+   * then emits `done`.
    */
   | { readonly kind: 'leave' }
 
@@ -122,7 +122,7 @@ export type AgentOutput =
   /** Configure exactly these networks in the kernel, and remove all other networks of the swarm. */
   | ({ readonly kind: 'networks' } & NetworkNews)
   /**
-   * The agent has finished its work after the input `stop` or `leave`. It returns no more outputs.
+   * The agent has finished shutting down after a `stop` or `leave` input. This is its last output.
    */
   | { readonly kind: 'done' }
 
@@ -130,7 +130,7 @@ export type AgentOptions = {
   readonly nodeId: string
   /** The boot id of the host's kernel. It changes at each boot. */
   readonly bootId: string
-  /** A random id of this daemon process. */
+  /** A random id that identifies this daemon process. */
   readonly instance: string
   readonly random: Random
   readonly log: Log
@@ -144,8 +144,8 @@ export type AgentOptions = {
 
 export type AgentNow = Now & {
   /**
-   * The time since the host's boot in milliseconds, including the time in which the host was
-   * suspended. The agent uses it to measure how long it has had no contact with the managers.
+   * Milliseconds since the host booted, including time spent suspended. The agent uses it to
+   * measure how long it has been out of contact with the managers.
    */
   readonly bootMs: number
 }
@@ -161,14 +161,11 @@ export type AgentStatus = {
   readonly tasks: number
   readonly reportsWaiting: number
   /**
-   * How many sessions with managers have been started. The metric agent_session_starts_total shows
-   * this number.
+   * The number of manager sessions started so far. Exported as the metric
+   * agent_session_starts_total.
    */
   readonly sessionStarts: number
-  /**
-   * The number of assignment messages that were refused because newer assignments had already been
-   * accepted.
-   */
+  /** The number of task assignment messages that the agent rejected as out of date. */
   readonly setsRefused: number
 }
 
@@ -195,8 +192,8 @@ export class Agent {
   #ending: Ending = 'none'
   #setsRefused = 0
   /**
-   * A dirty flag: true if the agent got an input or a clock tick since the last call of `ready()`,
-   * so that the next call must compute new outputs.
+   * A dirty flag: set by every input or clock tick, so that the next call to `ready()` computes new
+   * outputs.
    */
   #isDue = false
 
@@ -333,8 +330,8 @@ export class Agent {
   }
 
   /**
-   * Returns the ids of the secrets and configs that the agent has in memory for tasks that have not
-   * started yet.
+   * Returns the ids of the secrets and configs that the agent keeps in memory for tasks that have
+   * not started yet.
    */
   listDependencies(): readonly string[] {
     return this.#worker.listDependencies()
@@ -367,8 +364,7 @@ export class Agent {
   #receive(body: SessionMessage['body']): void {
     if (body === undefined) return
     switch (body.kind) {
-      // These kinds of messages from the manager need no action here, because `session.ts` has
-      // already processed them.
+      // Nothing to do for these manager messages: `session.ts` has already processed them.
       case 'start':
       case 'heartbeatHeld':
         break
@@ -436,8 +432,8 @@ export class Agent {
   }
 
   /**
-   * Adds candidate addresses to the agent's list of managers. Some may be wrong, because the node
-   * that sent them may have outdated information.
+   * Adds candidate addresses to the agent's list of managers. Some may be wrong if the sender's
+   * information is outdated.
    */
   #hearOf(managers: readonly ManagerAddress[]): void {
     if (this.#managers.add(managers)) this.#durable.touch()
@@ -460,8 +456,8 @@ export class Agent {
   }
 
   /**
-   * Collects the outputs (actions for the caller) that the session, the tasks and the networks have
-   * produced since the last call.
+   * Collects the pending outputs (actions for the caller) from the session, the tasks and the
+   * networks.
    */
   #pump(): void {
     if (this.#ending === 'leaving' && this.#session.kind === 'closed' && this.#worker.isAdopted) {
@@ -469,8 +465,8 @@ export class Agent {
       this.#worker.leave(this.#now.wallMs)
       this.#networks.leave()
     }
-    // A stopping agent starts no operations, because its process would end before it gets their
-    // results.
+    // Start no new operations while the agent is stopping, because the process would exit before
+    // their results arrive.
     if (this.#ending !== 'stopping') this.#work()
     this.#report()
     for (const effect of this.#session.takeEffects()) {
@@ -489,7 +485,7 @@ export class Agent {
   }
 
   #work(): void {
-    // Networks are configured before the tasks that use them are started.
+    // Configure networks before starting the tasks that use them.
     const news = this.#networks.take(() => this.#worker.listTasks())
     if (news !== undefined) this.#outbox.push({ kind: 'networks', ...news })
     const contactAgeMs = this.#contact.ageMs(this.#now.bootMs)

@@ -1,8 +1,8 @@
 /**
- * Connects standalone containers (those that belong to no service) to networks of the swarm
- * (docs/overlay.md). The description that a node sends to the managers lists its standalone
- * containers on these networks. The managers choose the addresses, and send them to the node in the
- * network tables.
+ * Connects standalone containers (those that are not part of a service) to swarm networks
+ * (docs/overlay.md). A node reports these containers in the node description that it sends to the
+ * managers. The managers allocate the addresses and send them back in each network's endpoint
+ * table.
  */
 import { findAddress, findSubnet, isInSubnet } from '../lib/cidr.ts'
 import type { Attachment, Network, NetworkAddress, Task } from '../proto/gen/objects.ts'
@@ -10,8 +10,8 @@ import type { StandaloneContainer } from '../proto/gen/standalone.ts'
 import type { NetworkTable } from '../proto/network-table.ts'
 
 /**
- * Returns an entry for each network of the swarm that the container uses. The entries become part
- * of the node's description.
+ * Returns an entry for each swarm network that the container uses. The node reports these entries
+ * to the managers.
  */
 export function listAttachments({
   id: containerId,
@@ -44,8 +44,8 @@ export function findGivenAddress(
 }
 
 /**
- * Returns the container with an address on each swarm network that it uses. `given` contains these
- * addresses in the order in which the container lists the networks.
+ * Returns a copy of the container with an address on each of its swarm networks. `given` holds the
+ * addresses, in the same order as the container's networks.
  */
 export function withAddresses(
   container: StandaloneContainer,
@@ -56,9 +56,8 @@ export function withAddresses(
   const ids = new Map(wanted.map((id, at) => [id, given[at]]))
   return {
     ...container,
-    // Replace network names with ids. Until now, the container's record may have referred to a
-    // network by name, because a worker learns the id only when it receives its first address on
-    // that network.
+    // Replace network names with ids. The container's record may refer to a network by name,
+    // because a worker does not learn the id until it gets its first address on that network.
     endpoints: endpoints.map((endpoint) => {
       return {
         ...endpoint,
@@ -79,8 +78,8 @@ export function withoutAddresses(container: StandaloneContainer): StandaloneCont
 }
 
 /**
- * Returns a copy of the task that lists only the networks on which it already has an address. The
- * container runtime cannot connect a container to a network without an address.
+ * Returns a copy of the task without the networks where it has no address yet. The container
+ * runtime needs an address to connect a container to a network.
  */
 export function withJoined(task: Task): Task {
   return { ...task, networks: task.networks.filter(({ addresses }) => addresses.length > 0) }

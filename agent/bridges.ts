@@ -23,8 +23,8 @@ import type { NetworkTable } from '../proto/network-table.ts'
 import { isAlive, statusOf } from './standalone.ts'
 
 /**
- * Docker's default address pools for new networks. The subnet of Docker's own network `bridge` is
- * left out.
+ * Docker's default address pools for new networks, minus the subnet of Docker's own `bridge`
+ * network.
  */
 const POOLS: readonly string[] = [
   ...Array.from({ length: 14 }, (_, at) => `172.${18 + at}.0.0/16`),
@@ -38,20 +38,20 @@ const POOLS: readonly string[] = [
 const PREFIX_MAX = { 32: 30, 128: 126 } as const
 
 export type SubnetChoice = {
-  /** The subnets that containers on this node already use. No new subnet may overlap with them. */
+  /** The subnets in use by containers on this node. A new subnet must not overlap them. */
   readonly taken: readonly string[]
   /**
    * The destinations of the host's routes. An automatically chosen subnet must not overlap with
    * them.
    */
   readonly routes: readonly string[]
-  /** Ten random hexadecimal digits, from which an IPv6 subnet is chosen (RFC 4193). */
+  /** Ten random hex digits, used to generate an IPv6 subnet (RFC 4193). */
   readonly digits: string
 }
 
 /**
- * Returns the IPv4 subnet of a new network, followed by its IPv6 subnet if it has one. If the user
- * gave no subnet or gateway, they are chosen here.
+ * Returns a new network's IPv4 subnet, followed by its IPv6 subnet if it has one. Picks a subnet
+ * and gateway if the user did not specify them.
  */
 export function newBridgeIpams(
   { ipam, ipv6 }: Pick<NetworkSpec, 'ipam' | 'ipv6'>,
@@ -132,7 +132,7 @@ export function newBridgeAddresses(
 }
 
 /**
- * Whether `container` already uses the IPv4 or IPv6 address that a user has requested for another
+ * Whether `container` is using the IPv4 or IPv6 address that a user requested for another
  * container.
  */
 export function holdsAddress(
@@ -145,7 +145,7 @@ export function holdsAddress(
     .some((address) => address !== undefined && own.includes(formatAddress(address)))
 }
 
-/** Returns the container with these addresses on one of its networks. */
+/** Returns a copy of the container with the given addresses on one of its networks. */
 export function withBridgeAddresses(
   container: StandaloneContainer,
   given: NetworkAddress,

@@ -1,6 +1,6 @@
 /**
- * Scenarios of secrets and configs on a node: when their contents are available, and when they are
- * removed.
+ * Scenario tests for secrets and configs on a node: when their contents are available, and when
+ * they are removed.
  */
 import { expect, test } from 'vitest'
 import { type Assignments, emptyAssignments } from '../proto/gen/dispatcher.ts'

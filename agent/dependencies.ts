@@ -13,8 +13,8 @@ import type { Content, Contents } from './runtime/runtime.ts'
 export class Dependencies {
   #held = new Map<string, Content>()
   /**
-   * Secrets and configs that the manager has sent in the current session. They are kept here until
-   * the message with the tasks that need them arrives.
+   * Secrets and configs received in the current manager session. They are buffered here until the
+   * tasks that need them arrive.
    */
   #arrived = new Map<string, Content>()
   /**
@@ -26,7 +26,7 @@ export class Dependencies {
   #unwanted: Set<string> = new Set()
 
   /**
-   * Prepares for a new session with a manager. The manager then sends all secrets and configs of
+   * Prepares for a new manager session, in which the manager resends the secrets and configs of all
    * tasks that have not started yet.
    */
   restart(): void {
@@ -46,9 +46,8 @@ export class Dependencies {
   }
 
   /**
-   * Processes new assignments (changes of this node's tasks) that the agent has accepted. Secrets
-   * and configs that the managers no longer list are removed as soon as no task on this node waits
-   * for them.
+   * Applies an accepted update to this node's task assignments. A secret or config that the
+   * managers no longer list is removed once no local task is waiting for it.
    */
   accept({ full, dependencyIds, removedDependencyIds }: Assignments): void {
     for (const id of full ? this.#held.keys() : removedDependencyIds) this.#unwanted.add(id)
@@ -75,8 +74,8 @@ export class Dependencies {
   }
 
   /**
-   * Returns the contents of the task's secrets and configs. Contents that have not arrived yet are
-   * missing in the result. Returns undefined if the task uses no secrets or configs.
+   * Returns the contents of the task's secrets and configs, omitting any that have not arrived yet.
+   * Returns undefined if the task uses no secrets or configs.
    */
   find(task: Task): Contents | undefined {
     const references = referencesOf(task)

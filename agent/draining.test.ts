@@ -56,8 +56,8 @@ test('a task ends after seven seconds, whatever other nodes do', () => {
 
 test('a task that is assigned again while it drains continues, and drains again later (seed 3500133)', () => {
   const host = newEndingHost()
-  // The managers have lost their latest changes, so they no longer know the task. They may assign
-  // it again to the same node, which is already shutting it down.
+  // The managers lost their latest changes and have forgotten the task. They may reassign it to the
+  // same node, which is already shutting it down.
   host.assign(full(7, []))
   host.wait(1_000)
   host.assign(change(7, 8, { updates: [onNetwork()] }))

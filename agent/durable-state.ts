@@ -1,8 +1,8 @@
 /**
- * DurableState: tracks which changes of the agent's state are on disk. Each change that must
+ * DurableState: tracks which changes to the agent's state are on disk. Each change that must
  * survive a crash gets a version number. Operations and reports that depend on the change wait
- * until that version is on disk. Only one write is in progress at a time. The next write contains
- * all changes that were made in the meantime.
+ * until that version is on disk. Only one write is in progress at a time, and changes made in the
+ * meantime are batched into the next write.
  */
 import { assert } from '../lib/assert.ts'
 
@@ -13,8 +13,7 @@ export class DurableState {
   #isBlocked = false
 
   /**
-   * Whether the last write has failed because the disk is full. The write is repeated until it
-   * succeeds.
+   * Whether the last write failed because the disk is full. The write is retried until it succeeds.
    */
   get isBlocked(): boolean {
     return this.#isBlocked
@@ -41,8 +40,8 @@ export class DurableState {
   }
 
   /**
-   * Must be called when this version of the state has been written. All changes up to this version
-   * are then on disk.
+   * Records that `version` of the agent's state is on disk, along with all earlier changes. Must be
+   * called when the write completes.
    */
   persisted(version: number): void {
     assert(version === this.#writingVersion, 'only what is being written becomes durable', {
@@ -53,7 +52,7 @@ export class DurableState {
     this.#isBlocked = false
   }
 
-  /** Records that the write in progress has failed because the disk is full. */
+  /** Records that the current write failed because the disk is full. */
   blocked(): void {
     this.#isBlocked = true
   }

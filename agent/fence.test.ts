@@ -1,6 +1,7 @@
 /**
- * Scenarios of an agent that has lost contact with the managers: which tasks it stops by itself,
- * when, and how a new process determines the time since the last contact (docs/disconnect.md).
+ * Scenario tests for an agent that has lost contact with the managers: which tasks it stops on its
+ * own and when, and how a restarted agent determines the time since the last contact
+ * (docs/disconnect.md).
  */
 import { expect, test } from 'vitest'
 import { decodeAgentState } from '../proto/gen/agent.ts'
@@ -39,8 +40,8 @@ function running(tasks: readonly Task[]): Host {
 }
 
 /**
- * Lets `durationMs` pass while the host has a session with a manager. The function `answers` is
- * called every second, and can answer the host's heartbeats. Without it, no heartbeat is answered.
+ * Advances time by `durationMs` while the host has a manager session. The `answers` callback runs
+ * every second and can answer the host's heartbeats. By default, heartbeats go unanswered.
  */
 function live(host: Host, durationMs: number, answers: (host: Host) => void = () => {}): void {
   for (let lived = 0; lived < durationMs; lived += 1_000) {
@@ -57,8 +58,8 @@ test('only a limited task is stopped when the last answered heartbeat is too old
   live(host, 10_000, (each) => each.answer())
   const { nowMs } = host
 
-  // The agent counts the time without manager contact from when it sent the last heartbeat that was
-  // answered. That can be up to one heartbeat period before now.
+  // The agent's disconnect timer starts when the last answered heartbeat was sent, which can be up
+  // to one heartbeat period ago.
   live(host, STOP_AFTER_MS - 3_000)
   const before = host.underway()
   live(host, 3_000)
@@ -142,7 +143,7 @@ test('the first set counts as a contact at the time of the hello', () => {
 })
 
 test('a daemon without a record of earlier contacts does not stop wanted tasks that run', () => {
-  // The agent has lost its saved state, but the container of its task still runs.
+  // The agent has lost its saved state, but its task's container is still running.
   const host = new Host({ containers: [container('t1', 'running')] })
   host.run()
 

@@ -1,6 +1,6 @@
 /**
- * Table tests of health checks: the settings that apply to a container, the time of the next check,
- * and how results change the health.
+ * Table-driven tests for health checks: which settings apply to a container, when the next check is
+ * due, and how results affect the health status.
  */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../lib/errors.ts'
@@ -34,8 +34,8 @@ function check(part: Partial<Healthcheck> = {}): Healthcheck {
 const at = (nowMs: number) => ({ nowMs, wallMs: 1_000_000 + nowMs })
 
 /**
- * Returns the state of a health check for a container that started at time 0. The agent has
- * observed the container from its start.
+ * Returns the health check state for a container that started at time 0 and has been monitored ever
+ * since.
  */
 function watched(part: Partial<Healthcheck> = {}, known?: Health): Watch {
   return schedule(newWatch(check(part), known), 1_000_000, at(0))
@@ -118,8 +118,8 @@ test.for<[string, Partial<Healthcheck>, readonly ProbeResult[], Health['state'],
     'unhealthy',
     1,
   ],
-  // The checks run 5, 10 and 12 s after the container's start. The start period ends after 12 s.
-  // Failures before that time do not count, but the failure exactly at that time does.
+  // The checks run 5, 10 and 12 s after the container starts. The start period ends at 12 s.
+  // Earlier failures do not count, but a failure at exactly 12 s does.
   [
     'it fails to the end of the start period',
     { retries: 1, startPeriodMs: 12_000 },
@@ -164,8 +164,8 @@ test('a start period continues after a restart of the process', () => {
 
   expect(isDue(late, 8_000)).toBe(true)
   expect(isDue(late, 7_999)).toBe(false)
-  // The wall clock was set back, so the container seems to start in the future. The next check is
-  // still due after one interval, and not later.
+  // The wall clock was set back, so the container's start time appears to be in the future. This
+  // must not delay the next check beyond one interval.
   expect(isDue(ahead, 11_000)).toBe(true)
 })
 
@@ -186,8 +186,8 @@ test('the last five results are kept with their outputs', () => {
 test('a timeout of a month does not end the check at once', () => {
   const { timeoutMs } = check({ timeoutMs: 30 * 24 * 3_600_000 })
 
-  // This is the longest time that a timer of Node.js supports. With a longer time, the timer would
-  // end after one millisecond.
+  // This is the maximum delay of a Node.js timer. With a longer delay, the timer would fire after
+  // one millisecond.
   expect(timeoutMs).toBe(2 ** 31 - 1)
 })
 

@@ -19,8 +19,8 @@ import type { ProbeOutcome } from './runtime/runtime.ts'
 const INTERVAL_MS = 30_000
 const TIMEOUT_MS = 30_000
 /**
- * The longest time for which Node.js can set a timer, about 24 days. A timer for a longer time would
- * end at once, and the check would count as failed.
+ * The maximum delay of a Node.js timer, about 24 days. With a longer delay, the timeout would fire
+ * immediately and fail the health check.
  */
 const TIMEOUT_MS_MAX: number = 2 ** 31 - 1
 const RETRIES = 3
@@ -39,15 +39,14 @@ export type Watch = {
   readonly check: Healthcheck
   readonly health: Health
   /**
-   * When the next health check is due. Undefined until the agent has first seen the running
-   * container.
+   * When the next health check is due. Undefined until the agent first sees the container running.
    */
   readonly schedule: Schedule | undefined
   readonly probe: Underway | undefined
 }
 
 /**
- * When the container started and when its next health check is due, in milliseconds of the
+ * When the container started and when its next health check is due, in milliseconds on the
  * monotonic clock.
  */
 type Schedule = { readonly startedMs: number; readonly nextMs: number }
@@ -55,12 +54,12 @@ type Schedule = { readonly startedMs: number; readonly nextMs: number }
 type Underway = {
   readonly id: number
   /**
-   * When the health check started, in milliseconds: `startedMs` by the monotonic clock, and
-   * `startedWallMs` by the wall clock.
+   * When the health check started, in milliseconds. `startedMs` uses the monotonic clock, and
+   * `startedWallMs` uses the wall clock.
    */
   readonly startedMs: number
   readonly startedWallMs: number
-  /** Whether the check was cancelled, so that its result does not count. */
+  /** Whether the check was cancelled. The result of a cancelled check is ignored. */
   readonly isCancelled: boolean
 }
 
@@ -107,7 +106,7 @@ export function newWatch(check: Healthcheck, health: Health = emptyHealth): Watc
 }
 
 /**
- * Schedules the first health check after the start of the container or of the daemon. It is due one
+ * Schedules the first health check after the container or the daemon starts. The check is due one
  * interval from now.
  */
 export function schedule(watch: Watch, startedWallMs: number, now: Now): Watch {
@@ -160,8 +159,8 @@ function judgeFailure(
 }
 
 /**
- * Schedules the next check one interval from now. If the container's start period ends earlier, the
- * check is due at that time.
+ * Schedules the next check for one interval from now, or for the end of the container's start
+ * period if that comes first.
  */
 function rest(watch: Watch, nowMs: number): Watch {
   const { check, health, schedule: times } = watch
@@ -201,9 +200,7 @@ export function isNews(before: Health, after: Health): boolean {
   return newest !== undefined && newest.exitCode !== 0 && newest !== before.results.at(-1)
 }
 
-/**
- * Returns the health as it is reported to the managers. The outputs of the checks are shortened.
- */
+/** Returns the health status to report to the managers, with each check's output truncated. */
 export function toTold(health: Health): Health {
   const results = health.results.map((result) => ({
     ...result,

@@ -1,8 +1,8 @@
 /**
- * ManagerContact: records when the managers last confirmed that this node is ready, by the host's
- * clock. When the leader answers a heartbeat, the time at which the heartbeat was sent becomes the
- * time of the last contact. Answers count only once the manager has sent this node's current task
- * list, because until then the node cannot know whether its tasks have been replaced.
+ * ManagerContact: records when the managers last confirmed that this node is ready, using the
+ * host's clock. When the leader answers a heartbeat, the heartbeat's send time becomes the last
+ * contact time. Answers count only after the node has received its current task list, because until
+ * then it cannot know whether its tasks have been replaced.
  *
  * The agent uses this time to stop tasks whose spec limits how long they may run without contact
  * (`Disconnect.stop_after_ms`). The managers wait longer than that before they start replacements
@@ -16,16 +16,16 @@ import type { Contact as SavedContact } from '../proto/gen/agent.ts'
  */
 const WAITING_MAX = 16
 /**
- * Limits disk writes: the saved time of the last manager contact may lag behind the real time by up
- * to one sixth of the shortest disconnect timeout (`stop_after_ms`) of the node's tasks.
+ * To limit disk writes, the last contact time on disk may lag behind the one in memory. The maximum
+ * lag is one sixth of the shortest disconnect timeout (`stop_after_ms`) among the node's tasks.
  */
 const SAVED_PART = 6
 
 export class ManagerContact {
   readonly #bootId: string
   /**
-   * When the agent last had contact with the managers, in milliseconds since the host's boot.
-   * Undefined if there was no contact since the boot.
+   * When the agent last had contact with the managers, in milliseconds since boot. Undefined if
+   * there has been no contact since boot.
    */
   #lastMs: number | undefined
   /**
@@ -33,17 +33,17 @@ export class ManagerContact {
    * `#lastMs`, because not every contact is saved.
    */
   #savedMs: number | undefined
-  /** When each heartbeat of the current session was sent, by the heartbeat's sequence number. */
+  /** The send time of each heartbeat in the current session, keyed by sequence number. */
   #sent = new Map<number, number>()
   /**
-   * The time of the latest contact with the managers in a session that has not delivered the node's
-   * task list yet. It becomes the official time of the last contact once the list arrives.
+   * A provisional manager contact time, held until the session delivers the node's task list. It
+   * then becomes the last contact time.
    */
   #pendingMs: number | undefined
 
   /**
-   * `saved` is the time of the last contact with the managers, as an earlier agent process saved
-   * it. It is ignored if the host has rebooted since.
+   * `saved` is the last manager contact time that a previous agent process wrote to disk. It is
+   * ignored if the host has rebooted since.
    */
   constructor(bootId: string, saved: SavedContact | undefined) {
     this.#bootId = bootId
@@ -53,20 +53,16 @@ export class ManagerContact {
   }
 
   /**
-   * Records the start of a session with a manager, and forgets the heartbeats of the previous
-   * session. `bootMs` is the current time since boot. It becomes the time of the last contact once
-   * the manager sends the node's task list, because this list proves that the leader has registered
-   * the node.
+   * Records the start of a manager session and discards the previous session's heartbeats. `bootMs`
+   * is the current time since boot. It becomes the last contact time once the node's task list
+   * arrives, because the list proves that the leader registered the node.
    */
   restart(bootMs: number): void {
     this.#sent.clear()
     this.#pendingMs = bootMs
   }
 
-  /**
-   * Records the time at which a heartbeat is sent. `bootMs` must not be later than the moment of
-   * sending.
-   */
+  /** Records a heartbeat's send time. `bootMs` must not be later than the actual send time. */
   sent(sequence: number, bootMs: number): void {
     this.#sent.set(sequence, bootMs)
     for (const old of this.#sent.keys()) {
@@ -76,8 +72,8 @@ export class ManagerContact {
   }
 
   /**
-   * Records that the leader has answered this heartbeat and regards the node as ready. `isTold`
-   * says whether the node has already received its current list of tasks in this session.
+   * Records that the leader answered a heartbeat and considers the node ready. `isTold` is true if
+   * the node has received its current task list in this session.
    */
   answered(sequence: number, isTold: boolean): void {
     const sentMs = this.#sent.get(sequence)
@@ -98,20 +94,19 @@ export class ManagerContact {
   }
 
   /**
-   * Returns the time since the last contact with the managers in milliseconds, or infinity if there
-   * was none since the host's boot.
+   * Returns the milliseconds since the last contact with the managers, or infinity if there has
+   * been none since boot.
    */
   ageMs(bootMs: number): number {
-    // The saved time of the last contact can lie in the future if the host was restored from an
-    // older snapshot. Such a time is meaningless, so it counts as no contact.
+    // The saved contact time can be in the future if the host was restored from a snapshot. Treat
+    // that as no contact.
     if (this.#lastMs === undefined || this.#lastMs > bootMs) return Number.POSITIVE_INFINITY
     return bootMs - this.#lastMs
   }
 
   /**
-   * Whether the time of the last contact must be written to disk again, because the saved time is
-   * too old. `stopAfterMs` is the shortest time without contact after which a task on this node is
-   * stopped.
+   * Whether the last contact time on disk is too old and must be rewritten. `stopAfterMs` is the
+   * shortest disconnect timeout among this node's tasks.
    */
   isStale(stopAfterMs: number): boolean {
     if (this.#lastMs === undefined) return false

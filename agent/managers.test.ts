@@ -1,4 +1,4 @@
-/** Table tests of how an agent chooses the manager to which it connects. */
+/** Table-driven tests for how an agent picks a manager to connect to. */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../lib/random.ts'
 import { Managers } from './managers.ts'
@@ -84,9 +84,8 @@ test('each manager is dialled once in a round', () => {
 })
 
 /**
- * Simulates failed connection attempts at the time `nowMs`, and returns the managers that were
- * tried, in order. A `|` in the result marks the end of a round, after which every known manager
- * has failed once.
+ * Simulates failed connection attempts at `nowMs` and returns the managers tried, in order. A `|`
+ * in the result marks the end of a round, in which each known manager fails once.
  */
 function dialInVain(managers: Managers, rounds: number, nowMs: number): readonly string[] {
   const random = newSeededRandom(3)

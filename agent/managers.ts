@@ -1,13 +1,12 @@
 /**
- * Managers: keeps the list of managers that an agent knows, and chooses the one to connect to next.
- * Each manager has a weight, which is a moving average of the results of past attempts (as in
- * SwarmKit). The choice is random, but prefers high weights. This spreads the agents over the
- * managers.
+ * Managers: keeps an agent's list of known managers and picks the next one to connect to. Each
+ * manager has a weight, a moving average of past connection results (as in SwarmKit). The choice is
+ * random but favors high weights, which spreads the agents across the managers.
  *
- * Attempts are made in rounds: no manager is tried twice before all others have failed. So even if
+ * Attempts are made in rounds: no manager is retried until all the others have failed. So even if
  * only one manager is left, the agent finds it before the node is declared down. If no current
- * manager answers, each round ends with an attempt at a former manager, which may be a manager
- * again or may know the current ones.
+ * manager answers, each round ends by trying a former manager, which may have been promoted again
+ * or may know the current managers.
  */
 import type { Random } from '../lib/random.ts'
 import type { ManagerAddress } from '../proto/gen/dispatcher.ts'
@@ -24,8 +23,8 @@ const MANAGERS_MAX = 64
 const FORMER_MAX = 16
 /**
  * The agent falls back to former managers only after all current managers have been failing for
- * this long. By then the node is already declared down, so a wasted attempt does no harm. The limit
- * is a time and not a number of attempts, because one attempt at a powered-off host takes many
+ * this long. By then the node has been declared down, so a wasted attempt does no harm. The limit
+ * is a duration rather than an attempt count, because dialing a powered-off host takes many
  * seconds.
  */
 const FORMER_AFTER_MS = 20_000
@@ -47,11 +46,13 @@ export class Managers {
    * success.
    */
   #failingSinceMs: number | undefined
-  /** Whether no manager has answered for so long that the agent also tries former managers. */
+  /**
+   * True once the current managers have been unreachable long enough for the agent to try former
+   * managers too.
+   */
   #isFormerDue = false
   /**
-   * The address of the manager to which the last connection failed. Undefined if the last
-   * connection was successful.
+   * The manager address of the last connection attempt if it failed, or undefined if it succeeded.
    */
   #failedAddr: string | undefined
 
@@ -65,8 +66,8 @@ export class Managers {
   }
 
   /**
-   * Replaces the list of current managers. Addresses that were already known keep their weight,
-   * which shows how often connections to them have succeeded. An empty list is ignored.
+   * Replaces the list of current managers. Known addresses keep their weight, which reflects past
+   * connection successes. An empty list is ignored.
    */
   replace(managers: readonly ManagerAddress[]): void {
     if (managers.length === 0) return
@@ -78,10 +79,7 @@ export class Managers {
     this.addFormer(before)
   }
 
-  /**
-   * Adds addresses at which the agent may find managers. Returns whether at least one of them was
-   * unknown.
-   */
+  /** Adds candidate manager addresses. Returns true if any of them is new. */
   add(managers: readonly ManagerAddress[]): boolean {
     const isNew = managers.some(({ addr }) => !this.#isKnown(addr))
     if (isNew) this.replace([...managers, ...this.list()])
@@ -107,8 +105,7 @@ export class Managers {
   }
 
   /**
-   * Whether the agent has tried all managers without success. It should then wait before it tries
-   * them again.
+   * Whether the agent has tried every manager without success and should back off before retrying.
    */
   get isRoundOver(): boolean {
     return this.#isRoundOver

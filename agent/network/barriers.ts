@@ -1,9 +1,8 @@
 /**
- * Finds firewall chains of other programs that drop network traffic which the swarm needs. An
- * accept rule in tsswarm's own table does not help, because a packet must pass the tables of all
- * programs. The code follows sample packets through the rules. If a rule depends on something
- * unknown, the code assumes that the packet passes, so it reports only chains that are guaranteed
- * to drop the traffic.
+ * Finds other programs' firewall chains that drop traffic the swarm needs. An accept rule in
+ * tsswarm's own table does not help, because a packet must pass through every program's table. The
+ * code traces sample packets through the rules. If it cannot evaluate a rule, it assumes that the
+ * packet passes, so it reports only chains that are certain to drop the traffic.
  */
 import type { Barrier, Traffic } from '../../proto/gen/container-streams.ts'
 
@@ -24,8 +23,8 @@ export type Chain = {
   readonly table: string
   readonly name: string
   /**
-   * The hook, which is the stage of packet processing at which the kernel calls this chain. Empty
-   * if only other chains call it.
+   * The netfilter hook that this chain is attached to. Empty if the chain is only called from other
+   * chains.
    */
   readonly hook: string
   readonly policy: string
@@ -45,8 +44,8 @@ export type Match = {
   readonly key: string
   readonly isNegated: boolean
   /**
-   * The values with which a firewall rule compares the packet property `key`. Each one is a name,
-   * which may end with an asterisk, or a range of numbers such as `80-90`.
+   * The values that a firewall rule matches against the packet field `key`. Each is either a name,
+   * optionally ending in an asterisk, or a numeric range such as `80-90`.
    */
   readonly values: readonly string[]
 }
@@ -57,12 +56,12 @@ export type Verdict =
 
 type Outcome = 'accept' | 'drop' | 'continue'
 
-/** How deeply firewall chains can call each other. The kernel has the same limit. */
+/** The maximum nesting depth of jumps between firewall chains. The kernel has the same limit. */
 const DEPTH_MAX = 16
 
 /**
- * Returns a sample packet for each kind of traffic that the swarm needs. `linkPrefix` is the start
- * of the names of all tasks' network links.
+ * Returns a sample packet for each kind of traffic that the swarm needs. `linkPrefix` is the name
+ * prefix of the tasks' network interfaces.
  */
 function listTraffic(
   linkPrefix: string,
@@ -78,8 +77,8 @@ function listTraffic(
 }
 
 /**
- * Returns the firewall chains that drop traffic of the swarm. `linkPrefix` is the start of the
- * names of all tasks' network links.
+ * Returns the firewall chains that drop swarm traffic. `linkPrefix` is the name prefix of the
+ * tasks' network interfaces.
  */
 export function findBarriers(
   chains: readonly Chain[],
@@ -97,8 +96,8 @@ export function findBarriers(
 }
 
 /**
- * Returns what this chain of firewall rules does with the packet. If no rule of the chain decides,
- * its default policy does.
+ * Returns the firewall chain's verdict for the packet. If no rule decides, the chain's default
+ * policy applies.
  */
 function follow(chains: readonly Chain[], chain: Chain, packet: SamplePacket): Outcome {
   const outcome = walk(chains, chain, { packet, depth: 0 })
@@ -146,8 +145,8 @@ function fitsMatch(
 }
 
 /**
- * Returns whether a value in a firewall rule matches `known`, the value in the packet. The rule
- * contains a name, which may end with an asterisk, or a range of numbers.
+ * Returns whether a firewall rule's value matches `known`, the packet's value. The rule's value is
+ * a name, optionally ending in an asterisk, or a numeric range.
  */
 function includes(value: string, known: string): boolean {
   if (value.endsWith('*')) return known.startsWith(value.slice(0, -1))

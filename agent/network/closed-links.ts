@@ -1,25 +1,25 @@
 /**
- * Selects the host's network interfaces between which packets must not be forwarded. Tasks need the
- * sysctl `ip_forward`, which turns the host into a router for every machine that can reach it. If
- * forwarding was off before, tsswarm keeps it blocked between the interfaces that already existed.
- * If forwarding was already on, nothing is blocked. Interfaces that are added later, for example by
- * Docker or a VPN, are never restricted.
+ * Selects the host interfaces that must not forward packets to each other. Tasks need the
+ * `ip_forward` sysctl, which turns the host into a router for every machine that can reach it. If
+ * forwarding was off before, tsswarm keeps it blocked between the existing interfaces. If it was
+ * already on, nothing is blocked. Interfaces added later, for example by Docker or a VPN, are never
+ * restricted.
  */
 import type { KernelView } from './kernel.ts'
 import { formatSet } from './nft-table.ts'
 
 export type ClosedLinks = {
   readonly links: readonly string[]
-  /** The names of those network links in `links` that are bridges. */
+  /** The names in `links` that refer to bridges. */
   readonly bridges: readonly string[]
 }
 
 export const NONE_CLOSED: ClosedLinks = { links: [], bridges: [] }
 
 /**
- * Returns the interfaces between which the host does not forward packets at present, so that they
- * can stay isolated after tsswarm turns on `ip_forward`. Must be called before tsswarm configures
- * its first network.
+ * Returns the interfaces that do not currently forward packets to each other, so that they can stay
+ * isolated after tsswarm turns on `ip_forward`. Must be called before tsswarm configures its first
+ * network.
  */
 export function findClosedLinks({
   isForwarding,
@@ -63,8 +63,8 @@ function formatNames(names: readonly string[]): string | undefined {
 }
 
 /**
- * Whether the name can be written in an nftables rule. An asterisk in a name would match other
- * network links too.
+ * Whether an interface name is safe to use in an nftables rule. For example, an asterisk would act
+ * as a wildcard and match other interfaces.
  */
 function canBeQuoted(name: string): boolean {
   return /^[^\s"*\\]+$/.test(name)

@@ -21,8 +21,8 @@ export type RunCommand = {
   readonly argv: readonly string[]
   readonly input: string
   /**
-   * Whether a failure of the command is ignored. For example, the object that the command removes
-   * may already be gone.
+   * Whether to ignore a failure, for example because the object that the command removes may
+   * already be gone.
    */
   readonly mayFail: boolean
 }
@@ -59,10 +59,10 @@ export function runLines(argv: readonly string[], lines: readonly string[]): Run
 }
 
 /**
- * Returns the `ip link` arguments that set the name and interface index of a link inside a task's
- * namespace. The index follows `place`, the link's position, so that programs list the task's links
- * in that order. The lowest indexes are skipped, because some kernels put tunnel devices there in
- * every namespace.
+ * Returns the `ip link` arguments that set a link's name and interface index inside a task's
+ * namespace. The index is derived from `place`, the link's position, so that programs list the
+ * task's links in that order. The lowest indexes are skipped, because some kernels use them for
+ * tunnel devices in every namespace.
  */
 export function formatTaskEnd(place: number, name: string = taskLinkName(place)): string {
   return `name ${name} index ${FIRST_INDEX + place}`

@@ -1,12 +1,12 @@
 /**
- * Converts network changes into commands of the host's tools: `ip -batch`, `nft -f`, `conntrack`,
- * `iptables`, and kernel parameters. The keeper, a helper process, runs them in order. Network
- * links are created in batches: twenty links take 150 ms in three steps, but 600 ms one by one.
+ * Converts network changes into host commands: `ip -batch`, `nft -f`, `conntrack`, `iptables` and
+ * sysctl writes. The keeper, a helper process, runs them in order. Links are created in batches:
+ * twenty links take 150 ms in three batched steps, but 600 ms one by one.
  *
- * The task's side of a link has a /32 address and reaches the gateway through a link route. The
- * host's side has a route to that address and refuses all other source addresses. Both sides have a
- * fixed entry for each other's MAC, so ARP is not needed. MACs are set when a link is created,
- * because udev would replace them otherwise. IPv6 is off, because it would bypass the rules.
+ * The task's end of a link has a /32 address and reaches the gateway through a link route. The
+ * host's end has a route to that address and rejects all other source addresses. Each end has a
+ * static neighbor entry for the other, so ARP is not needed. MACs are set at link creation, or udev
+ * would replace them. IPv6 is off, because it would bypass the rules.
  */
 import { bridgeMacOf } from '../../lib/mac.ts'
 import { isStandaloneId } from '../../proto/standalone-id.ts'
@@ -31,19 +31,19 @@ import { RESOLVER_ADDRESS } from './resolver.ts'
 import { formatSegmentChange } from './segment-commands.ts'
 
 /**
- * A word in the alias (the kernel's description) of a task's network link, after the task id. It
- * marks a task that may send nothing but DNS queries to the host.
+ * A flag that follows the task id in the interface alias (ifalias) of a task's link. It marks a
+ * task that may send only DNS queries to the host.
  */
 const CONFINED = 'confined'
 /**
- * A word in the alias (the kernel's description) of a container's network link, after the container
- * id. It means that the container is a standalone one on the default network.
+ * A flag that follows the container id in the interface alias (ifalias) of a container's link. It
+ * marks a standalone container on the default network.
  */
 const ON_BRIDGE = 'bridge'
 /**
- * The id of a second routing table in a task's namespace. It is needed if the task's default route
- * bypasses the host, as on a macvlan network. Through this table, replies to packets that came from
- * the host are routed back to the host.
+ * The id of a second routing table in a task's namespace. If the task's default route bypasses the
+ * host, as on a macvlan network, this table routes replies back to the host for traffic that came
+ * from there.
  */
 const ROUTES = '100'
 
@@ -66,9 +66,8 @@ export function formatChange(
         tryRun(['ip', 'address', 'delete', `${change.address}/32`, 'dev', 'lo']),
       ]
     case 'remove-link':
-      // Only the namespace is deleted. The kernel then also removes both ends of the task's network
-      // link, in the background. Deleting the link by name would block all network changes for 20
-      // ms.
+      // Delete only the namespace, and let the kernel remove both ends of the task's link in the
+      // background. Deleting the link by name would block all network changes for 20 ms.
       return change.namespace === ''
         ? [tryRun(['ip', 'link', 'delete', change.link])]
         : [tryRun(['ip', 'netns', 'delete', change.namespace])]
@@ -83,9 +82,9 @@ export function formatChange(
     case 'flush-backends': {
       const lines = change.addresses.map((address) => `-D -p udp --reply-src ${address}`)
       const conntrack = [...inNamespace(change.namespace), 'conntrack']
-      // `conntrack` before version 1.4.7 cannot read commands from standard input. So a single
-      // command is passed as arguments, which works with every version. A rolling update rarely
-      // needs more than one command.
+      // `conntrack` before version 1.4.7 cannot read commands from stdin. If there is only one
+      // command, pass it as arguments, which works with every version. A rolling update rarely
+      // needs more than one.
       return lines.length === 1
         ? [tryRun([...conntrack, ...lines.join().split(' ')])]
         : [tryRun([...conntrack, '--load-file', '-'], joinLines(lines))]
@@ -108,8 +107,8 @@ function setForwarding(value: string): NetworkCommand {
 }
 
 /**
- * Step 1 of creating network links: creates the namespaces, the links and the host's side of each.
- * If one command fails, for example because the name of a link is taken, the others are still run.
+ * Step 1 of link creation: creates the namespaces and links, and configures the host's end of each
+ * link. If one command fails, for example because a link name is taken, the rest still run.
  */
 export function formatHostSides(changes: readonly LinkChange[]): RunCommand {
   return runLines(
@@ -129,9 +128,9 @@ export function formatHostSides(changes: readonly LinkChange[]): RunCommand {
 }
 
 /**
- * Step 2 of creating network links, for each link: restricts its source addresses and configures
- * the task's side. DNS queries also leave through this link, although the task sends them to a
- * loopback address.
+ * Step 2 of link creation, run once per link: restricts the link's source addresses and configures
+ * the task's end. DNS queries use this link too, even though the task sends them to a loopback
+ * address.
  */
 export function formatTaskSide(change: LinkChange): readonly NetworkCommand[] {
   const { link, namespace, place, address, gateway, lans } = change
@@ -161,8 +160,8 @@ export function formatTaskSide(change: LinkChange): readonly NetworkCommand[] {
 
 /**
  * Returns the commands that create a task's default route through the host. If the task is on a
- * macvlan network, its main default route goes there instead, and the route through the host
- * carries only replies to clients of the task's published ports.
+ * macvlan network, its main default route uses that network instead. The route through the host
+ * then carries only replies from the task's published ports.
  */
 function formatWayOut(change: LinkChange, taskLink: string): readonly string[] {
   const { address, gateway, isConfined, lans } = change
@@ -176,8 +175,8 @@ function formatWayOut(change: LinkChange, taskLink: string): readonly string[] {
 }
 
 /**
- * Step 3 of creating network links: writes an alias to each link, which marks the link as complete.
- * If a link has no alias, its creation was interrupted.
+ * Step 3 of link creation: sets each link's alias to mark it as complete. A missing alias means
+ * that creation was interrupted.
  */
 export function formatMarks(changes: readonly (LinkChange | MarkChange)[]): RunCommand {
   return runLines(
@@ -197,8 +196,8 @@ export function formatMark({
 }
 
 /**
- * Parses the alias (the kernel's description) of a task's network link. The link gets this alias
- * when its configuration is complete.
+ * Parses the interface alias (ifalias) of a task's link. The alias is set once the link is fully
+ * configured.
  */
 export function parseMark(alias: string): Pick<TaskLink, 'taskId' | 'isConfined' | 'isOnBridge'> & {
   readonly lans: readonly LanLink[]
@@ -210,9 +209,9 @@ export function parseMark(alias: string): Pick<TaskLink, 'taskId' | 'isConfined'
 }
 
 /**
- * Derives the MACs for both ends of a task's link to the host from the task's IP address, which
- * forms the last four bytes. The first byte is 02 for the task's end and 06 for the host's end.
- * Both values mark a locally administered MAC.
+ * Returns the MACs for both ends of a task's link to the host. The last four bytes are the task's
+ * IP address. The first byte is 02 for the task's end and 06 for the host's end, both of which mark
+ * a locally administered MAC.
  */
 function macsOf(address: string): { readonly taskMac: string; readonly hostMac: string } {
   const taskMac = bridgeMacOf(address) ?? ''

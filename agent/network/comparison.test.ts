@@ -1,6 +1,6 @@
 /**
- * Tests the comparison of a network's state as the managers, the agent and the kernel have it. Each
- * difference must be found and blamed on the side that is outdated.
+ * Tests the comparison of three views of a network: the managers', the agent's and the kernel's.
+ * Each difference must be detected and attributed to the side that is out of date.
  */
 import { expect, test } from 'vitest'
 import { emptyEndpoint, emptyNetworkService } from '../../proto/gen/dispatcher.ts'

@@ -1,7 +1,7 @@
 /**
- * Compares the state of a network on this node with the expected state: the agent's network table
- * with the table of the managers, and the kernel's configuration with the agent's plan. A
- * difference shows whether the agent or the kernel is outdated (docs/doctor.md).
+ * Checks a network's state on this node against the expected state. It compares the agent's
+ * endpoint table with the managers' table, and the kernel's configuration with the agent's plan. A
+ * difference shows whether the agent or the kernel is out of date (docs/doctor.md).
  * `node/host/diagnosis.ts` reads the kernel's configuration.
  */
 import { macOf } from '../../lib/mac.ts'
@@ -17,7 +17,7 @@ import { findNodeAddr, type Segment } from './segment.ts'
 import { SEGMENT_MAC } from './segment-setup.ts'
 import { planVirtualIps } from './segment-table.ts'
 
-/** The configuration of one network, as found in the kernel or as planned for it. */
+/** The kernel configuration of one network, either actual or planned. */
 export type KernelPart = {
   /** The network's namespace on this node. Undefined if no task on this node uses the network. */
   readonly segment: Segment | undefined
@@ -32,8 +32,7 @@ export type NetworkState = {
    */
   readonly wanted: NetworkTable | undefined
   /**
-   * The network's addresses and services, as the agent of this node has received them from the
-   * managers.
+   * The local agent's copy of the network's addresses and services, as received from the managers.
    */
   readonly table: NetworkTable | undefined
   readonly planned: KernelPart
@@ -88,8 +87,8 @@ export function readVirtualIps(listed: string): VirtualIps {
       map.split(',').map((pair) => pair.replace(/^\s*\d+ : /, '').trim()),
     )
   const led = new Map<string, readonly string[]>()
-  // The virtual IPs are read from the rule that refuses connections, because only this rule also
-  // lists virtual IPs without backends.
+  // Read the virtual IPs from the rule that rejects connections, because it is the only rule that
+  // includes virtual IPs without backends.
   for (const [, set = ''] of listed.matchAll(/ip6? daddr (\{[^}]*\}|\S+) jump refuse/g))
     for (const [address] of set.matchAll(/[0-9a-f.:]+/g)) led.set(address, [])
   for (const [, address = '', chain = ''] of listed.matchAll(

@@ -1,8 +1,7 @@
 /**
- * Merges a scan of the kernel's network state with the changes that the daemon made while the scan
- * was running. A scan is slow on a host with many networks, and changes do not wait for it. For an
- * object that changed during the scan, the state after the change wins. For all other objects, the
- * scan wins.
+ * Merges a scan of the kernel's network state with the changes that the daemon made during the
+ * scan. Scans are slow on hosts with many networks, so changes do not wait for them. If an object
+ * changed during the scan, its new state wins. For all other objects, the scan result wins.
  */
 import type { KnownNetwork, NetworkChange } from './diff.ts'
 import { namespaceName, segmentName } from './names.ts'
@@ -51,9 +50,9 @@ export function joinKnown(
 }
 
 /**
- * Whether the daemon changed an object while the kernel's network state was being scanned. `part`
- * is the planned removal of this object, which looked half-created in the scan. If the daemon has
- * changed the object, it may be complete by now and must not be removed.
+ * Whether the daemon changed a network object during a scan of the kernel. The object looked
+ * half-created in the scan, and `part` is the change that would remove it. If the daemon did change
+ * it, it may be complete by now and must be kept.
  */
 export function isTouched(part: NetworkChange, touched: ReadonlySet<string>): boolean {
   return [...listTouched([part])].some((name) => name !== '' && touched.has(name))

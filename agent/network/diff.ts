@@ -22,8 +22,8 @@ import type { SegmentSubnet } from './segment-setup.ts'
 import type { VirtualIp } from './segment-table.ts'
 
 /**
- * The kernel's network state as far as the agent knows it. The agent knows it from the plan that it
- * last applied or from reading the kernel.
+ * The agent's view of the kernel's network state. It comes from the last applied plan or from a
+ * scan of the kernel.
  */
 export type KnownNetwork = {
   readonly links: readonly TaskLink[]
@@ -36,13 +36,13 @@ export type KnownNetwork = {
    */
   readonly hostTable: string
   /**
-   * The versions of the nftables tables in the tasks' namespaces, by task id. A task is missing
-   * here if the version of its table is unknown.
+   * The nftables table version in each task's namespace, by task id. Tasks with an unknown version
+   * are omitted.
    */
   readonly taskTables: ReadonlyMap<string, string>
   /**
-   * The versions of the nftables tables in the networks' namespaces, by network id. A network is
-   * missing here if the version of its table is unknown.
+   * The nftables table version in each network's namespace, by network id. Networks with an unknown
+   * version are omitted.
    */
   readonly segmentTables: ReadonlyMap<string, string>
   /**
@@ -56,8 +56,8 @@ export type KnownNetwork = {
    */
   readonly gateway: string
   /**
-   * The firewalls of other programs, such as ufw, that already contain tsswarm's rules for
-   * accepting packets of this host's tasks.
+   * Third-party firewalls, such as ufw, that already contain tsswarm's rules to accept task
+   * traffic.
    */
   readonly openedFirewalls: readonly Firewall[]
   /** The last network plan that this daemon applied. Undefined if it has not applied one yet. */
@@ -93,8 +93,8 @@ export type NetworkChange =
       readonly text: string
     }
   /**
-   * Inserts rules into another program's firewall so that it accepts packets from and to network
-   * links with this name prefix, or removes these rules.
+   * Adds or removes rules in a third-party firewall that accept traffic on interfaces with the
+   * given name prefix.
    */
   | {
       readonly kind: 'set-firewall-rules'
@@ -108,15 +108,15 @@ export type NetworkChange =
    */
   | { readonly kind: 'flush-udp'; readonly publishedPort: number }
   /**
-   * Removes the entries of tasks that no longer exist from the kernel's connection tracking
-   * (conntrack), so that UDP packets are no longer sent to them.
+   * Deletes conntrack entries that point to removed tasks, so that UDP packets are no longer sent
+   * to those tasks.
    */
   | {
       readonly kind: 'flush-backends'
       readonly namespace: string
       readonly addresses: readonly string[]
     }
-  /** Creates a network namespace with a bridge for one network of the swarm. */
+  /** Creates a network namespace with a bridge for one swarm network. */
   | { readonly kind: 'add-segment'; readonly namespace: string }
   /**
    * Configures the routing and the bridge's firewall rules in a network's namespace. An existing
@@ -160,14 +160,14 @@ export type NetworkChange =
   | MarkChange
   | LanLinkChange
   /**
-   * Removes the VLAN links that belong to this interface group. Links of other programs are never
-   * in a group of tsswarm.
+   * Removes the VLAN links in the given interface group. Other programs' links are never in a
+   * tsswarm group.
    */
   | { readonly kind: 'remove-vlan'; readonly group: number }
 
 /**
- * Changes the alias (the kernel's description) of a task's network link to the host. After a
- * restart, the daemon reads from the alias which firewall rules the task needs.
+ * Changes the interface alias (ifalias) of a task's link to the host. After a restart, the daemon
+ * uses the alias to determine which firewall rules the task needs.
  */
 export type MarkChange = Pick<
   LinkChange,
@@ -209,8 +209,8 @@ export type RemovedLink = {
 }
 
 /**
- * Updates the forwarding entries of a network's VXLAN device, which say to which node a packet is
- * sent.
+ * Updates the forwarding entries of a network's VXLAN device, which determine each packet's
+ * destination node.
  */
 export type EndpointsChange = {
   readonly kind: 'set-endpoints'
@@ -222,8 +222,8 @@ export type EndpointsChange = {
 }
 
 /**
- * Connects a task to the namespace of a network. The end of the network link in that namespace has
- * the same name as the task's link to the host.
+ * Connects a task to a network's namespace. Inside that namespace, the link has the same name as
+ * the task's link to the host.
  */
 export type SegmentLinkChange = {
   readonly kind: 'add-segment-link'
@@ -303,7 +303,7 @@ export function knowPlan(
   }
 }
 
-/** Returns the changes that remove all network objects of tsswarm from the host. */
+/** Returns the changes that remove all of tsswarm's network objects from the host. */
 export function removeNetwork(
   plan: NetworkPlan,
   linkNames: readonly string[],
@@ -323,9 +323,9 @@ export function removeNetwork(
 }
 
 /**
- * Whether tsswarm may turn off packet forwarding on the host. It must stay on if it was on before
- * tsswarm needed it. It must also stay on if other programs have added network links since then,
- * because these programs may need it.
+ * Whether tsswarm may turn off packet forwarding on the host. Forwarding must stay on if it was
+ * enabled before tsswarm needed it, or if other programs have since added interfaces and may rely
+ * on it.
  */
 function isForwardingOurs({ hash, closedLinks }: NetworkPlan, names: readonly string[]): boolean {
   const known = new Set(['lo', ...closedLinks.links])
@@ -442,10 +442,7 @@ function setMarks(known: KnownNetwork, plan: NetworkPlan): readonly MarkChange[]
     })
 }
 
-/**
- * Returns changes that remove the network links of standalone containers to networks which they
- * have left.
- */
+/** Returns the changes that unlink standalone containers from networks they have left. */
 function removeSegmentLinks(known: KnownNetwork, plan: NetworkPlan): readonly NetworkChange[] {
   return plan.links.flatMap((link) =>
     (findLink(known.links, link)?.networks ?? [])
@@ -634,8 +631,8 @@ function includesLink(links: readonly TaskLink[], link: TaskLink): boolean {
 }
 
 /**
- * Returns the link in `links` that has the same task and address as `link`. The MTU is not
- * compared, because an existing link keeps the MTU with which it was created.
+ * Returns the entry in `links` with the same task and address as `link`. The MTU is ignored,
+ * because an existing link keeps its original MTU.
  */
 function findLink(links: readonly TaskLink[], link: TaskLink): TaskLink | undefined {
   return links.find((each) => each.taskId === link.taskId && each.address === link.address)

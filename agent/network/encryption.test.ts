@@ -40,8 +40,8 @@ function paths(generation: number, generations: readonly number[], nodeAddr = '1
 }
 
 /**
- * Returns a WireGuard link with one peer. `isMet` says whether this node and the peer have
- * exchanged packets over the link.
+ * Returns a WireGuard link with one peer. `isMet` is true if this node and the peer have exchanged
+ * packets over the link.
  */
 function link(generation: number, isMet: boolean): PathLink {
   const { publicKey, port } = keyOf(generation)

@@ -30,21 +30,21 @@ export const PATH_PORT_FIRST = 51_820
  */
 export const PATH_PORTS = 10
 /**
- * The interval of WireGuard's keepalive packets in seconds. They test a new network link before a
- * route uses it, and keep firewalls between the nodes open.
+ * The WireGuard keepalive interval, in seconds. Keepalives verify a new link before routes use it,
+ * and keep the path open through firewalls between the nodes.
  */
 const KEEPALIVE_S = 25
 /** The overhead in bytes that VXLAN over IPv6 adds to each packet of a task. */
 const VXLAN_BYTES = 70
 
-/** The encrypted connections to other nodes that this node should have. */
+/** The desired state of this node's encrypted tunnels to other nodes. */
 export type Paths = {
   /** This node's own address inside the encrypted tunnels. */
   readonly address: string
   readonly generation: number
   /** Size of the largest packet that must fit through the encrypted tunnels, in bytes. */
   readonly mtu: number
-  /** The other nodes, by their addresses inside the encrypted tunnels. */
+  /** The other nodes, keyed by their address inside the encrypted tunnels. */
   readonly nodes: ReadonlyMap<string, PathNode>
 }
 
@@ -53,8 +53,8 @@ export type PathNode = { readonly nodeAddr: string; readonly keys: readonly Path
 export type FoundPaths = {
   readonly links: readonly PathLink[]
   /**
-   * The routes to other nodes through encrypted tunnels. A key is a node's address inside the
-   * tunnels, and its value is the name of the WireGuard link to which the route leads.
+   * The routes to other nodes through encrypted tunnels. Maps each node's tunnel address to the
+   * name of the WireGuard link that its route uses.
    */
   readonly routes: ReadonlyMap<string, string>
 }
@@ -70,7 +70,7 @@ export type PathLink = {
 }
 
 export type PathPeer = {
-  /** The other node's address and UDP port as `ADDRESS:PORT`, the format of WireGuard's tools. */
+  /** The peer's address and UDP port as `ADDRESS:PORT`, the format that the WireGuard tools use. */
   readonly endpoint: string
   /**
    * The peer's address inside the WireGuard tunnel. Packets from this peer with any other source
@@ -78,8 +78,8 @@ export type PathPeer = {
    */
   readonly address: string
   /**
-   * Whether this node and the peer have already exchanged packets over this WireGuard link. Routes
-   * prefer links that are proven to work in this way.
+   * Whether this node and the peer have exchanged packets over this WireGuard link. Routes prefer
+   * links that are known to work.
    */
   readonly isMet: boolean
 }
@@ -106,8 +106,8 @@ export function planPaths(tables: readonly NetworkTable[], nodeId: string): Path
 
 /**
  * Chooses the UDP port for the new WireGuard link in a key rotation. Successive links normally
- * alternate between the ports `first` and `first` + 1. If that port is in use, another one is
- * chosen. Returns undefined if no port is free.
+ * alternate between ports `first` and `first` + 1, and fall back to another port if theirs is in
+ * use. Returns undefined if no port is free.
  */
 export function choosePathPort(
   first: number,
@@ -120,8 +120,8 @@ export function choosePathPort(
 }
 
 /**
- * Returns commands that create the namespace for the WireGuard links if it is missing, and give
- * this node its address there.
+ * Returns commands that create the WireGuard namespace if it is missing, and assign this node's
+ * tunnel address in it.
  */
 export function formatPathsNamespace(hash: string, { address }: Paths): readonly NetworkCommand[] {
   const namespace = pathsName(hash)
@@ -152,8 +152,8 @@ export function formatPathLink(
   const namespace = pathsName(hash)
   const link = pathLinkName(hash, generation)
   return [
-    // A user-space implementation of WireGuard must find the new link before the link moves to
-    // another namespace. Once this `wg set` command succeeds, it has found the link.
+    // A userspace WireGuard implementation must pick up the new link before the link moves to
+    // another namespace. A successful `wg set` confirms that it has.
     runWireGuard('', ['set', link, 'listen-port', String(port), 'private-key', STDIN], privateKey),
     run(['ip', 'link', 'set', link, 'netns', namespace]),
     run(['ip', '-n', namespace, 'link', 'set', link, 'addrgenmode', 'none']),
@@ -163,8 +163,8 @@ export function formatPathLink(
 }
 
 /**
- * Returns commands that remove the WireGuard link with this name. The link is either in the host's
- * own namespace or in the separate namespace for encrypted traffic, so the commands try both.
+ * Returns commands that remove the named WireGuard link. The link may be in the host's namespace or
+ * in the WireGuard namespace, so the commands try both.
  */
 export function formatPathLinkRemoval(hash: string, name: string): readonly NetworkCommand[] {
   return [
@@ -174,9 +174,8 @@ export function formatPathLinkRemoval(hash: string, name: string): readonly Netw
 }
 
 /**
- * Returns commands that update the peers of each WireGuard link and set one route to each other
- * node. A link gets only those peer keys that come from the same key rotation (generation) as its
- * own key.
+ * Returns commands that update each WireGuard link's peers and add one route per remote node. A
+ * link gets only the peer keys from the same rotation (generation) as its own key.
  */
 export function formatPathChanges(
   hash: string,
@@ -197,7 +196,7 @@ export function formatPathChanges(
   ]
 }
 
-/** Returns old WireGuard links that can be removed, because no route uses them any more. */
+/** Returns the old WireGuard links that no route uses anymore, so they can be removed. */
 export function listIdleLinks(
   found: FoundPaths,
   { nodes, generation }: Paths,
@@ -207,8 +206,8 @@ export function listIdleLinks(
 }
 
 /**
- * Whether a key rotation is still in progress, because the route to at least one node uses the old
- * WireGuard link.
+ * Whether a key rotation is still in progress, meaning that the route to at least one node uses the
+ * old WireGuard link.
  */
 export function isMoving(found: FoundPaths, { nodes, generation }: Paths): boolean {
   const last = found.links.find((link) => link.generation === generation)
@@ -217,9 +216,9 @@ export function isMoving(found: FoundPaths, { nodes, generation }: Paths): boole
 }
 
 /**
- * Chooses the WireGuard link for the route to each node. It prefers the newest link over which the
- * two nodes have exchanged packets. The fallback is the newest link for which the peer's key is
- * known. WireGuard queues packets on that link until the handshake completes.
+ * Chooses the WireGuard link for each node's route, preferring the newest link that has carried
+ * packets between the two nodes. The fallback is the newest link that has a key for the peer.
+ * WireGuard queues packets on that link until the handshake completes.
  */
 function planRoutes(
   { links }: FoundPaths,

@@ -1,13 +1,13 @@
 /**
- * Ingress: forwards connections from a published port of any node to the service's tasks. The host
+ * Ingress: forwards connections from a published port on any node to the service's tasks. The host
  * forwards them to a sandbox, a network namespace that is attached to the ingress network like a
  * task. The sandbox forwards them to a task that accepts connections. A separate namespace is
- * needed because the ingress subnet may overlap with a LAN of the host, and would shadow that LAN
- * in the host's own routing table.
+ * needed because the ingress subnet may overlap one of the host's LANs, and would shadow that LAN
+ * in the host's routing table.
  *
- * The sandbox applies source NAT, so that replies return through it. Packet marks route the replies
- * to clients whose address lies inside the ingress subnet. If tasks must see the client's address,
- * the port bypasses the sandbox, and the host forwards it only to local tasks.
+ * The sandbox applies source NAT, so that replies return through it. Packet marks route replies to
+ * clients whose address is inside the ingress subnet. If tasks must see the client's address, the
+ * port bypasses the sandbox, and the host forwards it only to local tasks.
  */
 import { findAddress, findSubnet, isInSubnet } from '../../lib/cidr.ts'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
@@ -26,9 +26,8 @@ import type { PublishedPort } from './published.ts'
 export const SANDBOX = 'ingress'
 
 /**
- * The names of the network links in the ingress sandbox, the network namespace that forwards
- * connections from published ports to tasks. The first link is on the ingress network, and the
- * second one is connected to the host.
+ * The interface names in the ingress sandbox, the network namespace that forwards published ports
+ * to tasks. The first interface is on the ingress network, and the second connects to the host.
  */
 const [INSIDE, OUTSIDE] = ['eth0', 'eth1'] as const
 const MARK = 1
@@ -66,10 +65,9 @@ export function planIngress(tables: readonly NetworkTable[], nodeId: string): In
 }
 
 /**
- * Returns the ingress ports (ports published on every node) that this host must open. Each is keyed
- * by the id under which the keeper, a helper process, reserves the port. `addresses` contains the
- * addresses at which the host reaches its local tasks and its ingress sandbox, the namespace that
- * forwards connections to tasks on all nodes.
+ * Returns the ingress ports (ports published on every node) that this host must open, keyed by port
+ * reservation id. `addresses` holds the addresses that the host uses to reach its local tasks and
+ * its ingress sandbox, the namespace that forwards connections to tasks on any node.
  */
 export function planIngressPorts(
   tables: readonly NetworkTable[],
@@ -77,8 +75,8 @@ export function planIngressPorts(
 ): ReadonlyMap<string, Omit<PublishedPort, 'openOn'>> {
   const table = tables.find(({ network }) => network.spec?.ingress === true)
   const ports = table === undefined ? [] : listPorts(table)
-  // Skip ports that need the ingress sandbox (the namespace that forwards connections to tasks)
-  // while it does not exist. It exists only once the node has an address on the ingress network.
+  // If the ingress sandbox (the namespace that forwards connections to tasks) does not exist yet,
+  // skip the ports that need it. It is created once the node has an address on the ingress network.
   const taken = ports.filter(({ config }) => config.preserveSource || addresses.has(SANDBOX))
   return new Map(
     taken.map(({ config, serving }) => {
@@ -145,8 +143,8 @@ ${chains.join('')}  chain postrouting {
 
 /**
  * Returns commands that turn on packet forwarding in the ingress sandbox, the network namespace
- * that forwards published ports. They also add a route, so that replies leave through the network
- * link on which the request arrived.
+ * that forwards published ports. They also add a route so that each reply leaves through the
+ * interface that received the request.
  */
 export function openSandbox(namespace: string, gateway: string): readonly NetworkCommand[] {
   const rule = ['fwmark', String(MARK), 'lookup', String(ROUTES)]

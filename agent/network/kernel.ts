@@ -18,8 +18,8 @@ export interface Kernel {
   /** Returns only the host's routes, in the same form as `KernelView.routes`. */
   readRoutes(): Promise<readonly string[]>
   /**
-   * Returns the version of each task's nftables table, which is a digest of the table's rules. The
-   * key is the id of the task. Tasks without a table are missing in the result.
+   * Returns the version (a digest of the rules) of each task's nftables table, by task id. Tasks
+   * without a table are omitted.
    */
   readTaskTables(taskIds: readonly string[]): Promise<ReadonlyMap<string, string>>
   /**
@@ -29,15 +29,15 @@ export interface Kernel {
    */
   claimGateway(address: string): Promise<boolean>
   /**
-   * Makes the changes and returns those that failed. Changes of the same object are made in order.
-   * If changes in one namespace fail, those in other namespaces are still made.
+   * Applies the changes and returns those that failed. Changes to the same object are applied in
+   * order. A failure in one namespace does not block changes in other namespaces.
    */
   apply(changes: readonly NetworkChange[]): Promise<readonly FailedChange[]>
 }
 
 export type FailedChange = {
   readonly change: NetworkChange
-  /** The reason for the failure, with the message of the tool that failed. */
+  /** The reason for the failure, including the tool's error message. */
   readonly error: SwarmError
 }
 
@@ -53,8 +53,8 @@ export type KernelView = FirewallView & {
    */
   readonly segmentLinks: ReadonlyMap<string, readonly SegmentLink[]>
   /**
-   * For each task, the ids of the macvlan networks whose network link has disappeared from the
-   * task's namespace. Such networks connect tasks directly to a physical network.
+   * For each task, the ids of the macvlan networks whose interface has disappeared from the task's
+   * namespace.
    */
   readonly lostLans: ReadonlyMap<string, readonly string[]>
   /**
@@ -65,10 +65,7 @@ export type KernelView = FirewallView & {
   readonly linkNames: readonly string[]
   /** The names of the host's bridges. `linkNames` contains them too. */
   readonly bridgeNames: readonly string[]
-  /**
-   * Cleanup changes that remove half-created namespaces and network links, whose creation was
-   * interrupted.
-   */
+  /** Cleanup changes that remove namespaces and links left half-created by an interruption. */
   readonly remains: readonly NetworkChange[]
   readonly segments: readonly Segment[]
   /**
@@ -78,15 +75,12 @@ export type KernelView = FirewallView & {
   readonly segmentTables: ReadonlyMap<string, string>
   /** The version of the host's nftables table. Empty if there is no table. */
   readonly hostTable: string
-  /**
-   * All subnets to which the host has a route or in which it has an address. The subnets of the
-   * host's own tasks are left out.
-   */
+  /** All subnets where the host has a route or an address, except the subnets of its own tasks. */
   readonly routes: readonly string[]
   readonly addresses: readonly string[]
   /**
-   * The host's addresses on which programs can listen, by the name of the network link. Link-local
-   * addresses (fe80::/10) are left out.
+   * The host addresses that programs can listen on, by interface name. Link-local addresses
+   * (fe80::/10) are excluded.
    */
   readonly linkAddresses: ReadonlyMap<string, readonly string[]>
   readonly isForwarding: boolean

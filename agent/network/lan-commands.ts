@@ -13,12 +13,12 @@ import type { LanLinkChange } from './diff.ts'
 import { findVlan, type LanLink } from './lan.ts'
 import { taskLinkName } from './names.ts'
 
-/** The kernel's limit for the length of a network link's alias. */
+/** The kernel's length limit for an interface alias. */
 export const MARK_LENGTH_MAX = 255
 
 /**
- * Returns the number of the interface group for a VLAN link that this host creates. The number
- * depends on the host and on the name of the link.
+ * Returns the interface group id for a VLAN link that this host creates. The id is derived from the
+ * host's hash and the link name.
  */
 export function vlanGroup(hash: string, name: string): number {
   const digest = sha256(new TextEncoder().encode(`${hash} ${name}`))
@@ -77,9 +77,9 @@ export function findLanMark(text: string): LanLink | undefined {
 }
 
 /**
- * Returns commands that create a VLAN link. Their failure is ignored, because the link may already
- * exist. If it is really missing, creating the task's macvlan link on top of it fails next and
- * reports the error.
+ * Returns commands that create a VLAN link. Failures are ignored, because the link may already
+ * exist. If it is in fact missing, the next step (creating the task's macvlan link on top of it)
+ * fails and reports the error.
  */
 function addVlan(parent: string, group: number): readonly NetworkCommand[] {
   const vlan = findVlan(parent)

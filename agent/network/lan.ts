@@ -1,7 +1,7 @@
 /**
- * Connects tasks directly to a physical network of the host (macvlan). The other machines on this
- * network see each task as a separate machine. The task's address comes from a range that was
- * reserved for its node. This range and the other settings are in a config-only network on the node
+ * Connects tasks directly to one of the host's physical networks (macvlan). Other machines on that
+ * network see each task as a separate machine. A task's address comes from a range reserved for its
+ * node. The range and the other settings are stored in a config-only network on the node
  * (docs/networking.md).
  */
 import { defined } from '../../lib/assert.ts'
@@ -22,13 +22,13 @@ import {
 import type { SegmentLink, TaskLink } from './plan.ts'
 
 export type Lan = MacvlanOptions & {
-  /** The address of the router in the physical network to which the task is connected. */
+  /** The address of the router on the task's physical network. */
   readonly gateway: string
 }
 
 export type LanLink = SegmentLink & { readonly lan: Lan }
 
-/** A VLAN on one of the host's network links. `base` is the name of that link. */
+/** A VLAN on one of the host's interfaces. `base` is the name of that interface. */
 export type Vlan = { readonly base: string; readonly id: number }
 
 const VLAN_ID_MAX = 4_094
@@ -42,8 +42,8 @@ export function listLans(links: readonly TaskLink[]): readonly LanLink[] {
 }
 
 /**
- * Parses the VLAN from the name of a network link in Docker's notation, such as `eth0.100`. Returns
- * undefined for other names.
+ * Parses a VLAN from an interface name in Docker's notation, such as `eth0.100`. Returns undefined
+ * for other names.
  */
 export function findVlan(name: string): Vlan | undefined {
   const [, base, digits] = /^(.+)\.([1-9][0-9]{0,3})$/.exec(name) ?? []
@@ -52,16 +52,16 @@ export function findVlan(name: string): Vlan | undefined {
 }
 
 /**
- * Whether a host with these network links has the parent link of a macvlan network, or can create
- * it as a VLAN.
+ * Whether a macvlan network's parent interface is in `linkNames` or can be created as a VLAN on one
+ * of those interfaces.
  */
 export function hasParent(linkNames: readonly string[], parent: string): boolean {
   return linkNames.includes(parent) || linkNames.includes(findVlan(parent)?.base ?? '')
 }
 
 /**
- * Whether a task's macvlan link still matches the settings of the network. The settings are in the
- * config-only network of the node, and may have been changed since.
+ * Whether a task's macvlan link still matches the network's settings. The settings live in the
+ * node's config-only network and may have changed since the link was created.
  */
 export function isMadeFrom({ options, ipam }: ConfigNetwork, { lan, addresses }: LanLink): boolean {
   const subnet = getSubnet(ipam.subnet)
@@ -102,9 +102,8 @@ export function newLanLink(
 }
 
 /**
- * Returns the next free address in the range. After the end of the range, the search continues at
- * its start. The first and last addresses of the subnet are never used, because they are reserved
- * for the subnet itself and for broadcasts.
+ * Returns the next free address in the range, wrapping around at the end. The subnet's network and
+ * broadcast addresses are never used.
  */
 function findFree(
   subnet: Subnet,

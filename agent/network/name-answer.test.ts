@@ -1,4 +1,4 @@
-/** Tests the replies to DNS queries of a node's tasks, for given network tables. */
+/** Tests how DNS queries from a node's tasks are answered, given a set of network tables. */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'
@@ -171,8 +171,8 @@ test('answerName() returns only names on the task’s own networks', () => {
 })
 
 /**
- * Two stacks have services with the same names. Each stack has its own network, and both use a
- * shared network. The name of the shared network comes first in alphabetical order.
+ * Two stacks have services with the same names. Each stack has its own network, and both also use a
+ * shared network, whose name sorts first.
  */
 const stacks = newNames(
   planNames(

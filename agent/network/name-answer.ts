@@ -1,16 +1,16 @@
 /**
- * Resolves DNS names for tasks, with the rules of Docker Swarm (docs/overlay.md). A task sees only
- * the names on its own networks. If a name exists on several of them, the address on the first of
- * these networks is used. Queries for unknown names are forwarded to other DNS servers. Queries for
- * a known name are never forwarded. If a known name has no record of the queried type, the reply is
- * empty, so the task gets it without delay.
+ * Resolves DNS names for tasks, following Docker Swarm's rules (docs/overlay.md). A task sees only
+ * the names on its own networks. If a name exists on several of them, the first network wins.
+ * Queries for unknown names are forwarded to upstream DNS servers. Queries for known names are
+ * never forwarded: if the name has no record of the requested type, the task immediately gets an
+ * empty reply.
  */
 import { type Address, findAddress, findSubnet, isInSubnet, type Subnet } from '../../lib/cidr.ts'
 import type { Random } from '../../lib/random.ts'
 import type { Asker, NameTable, NetworkNames, ServiceNames, TaskNames } from './name-table.ts'
 
 export type Question = {
-  /** The queried name without the final dot, in upper or lower case. */
+  /** The queried name, without the trailing dot. It may be in any letter case. */
   readonly name: string
   readonly type: NameRecord['type'] | 'other'
 }
@@ -26,20 +26,17 @@ export type NameAnswer =
   /** The name is known. If `records` is empty, the name has no record of the queried type. */
   | { readonly kind: 'records'; readonly records: readonly NameRecord[] }
   | { readonly kind: 'nxdomain' }
-  /**
-   * The answer if no task or service has this name. The query must then be forwarded to other DNS
-   * servers.
-   */
+  /** No task or service has this name, so the query must be forwarded to an upstream DNS server. */
   | { readonly kind: 'forward' }
   /**
-   * No task or service has this name. The query must not be forwarded to other DNS servers, because
-   * the task that sent it has no access to networks outside of the swarm.
+   * No task or service has this name, and the query must not be forwarded upstream, because the
+   * querying task has no access to networks outside the swarm.
    */
   | { readonly kind: 'refused' }
 
 /** The DNS names of tasks and services (a `NameTable`), indexed for fast lookups. */
 export type Names = {
-  /** The tasks that can send DNS queries, by the address of their network link to the host. */
+  /** The tasks that can send DNS queries, keyed by the task's address on its link to the host. */
   readonly askers: ReadonlyMap<string, Asker>
   /** The networks of this node's tasks, by network id. */
   readonly networks: ReadonlyMap<string, NamedNetwork>
@@ -57,18 +54,15 @@ type NamedNetwork = {
   /** The tasks that accept connections, by service id. */
   readonly serving: ReadonlyMap<string, readonly TaskNames[]>
   readonly started: ReadonlyMap<string, readonly TaskNames[]>
-  /**
-   * Maps each address to its name, for the answers to reverse queries. `addressKey` formats the
-   * keys.
-   */
+  /** Maps each address to its name, for reverse DNS lookups. The keys come from `addressKey`. */
   readonly names: ReadonlyMap<string, string>
 }
 
 type Found = { readonly network: NamedNetwork; readonly name: string }
 
 /**
- * Only this many addresses at the start of a DNS answer are shuffled, because no more fit into a
- * UDP reply.
+ * The maximum number of addresses to shuffle at the start of a DNS answer. Any more would not fit
+ * in a UDP reply.
  */
 const DRAWN_MAX = 80
 /**
@@ -76,7 +70,7 @@ const DRAWN_MAX = 80
  * service's tasks that accept connections. The second one includes all tasks that have started.
  */
 const TASKS_NAME = /^(tasks|started)\.(.+)$/
-/** Matches a query for a service's port by its name, such as `_http._tcp.web`. */
+/** Matches an SRV query for a service's named port, such as `_http._tcp.web`. */
 const SERVICE_NAME = /^_([^.]+)\._([^.]+)\.(.+)$/
 
 export function newNames(table: NameTable): Names {
@@ -87,8 +81,8 @@ export function newNames(table: NameTable): Names {
 }
 
 /**
- * Answers a DNS query. The order of the records is random. Many clients use only the first record,
- * so the random order spreads them over all tasks.
+ * Answers a DNS query. The records are shuffled to spread the load across tasks, because many
+ * clients use only the first record.
  */
 export function answerName(
   names: Names,
@@ -125,9 +119,10 @@ function answerHost(
 }
 
 /**
- * Resolves `tasks.web` to those tasks of the service `web` that accept connections. If the name is
- * `started.web`, or if the query comes from a task of `web` itself, the reply includes all started
- * tasks. This lets the members of a database cluster find each other before they are healthy.
+ * Resolves `tasks.web` to the tasks of service `web` that accept connections. If the name is
+ * `started.web`, or if the query comes from one of `web`'s own tasks, the reply includes all
+ * started tasks. This lets the members of a database cluster find each other before they are
+ * healthy.
  */
 function answerTasks(
   networks: readonly NamedNetwork[],
@@ -149,8 +144,8 @@ function answerTasks(
 }
 
 /**
- * Answers an SRV query such as `_http._tcp.web` with the tasks of the service `web` and the number
- * of its port named "http".
+ * Answers an SRV query. For example, `_http._tcp.web` returns the tasks of service `web` and the
+ * number of its "http" port.
  */
 function answerService(
   networks: readonly NamedNetwork[],
@@ -198,9 +193,9 @@ function answerReverse(
 }
 
 /**
- * Finds the network on which this name exists, and prefers names of the task's own stack. For
- * example, two stacks can both have a service `db` on a shared network. The tasks of each stack
- * then find their own `db`.
+ * Finds the network that has a DNS name, preferring names from the querying task's own stack. For
+ * example, if two stacks both have a `db` service on a shared network, each stack's tasks resolve
+ * their own `db`.
  */
 function findOwnFirst(
   networks: readonly NamedNetwork[],
@@ -214,15 +209,15 @@ function findOwnFirst(
 }
 
 /**
- * Returns the lookup key for a service name that is qualified by its stack. A line break separates
- * the stack from the name, because neither can contain one.
+ * Returns the lookup key for a stack-qualified service name. The separator is a newline, because
+ * neither part can contain one.
  */
 function inStack(stack: string, name: string): string {
   return `${stack.toLowerCase()}\n${name}`
 }
 
 /**
- * Finds the first network on which a DNS name exists. As a fallback, a name such as `web.front` is
+ * Finds the first network that has the DNS name. As a fallback, a name such as `web.front` is
  * looked up as `web` on the network "front".
  */
 function findIn(
@@ -279,8 +274,8 @@ function newRecord(address: string): AddressRecord {
 }
 
 /**
- * Adds addresses to those that the name already has. Several services can have the same alias,
- * which then resolves to the addresses of all of them.
+ * Appends addresses to a DNS name's entry. Several services can share an alias, which then resolves
+ * to all of their addresses.
  */
 function append<T>(map: Map<string, T[]>, name: string, values: readonly T[]): void {
   const key = name.toLowerCase()
@@ -293,7 +288,7 @@ function fullName([first = '']: readonly string[], network: string): string {
   return `${first}.${network}`
 }
 
-/** Returns the address that a reverse query contains (`4.3.2.1.in-addr.arpa`, or the IPv6 form). */
+/** Extracts the address from a reverse DNS query (`4.3.2.1.in-addr.arpa`, or the IPv6 form). */
 function findReversed(name: string): Address | undefined {
   const v4 = /^([0-9.]+)\.in-addr\.arpa$/.exec(name)?.[1]
   if (v4 !== undefined) return findAddress(v4.split('.').reverse().join('.'))

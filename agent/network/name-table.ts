@@ -1,7 +1,7 @@
 /**
- * NameTable: the data that the keeper, a helper process, needs to answer DNS queries of this node's
- * tasks. It is plain data, because it is sent to the keeper and written to a file. It is built from
- * the node's tasks and from the managers' list of tasks and services on each network.
+ * NameTable: the data that the keeper, a helper process, needs to answer DNS queries from this
+ * node's tasks. It is plain data, because it is sent to the keeper and written to a file. It is
+ * built from the node's tasks and from the managers' list of tasks and services on each network.
  * `name-answer.ts` resolves the names.
  */
 import type { NetworkService } from '../../proto/gen/dispatcher.ts'
@@ -14,14 +14,14 @@ export type NameTable = {
 }
 
 /**
- * A task that sends DNS queries. It is identified by the address of its network link to the host,
- * which the task cannot forge.
+ * A task that sends DNS queries. It is identified by its address on its link to the host, which it
+ * cannot spoof.
  */
 export type Asker = {
   readonly address: string
   /**
-   * Ids of the task's networks. The order matters if a name exists on several of them, because the
-   * first of these networks is used. The ingress network is the last.
+   * Ids of the task's networks, in DNS lookup order. If a name exists on several networks, the
+   * first one wins. The ingress network comes last.
    */
   readonly networkIds: readonly string[]
   /**
@@ -30,16 +30,16 @@ export type Asker = {
   readonly serviceId: string
   readonly stack: string
   /**
-   * Whether all networks of the task are internal. Such a task cannot resolve names outside of the
-   * swarm.
+   * Whether all of the task's networks are internal. If so, the task cannot resolve names outside
+   * the swarm.
    */
   readonly isInternal: boolean
   /**
-   * The DNS servers for names outside of the swarm, from the service's settings. If the list is
-   * empty, the node's own DNS servers are used.
+   * The upstream DNS servers from the service's spec. If the list is empty, the node's own DNS
+   * servers are used.
    */
   readonly nameServers: readonly string[]
-  /** Names that only this container knows (`docker run --link`), as `container:alias`. */
+  /** DNS aliases visible only to this container (`docker run --link`), as `container:alias`. */
   readonly links?: readonly string[]
 }
 
@@ -55,7 +55,7 @@ export type ServiceNames = {
   readonly id: string
   /** The service's name, followed by its aliases on this network. */
   readonly names: readonly string[]
-  /** The stack to which the service belongs. Empty if it belongs to none. */
+  /** The service's stack, or empty if it is not part of one. */
   readonly stack: string
   /**
    * The service's virtual IPs. If there are none, the service's names resolve to the addresses of
@@ -72,25 +72,22 @@ export type NamedPort = {
 }
 
 export type TaskNames = {
-  /**
-   * The two names under which other tasks can find this one: the name of its container, and the
-   * container's short id.
-   */
+  /** The task's two DNS names: its container name and its short container id. */
   readonly names: readonly string[]
   readonly serviceId: string
   readonly addresses: readonly string[]
   readonly isServing: boolean
-  /** Whether the task's program runs, even if it is not healthy yet. */
+  /** Whether the task's process is running, even if it is not healthy yet. */
   readonly isStarted: boolean
 }
 
 export type NamedTask = Pick<Asker, 'links'> & {
   readonly id: string
-  /** The address of the task's network link to the host. */
+  /** The task's address on its link to the host. */
   readonly address: string
-  /** Ids of the task's networks, in the order of its network links. */
+  /** Ids of the task's networks, in interface order. */
   readonly networkIds: readonly string[]
-  /** The DNS servers from the settings of the task's service (`DnsConfig.nameservers`). */
+  /** The DNS servers from the service's spec (`DnsConfig.nameservers`). */
   readonly nameServers: readonly string[]
 }
 
@@ -154,9 +151,9 @@ function nameNetwork(
 }
 
 /**
- * Returns the ports of each service by service id, merged from the tables of all networks. The
- * merge is needed because ingress ports are listed only in the ingress network's table, although a
- * service accepts connections to them on all of its networks.
+ * Returns each service's ports by service id, merged across all network tables. The merge is needed
+ * because ingress ports appear only in the ingress network's table, although a service accepts
+ * connections to them on all of its networks.
  */
 function collectPorts(tables: readonly NetworkTable[]): ReadonlyMap<string, readonly NamedPort[]> {
   const found = new Map<string, readonly NamedPort[]>()

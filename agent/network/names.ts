@@ -13,8 +13,8 @@ export function linkPrefix(hash: string): string {
 }
 
 /**
- * Returns the name of the host's end of a task's network link. `index` is the position of the
- * task's address in the range of addresses that the host uses.
+ * Returns the name of the host's end of a task's link. `index` is the offset of the task's address
+ * in the host's address pool.
  */
 export function linkName(hash: string, index: number): string {
   const name = `${linkPrefix(hash)}-${index.toString(36)}`
@@ -28,33 +28,33 @@ export function namespaceName(hash: string, taskId: string): string {
 }
 
 /**
- * Extracts the task id from the name of a network namespace. Returns undefined if it is not the
- * namespace of a task, or if another tsswarm daemon on this machine owns it.
+ * Extracts the task id from a network namespace name. Returns undefined if the namespace is not a
+ * task's, or if another tsswarm daemon on this machine owns it.
  */
 export function findTaskOfNamespace(hash: string, name: string): string | undefined {
   return findRest(namespaceName(hash, ''), name)
 }
 
 /**
- * Returns the name of the namespace that contains the bridge and the tunnel of a network. It
- * differs from the name of every task's namespace, because task ids contain no hyphen.
+ * Returns the name of the namespace that holds a network's bridge and tunnel. It cannot collide
+ * with a task's namespace name, because task ids contain no hyphen.
  */
 export function segmentName(hash: string, networkId: string): string {
   return namespaceName(hash, `net-${networkId}`)
 }
 
 /**
- * Extracts the network id from the name of a network namespace. Returns undefined if it is not the
- * namespace of a network, or if another tsswarm daemon on this machine owns it.
+ * Extracts the network id from a namespace name. Returns undefined if the namespace is not a
+ * network's, or if another tsswarm daemon on this machine owns it.
  */
 export function findNetworkOfNamespace(hash: string, name: string): string | undefined {
   return findRest(segmentName(hash, ''), name)
 }
 
 /**
- * Returns the name of the namespace that contains the node's WireGuard links. They carry the
- * packets of encrypted networks. The name cannot equal that of a task's namespace, because task ids
- * contain no hyphen.
+ * Returns the name of the namespace that holds the node's WireGuard links, which carry encrypted
+ * network traffic. It cannot collide with a task's namespace name, because task ids contain no
+ * hyphen.
  */
 export function pathsName(hash: string): string {
   return namespaceName(hash, 'encrypted-paths')
@@ -78,7 +78,7 @@ export function tableName(hash: string): string {
   return `tsswarm-${hash}`
 }
 
-/** Name of the nftables table (family inet) inside the namespace of a task or of a network. */
+/** The name of the nftables table (family inet) inside a task's or a network's namespace. */
 export const NAMESPACE_TABLE = 'tsswarm'
 
 function findRest(prefix: string, name: string): string | undefined {

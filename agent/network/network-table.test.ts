@@ -1,6 +1,6 @@
 /**
  * Tests how a change from the managers is applied to a network table. The result is a new table,
- * and the earlier table stays unchanged.
+ * and the original is not modified.
  */
 import { expect, test } from 'vitest'
 import {

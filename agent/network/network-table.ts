@@ -1,5 +1,5 @@
 /**
- * Applies the managers' changes to the table of a network, which lists its tasks and services. The
+ * Applies the managers' changes to a network table, which lists a network's tasks and services. The
  * result is a new table.
  */
 import type { NetworkChange } from '../../proto/gen/dispatcher.ts'

@@ -47,7 +47,7 @@ function plan(changes: Partial<NetworkInput> = {}): NetworkPlan {
   })
 }
 
-/** The state of a kernel without any objects of tsswarm. */
+/** The state of a kernel that has no tsswarm objects. */
 const nothing: KnownNetwork = {
   ...knowPlan(plan()),
   ...{ hostTable: '', gateway: '', last: undefined },

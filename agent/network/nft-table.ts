@@ -7,7 +7,7 @@
 import { sha256 } from '../../lib/crypto.ts'
 
 export type NftTable = {
-  /** The name of the nftables table, which has the family inet. */
+  /** The name of the nftables table (family inet). */
   readonly name: string
   readonly version: string
   readonly text: string
@@ -43,8 +43,8 @@ export function findTableVersion(listed: string): string {
 }
 
 /**
- * Returns a set in the syntax of nftables, such as `{ a, b }`. Returns undefined if there are no
- * elements, because nftables does not allow empty sets.
+ * Formats an nftables set, such as `{ a, b }`. Returns undefined if there are no elements, because
+ * nftables does not allow empty sets.
  */
 export function formatSet(elements: readonly string[]): string | undefined {
   return elements.length === 0 ? undefined : `{ ${elements.join(', ')} }`

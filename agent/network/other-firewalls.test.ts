@@ -1,6 +1,6 @@
 /**
- * Tests which firewalls of other programs are recognised as dropping packets of tasks, and whether
- * the rules that accept such packets are found.
+ * Tests the detection of third-party firewalls that drop task traffic, and of existing rules that
+ * accept that traffic.
  */
 import { expect, test } from 'vitest'
 import { readFirewalls } from './other-firewalls.ts'

@@ -1,10 +1,9 @@
 /**
- * Lets packets of tasks pass the firewalls of Docker, ufw and firewalld, which drop unknown
- * forwarded packets. An accept rule in tsswarm's own nftables table is not enough, because a packet
- * must pass every table. So accept rules are inserted into the chains of Docker and ufw, and the
- * tasks' interfaces are added to firewalld's `trusted` zone. Reloading Docker or ufw removes these
- * rules, but the daemon's next check of the kernel restores them. firewalld stores the change
- * permanently.
+ * Lets task traffic through the Docker, ufw and firewalld firewalls, which drop unknown forwarded
+ * packets. An accept rule in tsswarm's own nftables table is not enough, because a packet must pass
+ * every table. So tsswarm inserts accept rules into the Docker and ufw chains, and adds the tasks'
+ * interfaces to firewalld's `trusted` zone. Reloading Docker or ufw removes these rules, but the
+ * daemon restores them the next time it checks the kernel. firewalld stores the change permanently.
  */
 import { type NetworkCommand, tryRun } from './command.ts'
 
@@ -12,11 +11,11 @@ export type Firewall = 'docker' | 'ufw' | 'firewalld'
 
 type IptablesFirewall = Exclude<Firewall, 'firewalld'>
 
-/** The firewalls of other programs on a host that affect packets of tasks. */
+/** The third-party firewalls on a host that affect task traffic. */
 export type FirewallView = {
-  /** Firewalls that drop packets of tasks unless a rule accepts them. */
+  /** Firewalls that drop task traffic unless a rule accepts it. */
   readonly droppingFirewalls: readonly Firewall[]
-  /** Firewalls that already have all the accept rules for packets of this host's tasks. */
+  /** Firewalls that already have all the accept rules for this host's task traffic. */
   readonly openedFirewalls: readonly Firewall[]
 }
 
@@ -48,10 +47,9 @@ export function readFirewalls(rulesets: Rulesets, linkPrefix: string): FirewallV
 }
 
 /**
- * Returns whether firewalld drops packets of tasks, and whether the tasks' network links already
- * belong to one of its zones. firewalld writes its rules either to an nftables table or to
- * iptables. If a user has put the tasks' links into another zone than `trusted`, they stay in that
- * zone.
+ * Returns whether firewalld drops task traffic, and whether the tasks' interfaces are already in
+ * one of its zones. firewalld may use either nftables or iptables as its backend. If a user put the
+ * interfaces in a zone other than `trusted`, they stay there.
  */
 function readFirewalld(
   { iptables, firewalld }: Rulesets,
@@ -65,8 +63,8 @@ function readFirewalld(
 }
 
 /**
- * Returns the commands that make this firewall accept packets of tasks. If `isWanted` is false,
- * returns the commands that undo this.
+ * Returns the commands that make a firewall accept task traffic or, if `isWanted` is false, the
+ * commands that undo that change.
  */
 export function formatFirewallRules(
   firewall: Firewall,
@@ -93,15 +91,15 @@ export function formatFirewallRules(
 }
 
 /**
- * Returns the rules that let packets of tasks pass the firewall of Docker or ufw. Each entry
- * contains the name of a chain and the rule for this chain, in the format of `iptables -S`.
+ * Returns the rules that let task traffic through the Docker or ufw firewall. Each entry has a
+ * chain name and a rule, in `iptables -S` format.
  */
 function listRules(firewall: IptablesFirewall, linkPrefix: string): readonly (readonly string[])[] {
   const links = `${linkPrefix}+`
   const forward = (chain: string): readonly (readonly string[])[] =>
     ['-i', '-o'].map((direction) => [chain, direction, links, '-j', 'ACCEPT'])
   if (firewall === 'docker') return forward('DOCKER-USER')
-  // The host redirects DNS queries of tasks to one of its own ports. This rule accepts only
+  // The host redirects the tasks' DNS queries to one of its own ports. This rule accepts only
   // redirected packets, so tasks cannot reach the host's other ports.
   const names = ['-i', links, '-m', 'conntrack', '--ctstate', 'DNAT', '-j', 'ACCEPT']
   return [...forward('ufw-before-forward'), ['ufw-before-input', ...names]]

@@ -1,10 +1,10 @@
 /**
- * Computes the desired network state of a host's kernel, so that tasks reach each other and the
- * outside, and clients reach published ports. Each task has a routed point-to-point link to the
- * host. For each of its networks, it also has a link to a bridge in that network's own namespace (a
- * "segment"). The plan includes the nftables tables. The same input always gives the same plan.
- * `diff.ts` computes the changes between two plans, and `commands.ts` and `segment-commands.ts`
- * convert them into commands.
+ * Computes the desired state of a host's kernel networking, so that tasks can reach each other and
+ * the outside world, and clients can reach published ports. Each task has a routed point-to-point
+ * link to the host. For each of its networks, it also has a link to a bridge in that network's own
+ * namespace (a "segment"). The plan includes the nftables tables, and the same input always
+ * produces the same plan. `diff.ts` computes the changes between two plans, and `commands.ts` and
+ * `segment-commands.ts` convert them into commands.
  */
 import type { LinkOptions } from '../../proto/link-options.ts'
 import type { ClosedLinks } from './closed-links.ts'
@@ -26,16 +26,13 @@ export type NetworkPlan = {
    * its tasks.
    */
   readonly pool: string
-  /** The gateway of the tasks: an address on the host's loopback interface. */
+  /** The tasks' gateway, which is an address on the host's loopback interface. */
   readonly gateway: string
   /** The network links between the tasks and this host, sorted by task id. */
   readonly links: readonly TaskLink[]
   /** The published ports, sorted by protocol and number. */
   readonly ports: readonly PublishedPort[]
-  /**
-   * The firewalls of other programs on this host that drop the packets of tasks unless a rule
-   * accepts these packets.
-   */
+  /** Third-party firewalls on this host that drop task traffic unless a rule accepts it. */
   readonly droppingFirewalls: readonly Firewall[]
   readonly closedLinks: ClosedLinks
   readonly segments: readonly Segment[]
@@ -45,19 +42,19 @@ export type NetworkPlan = {
    */
   readonly virtualIps: ReadonlyMap<string, readonly VirtualIp[]>
   /**
-   * The published ports whose connections the ingress sandbox (a namespace of its own) forwards to
-   * tasks. Undefined until the managers have sent the data of the ingress network.
+   * The published ports that the ingress sandbox (a separate network namespace) forwards to tasks.
+   * Undefined until the managers have sent the ingress network's table.
    */
   readonly ingressPorts: readonly IngressPort[] | undefined
   readonly hostTable: NftTable
   /**
-   * The nftables tables in the tasks' namespaces, by task id. If a task is missing here, its table
-   * stays unchanged.
+   * The nftables tables in the tasks' namespaces, by task id. A task with no entry keeps its
+   * current table.
    */
   readonly taskTables: ReadonlyMap<string, NftTable>
   /**
-   * The nftables tables in the networks' namespaces, by network id. If a network is missing here
-   * because its data has not arrived from the managers yet, its table stays unchanged.
+   * The nftables tables in the networks' namespaces, by network id. A network has no entry until
+   * its data arrives from the managers, and keeps its current table in the meantime.
    */
   readonly segmentTables: ReadonlyMap<string, NftTable>
 }
@@ -72,8 +69,8 @@ export type TaskLink = {
   readonly address: string
   readonly mtu: number
   /**
-   * Whether the task may use this network link only for DNS queries to the host, because all of its
-   * networks are internal.
+   * Whether the task may use its link to the host only for DNS queries. This is the case if all of
+   * its networks are internal.
    */
   readonly isConfined: boolean
   /**
@@ -90,7 +87,7 @@ export type TaskLink = {
 
 export type SegmentLink = {
   readonly networkId: string
-  /** Position of this network link among the task's links. The first one has position 0. */
+  /** The zero-based position of this link among the task's interfaces. */
   readonly place: number
   /**
    * The task's addresses on the network, with the subnet's prefix length. The IPv4 address comes
@@ -100,8 +97,8 @@ export type SegmentLink = {
   /** The options that the service's spec sets for this network link. Absent if there are none. */
   readonly options?: LinkOptions
   /**
-   * The settings of a macvlan link, which is based directly on one of the host's network links.
-   * Absent for a link to a network of the swarm.
+   * The settings of a macvlan link, which attaches directly to one of the host's interfaces. Absent
+   * for a link to a swarm network.
    */
   readonly lan?: Lan
 }
@@ -111,8 +108,8 @@ export type NetworkInput = Omit<
   'gateway' | 'hostTable' | 'taskTables' | 'segmentTables'
 > & {
   /**
-   * The port at which the host's DNS resolver listens on the gateway's address. Undefined if there
-   * is no resolver.
+   * The port that the host's DNS resolver listens on, at the gateway address. Undefined if there is
+   * no resolver.
    */
   readonly dnsPort: number | undefined
   /** UDP port on which all nodes receive the VXLAN packets of overlay networks. */

@@ -1,7 +1,7 @@
 /**
- * Addresses for the network links between a host and its tasks. Each host has a private /20 subnet
- * as its address pool. The host chooses the first subnet that overlaps with none of its routes, and
- * stores this choice. 10.0.0.0/9 is left free for overlay networks, whose default address pool
+ * Allocates addresses for the links between a host and its tasks. Each host has a private /20
+ * subnet as its address pool. It picks the first subnet that does not overlap any of its routes,
+ * and saves that choice. 10.0.0.0/9 is left free for overlay networks, whose default address pool
  * starts there.
  */
 import { assert, defined } from '../../lib/assert.ts'
@@ -19,8 +19,8 @@ const POOL_PREFIX_LENGTH = 20
 export const POOL_SIZE: number = 2 ** (32 - POOL_PREFIX_LENGTH)
 
 /**
- * The position of the gateway's address in the address pool. Tasks get the addresses after it,
- * except for the last address of the pool.
+ * The offset of the gateway address in the address pool. Tasks get the addresses after it, except
+ * the pool's last address.
  */
 const GATEWAY_INDEX = 1
 
@@ -60,17 +60,14 @@ export function isFree(pool: string, routes: readonly string[]): boolean {
 }
 
 /**
- * Returns the address pool that contains the address of a task. Each host has its own pool for its
+ * Returns the address pool that contains a task's address. Each host has its own pool for its
  * tasks.
  */
 export function poolOf(address: string): string {
   return formatSubnet(getSubnet(`${address}/${POOL_PREFIX_LENGTH}`))
 }
 
-/**
- * Returns the address at which the tasks with addresses from this pool reach their host, such as
- * `172.28.0.1`.
- */
+/** Returns a pool's gateway address, such as `172.28.0.1`. Tasks use it to reach their host. */
 export function gatewayOf(pool: string): string {
   return atIndex(pool, GATEWAY_INDEX)
 }
@@ -111,8 +108,8 @@ function getSubnet(text: string): Subnet {
 }
 
 /**
- * Whether the subnet of a route overlaps with the address pool. A default route does not count,
- * because it overlaps with everything.
+ * Whether a route's subnet overlaps the address pool. A default route does not count, because it
+ * overlaps everything.
  */
 function takes(subnet: Subnet, pool: Subnet): boolean {
   return subnet.prefixLength > 0 && overlaps(subnet, pool)

@@ -1,6 +1,6 @@
 /**
- * Tests on which addresses published ports are open, and which firewall rules forward or refuse
- * their connections.
+ * Tests which addresses a published port is open on, and which firewall rules forward or reject its
+ * connections.
  */
 import { expect, test } from 'vitest'
 import { publishedPort } from '../../test/build.ts'

@@ -1,50 +1,49 @@
 /**
- * Generates the rules for published ports in the host's nftables table. The rules forward each port
- * by destination NAT to local tasks or to the ingress sandbox, the namespace that forwards to tasks
- * on any node. Ports that are open on all addresses and have one backend share an nftables map, so
- * they need a single lookup. Every other port has its own rule.
+ * Generates the published-port rules in the host's nftables table. The rules DNAT each port to
+ * local tasks or to the ingress sandbox, the namespace that forwards to tasks on any node. Ports
+ * that are open on all addresses and have one backend share an nftables map, so they need a single
+ * lookup. Every other port has its own rule.
  *
- * The kernel cannot forward connections to loopback or IPv6 addresses. The keeper, a helper
- * process, proxies those, which hides the client's address. If a port must preserve that address,
- * these connections are refused instead.
+ * The kernel cannot forward connections that arrive on loopback or IPv6 addresses. The keeper, a
+ * helper process, proxies those, which hides the client's address. If a port must preserve the
+ * client's address, these connections are rejected instead.
  */
 import { findAddress, isSameAddress } from '../../lib/cidr.ts'
 import { formatSet } from './nft-table.ts'
 
 /**
- * A port of the host whose connections are forwarded to local tasks or to the ingress sandbox. The
- * ingress sandbox is a namespace that forwards them to tasks on any node.
+ * A host port that is forwarded to local tasks or to the ingress sandbox, the namespace that
+ * forwards connections to tasks on any node.
  */
 export type PublishedPort = {
   readonly protocol: 'tcp' | 'udp' | 'sctp'
   readonly publishedPort: number
   readonly targetPort: number
   /**
-   * The addresses to which connections to the port are forwarded. They belong to tasks, or to the
-   * namespace that forwards connections to tasks on any node (the ingress sandbox). One address is
-   * chosen at random for each connection.
+   * The port's forwarding destinations: the addresses of tasks, or of the ingress sandbox (the
+   * namespace that forwards to tasks on any node). Each connection goes to a random one.
    */
   readonly backends: readonly string[]
   /**
-   * The address or interface of the host that the user requested for the port. If `hostAddress` and
+   * The host address or interface that the user requested for the port. If `hostAddress` and
    * `hostInterface` are both empty, the port is open on all addresses.
    */
   readonly hostAddress: string
   readonly hostInterface: string
-  /** The host's addresses on which the port is open. Undefined if it is open on all addresses. */
+  /** The host addresses that the port is open on. Undefined means all addresses. */
   readonly openOn: readonly string[] | undefined
   /**
-   * Whether tasks must see the client's own address. Connections to the port are refused if this
-   * address cannot be kept, or if no task accepts them.
+   * Whether tasks must see the client's real address. If so, a connection is rejected when its
+   * source address cannot be preserved or no task can accept it.
    */
   readonly preserveSource: boolean
 }
 
 /**
- * Returns the host addresses on which a published port should be open, or undefined for all
- * addresses. SCTP ports and ports that preserve the client's address cannot be proxied, so they are
- * opened only on addresses from which the kernel can forward connections. `linkAddresses` contains
- * the host's addresses by interface name.
+ * Returns the host addresses to open a published port on, or undefined for all addresses. SCTP
+ * ports and ports that preserve the client's address cannot be proxied, so they are limited to
+ * addresses that the kernel can forward directly. `linkAddresses` holds the host's addresses by
+ * interface name.
  */
 export function findOpenOn(
   port: Omit<PublishedPort, 'openOn'>,
@@ -68,8 +67,8 @@ export function findOpenOn(
 }
 
 /**
- * Returns the elements of the nftables map that many published ports share. A port is left out if
- * it needs a rule of its own.
+ * Returns the elements of the shared nftables map for published ports. Ports that need their own
+ * rule are left out.
  */
 export function formatPublishedMap(ports: readonly PublishedPort[]): string {
   const elements = ports
@@ -84,8 +83,8 @@ export function formatPublishedMap(ports: readonly PublishedPort[]): string {
 }
 
 /**
- * Returns forwarding rules for the published ports that need a rule of their own. All other ports
- * are in one nftables map that they share.
+ * Returns forwarding rules for the published ports that need their own rule. All other ports share
+ * one nftables map.
  */
 export function formatLeads(ports: readonly PublishedPort[]): readonly string[] {
   return ports
@@ -99,7 +98,7 @@ export function formatLeads(ports: readonly PublishedPort[]): readonly string[] 
 }
 
 /**
- * Returns rules that reject connections to published ports that no earlier rule has forwarded.
+ * Returns rules that reject any connection to a published port that earlier rules did not forward.
  * Connections from the host itself are let through if the port has a backend, because the keeper (a
  * helper process) can still proxy them.
  */
@@ -113,8 +112,8 @@ export function formatRefusals(ports: readonly PublishedPort[]): readonly string
 }
 
 /**
- * Returns the nftables conditions that match connections to the published port. They contain only
- * IPv4 addresses, because the kernel forwards no IPv6 connections to tasks.
+ * Returns the nftables conditions that match connections to a published port. They use only IPv4
+ * addresses, because the kernel does not forward IPv6 connections to tasks.
  */
 function matchPort({ protocol, publishedPort, openOn }: PublishedPort): readonly string[] {
   const match = `${protocol} dport ${publishedPort}`

@@ -1,6 +1,6 @@
 /**
- * Tests when other nodes count as unreachable. In the scenarios, some nodes answer, some stop
- * answering, and some answer again after a while.
+ * Tests when other nodes are considered unreachable. The scenarios cover nodes that answer probes,
+ * stop answering, and recover after a while.
  */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'
@@ -38,8 +38,8 @@ class Net {
   }
 
   /**
-   * Waits until the other node counts as unreachable, or as reachable again, and returns the time
-   * that this took.
+   * Waits until the peer is marked unreachable (or reachable again), and returns how long that
+   * took.
    */
   until(isUnreachable: boolean): number {
     const sinceMs = this.nowMs

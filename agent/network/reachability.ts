@@ -21,9 +21,9 @@ const PERIOD_MS = 1_000
  * (`icmp_msgs_per_sec`). With 1,000 nodes, a silent node is still noticed within 1.8 s.
  */
 const PERIOD_PER_NODE_MS = 1.3
-/** How long to wait for an answer before a probe is repeated, in milliseconds. */
+/** How long to wait for a reply before retrying a probe, in milliseconds. */
 const PATIENCE_MS = 120
-/** A node counts as unreachable after more than this many consecutive probes without an answer. */
+/** A node is considered unreachable after more than this many consecutive unanswered probes. */
 const MISSES_MAX = 4
 
 export type Peers = {
@@ -37,9 +37,9 @@ type Peer = {
   hasAnswered: boolean
   /** How many consecutive probes the peer has failed to answer. */
   misses: number
-  /** When the first probe of the current series of unanswered probes was sent. */
+  /** When the first probe in the current run of unanswered probes was sent. */
   askedMs: number
-  /** The shortest time that the other node has needed so far to answer a probe, in milliseconds. */
+  /** The peer's lowest observed round-trip time, in milliseconds. */
   roundTripMs: number
   dueMs: number
 }
@@ -86,8 +86,8 @@ export class Reachability {
   }
 
   /**
-   * Returns the addresses of the nodes to probe now. An unanswered probe is repeated soon, until
-   * the node counts as unreachable.
+   * Returns the addresses of the nodes to probe now. An unanswered probe is retried quickly until
+   * the node is marked unreachable.
    */
   takeDue(nowMs: number): readonly string[] {
     const due: string[] = []
@@ -127,7 +127,7 @@ export class Reachability {
   }
 }
 
-/** Returns all other nodes that run tasks which accept connections on these networks. */
+/** Returns the other nodes that have a task accepting connections on one of these networks. */
 export function listPeers(tables: readonly NetworkTable[], nodeId: string): Peers {
   const addresses = new Set<string>()
   const nodes = new Set<string>()
@@ -143,9 +143,9 @@ export function listPeers(tables: readonly NetworkTable[], nodeId: string): Peer
 }
 
 /**
- * Returns copies of the network tables in which tasks on unreachable nodes are taken out of load
- * balancing. A service is left unchanged if this would take out all of its tasks, because failing
- * probes are more likely than that many unreachable nodes.
+ * Returns copies of the network tables, with tasks on unreachable nodes removed from load
+ * balancing. A service that would lose all of its tasks is left unchanged, because it is more
+ * likely that the probes are failing than that all of its nodes are down.
  */
 export function skipUnreachable(
   tables: readonly NetworkTable[],

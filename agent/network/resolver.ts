@@ -1,10 +1,10 @@
 /**
- * Creates the /etc/resolv.conf of tasks. Tasks on overlay networks use the node's DNS resolver
+ * Generates /etc/resolv.conf for tasks. Tasks on overlay networks use the node's DNS resolver
  * (docs/overlay.md), which forwards queries to the host's DNS servers. Other tasks query the host's
  * DNS servers directly. As in Docker, servers that a task cannot reach are left out: loopback
- * addresses, and IPv6 addresses, because the tasks' network links to the host have only IPv4. If no
- * server remains, the servers of systemd-resolved are used, or else public ones. Search domains and
- * options are kept.
+ * addresses and IPv6 addresses (a task's link to the host is IPv4-only). If no server remains,
+ * tasks use systemd-resolved's upstream servers, or else public ones. Search domains and options
+ * are kept.
  */
 import { findAddress, findSubnet, isInSubnet } from '../../lib/cidr.ts'
 
@@ -14,15 +14,15 @@ import { findAddress, findSubnet, isInSubnet } from '../../lib/cidr.ts'
  */
 export const RESOLVER_ADDRESS = '127.0.0.11'
 /**
- * The DNS servers of tasks if the host's configuration contains no server that tasks can reach.
- * Docker uses the same servers.
+ * The fallback DNS servers for tasks, used if they cannot reach any of the host's servers. Docker
+ * has the same defaults.
  */
 const PUBLIC_SERVERS = ['8.8.8.8', '8.8.4.4']
 
 /**
  * Returns the resolv.conf for tasks that query the host's DNS servers directly. `resolvConf` is the
- * content of the host's file. `upstream` is the content of the file of systemd-resolved
- * (/run/systemd/resolve/resolv.conf), or empty if there is none.
+ * text of the host's resolv.conf. `upstream` is the text of /run/systemd/resolve/resolv.conf, or
+ * empty if that file does not exist.
  */
 export function planResolvConf(resolvConf: string, upstream: string): string {
   const own = reachableServers(resolvConf)
@@ -34,9 +34,9 @@ export function planResolvConf(resolvConf: string, upstream: string): string {
 }
 
 /**
- * Returns the resolv.conf for a task on overlay networks. With the option `ndots:0`, a name is
- * first queried as it is, without a search domain. This is suitable for the names of services,
- * which contain no dots. If the host's file sets `ndots`, its value is kept.
+ * Returns the resolv.conf for a task on overlay networks. It sets `ndots:0`, so that service names,
+ * which contain no dots, are looked up as is before any search domain is tried. If the host's file
+ * sets `ndots`, that value is kept.
  */
 export function planNamedResolvConf(resolvConf: string): string {
   const kept = keptLines(resolvConf)
@@ -49,10 +49,7 @@ export function planNamedResolvConf(resolvConf: string): string {
   ].join('\n')
 }
 
-/**
- * Returns the DNS servers that the host itself uses. They include servers in the host's
- * `resolv.conf` that tasks cannot reach.
- */
+/** Returns all DNS servers in the host's `resolv.conf`, including those that tasks cannot reach. */
 export function listNameServers(resolvConf: string): readonly string[] {
   const servers = namedServers(resolvConf)
   return servers.length > 0 ? servers : PUBLIC_SERVERS

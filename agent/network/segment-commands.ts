@@ -1,13 +1,13 @@
 /**
- * Converts changes of segments into `ip` and `bridge` commands. A segment is the namespace of one
- * network on this host, with a bridge `br0` and a VXLAN device `vx0`. Unicast packets are routed
- * instead of bridged, so that they pass the segment's nftables table in both directions
+ * Converts segment changes into `ip` and `bridge` commands. A segment is one network's namespace on
+ * this host, with a bridge `br0` and a VXLAN device `vx0`. Unicast packets are routed instead of
+ * bridged, so that they pass through the segment's nftables table in both directions
  * (`segment-table.ts`). Broadcasts and multicasts stay on the bridge and reach only local tasks.
  *
  * The VXLAN device answers ARP and neighbour requests itself (`nolearning proxy`). MACs and
- * addresses come only from the managers, so no task can hijack the traffic of another. VXLAN
- * packets leave from the host's namespace. On an encrypted network they leave from the WireGuard
- * namespace instead, so that unencrypted packets cannot enter the network.
+ * addresses come only from the managers, so no task can hijack another's traffic. VXLAN packets
+ * leave from the host's namespace. On an encrypted network they leave from the WireGuard namespace
+ * instead, so that unencrypted packets cannot enter the network.
  */
 import { defined } from '../../lib/assert.ts'
 import { macOf } from '../../lib/mac.ts'
@@ -108,9 +108,8 @@ function setTunnel({
 }
 
 /**
- * Returns the commands that update the entries of the VXLAN tunnel. These entries determine which
- * node gets the packets for an address. Old entries are removed first, because an address may move
- * from one task to another.
+ * Returns the commands that update the VXLAN forwarding entries, which map each address to a node.
+ * Old entries are removed first, because an address may move from one task to another.
  */
 function setEndpoints(change: EndpointsChange): readonly NetworkCommand[] {
   const { namespace } = change
@@ -224,8 +223,8 @@ export function formatSegmentSide(
 }
 
 /**
- * Parses the alias (description) of the link that connects a task to a network. The link gets this
- * alias only when it is completely configured. Returns undefined if the text is not such an alias.
+ * Parses the interface alias (ifalias) of the link between a task and a network. The alias is set
+ * only once the link is fully configured. Returns undefined for any other text.
  */
 export function findSegmentMark(
   alias: string,

@@ -10,7 +10,7 @@ import type { IpamConfig } from '../../proto/gen/specs.ts'
 import { inNamespace, type NetworkCommand, run, runLines, runSettings } from './command.ts'
 
 /**
- * A subnet of a network. `gateway` is the address that the network's namespace has in this subnet,
+ * One of a network's subnets. `gateway` is the address of the network's namespace in this subnet,
  * or empty if it has none.
  */
 export type SegmentSubnet = Pick<IpamConfig, 'subnet' | 'gateway'>
@@ -27,9 +27,9 @@ const VERSION_LENGTH = 16
  */
 const ROUTER_ON = ['ipv4/ip_forward', 'ipv6/conf/all/forwarding', 'ipv6/conf/default/forwarding']
 /**
- * Sysctls that are turned off in a network's namespace: ICMP redirects and `bridge-nf-call-*`. The
- * latter would apply the firewall rules for routed packets to bridged packets too, so a packet
- * could pass these rules twice.
+ * Sysctls that are turned off in a network's namespace: ICMP redirects and `bridge-nf-call-*`. With
+ * `bridge-nf-call-*` on, bridged packets would also go through the firewall rules for routed
+ * packets, so a packet could hit those rules twice.
  */
 const ROUTER_OFF = [
   ...['ipv4/conf/all/send_redirects', 'ipv4/conf/default/send_redirects'],
@@ -72,8 +72,8 @@ table bridge tsswarm {
 `
 
 /**
- * Returns a digest of the configuration that this version of tsswarm creates for a network's
- * namespace with these subnets.
+ * Returns a digest of the namespace configuration that this version of tsswarm generates for a
+ * network with these subnets.
  */
 export function findSetupVersion(subnets: readonly SegmentSubnet[]): string {
   const text = JSON.stringify(formatSetup('', subnets))
@@ -82,9 +82,8 @@ export function findSetupVersion(subnets: readonly SegmentSubnet[]): string {
 }
 
 /**
- * Returns the commands that configure the namespace of a network on this host. The last command
- * stores the digest of the configuration. If the digest is missing, the configuration was
- * interrupted and is repeated.
+ * Returns the commands that configure a network's namespace on this host. The last command stores a
+ * digest of the configuration. A missing digest means that setup was interrupted and must be rerun.
  */
 export function setUpSegment(
   namespace: string,
@@ -99,8 +98,8 @@ function formatSetup(
   subnets: readonly SegmentSubnet[],
 ): readonly NetworkCommand[] {
   return [
-    // Ignore a failure, because some kernels lack some of these sysctls. The command still sets the
-    // ones that exist.
+    // Ignore failures, because not every kernel has all of these sysctls. The command still sets
+    // the ones that exist.
     { ...runSettings(namespace, '1', ROUTER_ON), mayFail: true },
     { ...runSettings(namespace, '0', ROUTER_OFF), mayFail: true },
     run([...inNamespace(namespace), 'nft', '-f', '-'], GUARD),

@@ -1,6 +1,6 @@
 /**
- * Tests which namespaces, interfaces and firewall rules are created from the managers' tables of
- * network addresses. The result must be right whatever state the host was in before.
+ * Tests which namespaces, interfaces and firewall rules are created from the managers' network
+ * tables. The result must be correct regardless of the host's previous state.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
@@ -223,8 +223,8 @@ test('a task that is only on internal networks may only send DNS queries', () =>
 })
 
 /**
- * Random states of tasks 2 to 7. A task can be missing, run on another node, or run on this node.
- * If it runs on this node, its network links may already exist.
+ * Generates random states for tasks 2 to 7. A task can be absent, on another node, or on this node.
+ * A local task's network links may already exist.
  */
 const world = fc.array(
   fc.record({

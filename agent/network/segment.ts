@@ -1,9 +1,9 @@
 /**
- * Segment: the part of one swarm network that is on this host. It has its own namespace with a
- * bridge for local tasks and a VXLAN tunnel to other nodes. Its addresses are not learned from
- * packets: the managers' network table says which MAC belongs to each address, and on which node it
- * is. The segment is also a router. Its nftables rules translate virtual IPs in the packets of its
- * tasks (`segment-table.ts`). This file computes segments from network tables.
+ * Segment: the part of a swarm network that lives on this host. It has its own namespace, with a
+ * bridge for local tasks and a VXLAN tunnel to other nodes. It does no MAC learning: the managers'
+ * network table gives the MAC and node for each address. The segment is also a router, with
+ * nftables rules that translate virtual IPs for its tasks (`segment-table.ts`). This file computes
+ * segments from network tables.
  */
 import { macOf } from '../../lib/mac.ts'
 import { isEncrypted, pathAddressOf } from '../../proto/encryption.ts'
@@ -15,10 +15,9 @@ import type { TaskLink } from './plan.ts'
 import { findSetupVersion, SEGMENT_MAC, type SegmentSubnet } from './segment-setup.ts'
 
 /**
- * The data of a segment, which is the network namespace of one network on this host. The data
- * describes either the planned state or the state in the kernel. On an encrypted network, all
- * addresses of nodes are those inside the encrypted tunnels (`encryption.ts`). The VXLAN packets
- * are therefore always encrypted.
+ * The planned or actual state of a segment, which is one network's namespace on this host. On an
+ * encrypted network, all node addresses are WireGuard tunnel addresses (`encryption.ts`), so VXLAN
+ * packets are always encrypted.
  */
 export type Segment = {
   readonly networkId: string
