@@ -1,8 +1,8 @@
 /**
- * Manages the cluster version, which is the lowest version that all managers support. It is stored
- * in `Cluster.clusterVersion`. New kinds of objects and new fields are written only if they exist
- * in the cluster version. The cluster version never decreases. So after an increase, managers with
- * an older version of the program cannot join the group any more.
+ * Manages the cluster version (`Cluster.clusterVersion`), which is the lowest software version
+ * among the managers. New object kinds and fields are written only once the cluster version
+ * supports them. The cluster version never decreases, so after it is raised, managers running older
+ * software can no longer join.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { WriteRequest } from '../proto/gen/control.ts'
@@ -22,8 +22,8 @@ export function reconcileVersions({ view }: Round): Outcome {
 }
 
 /**
- * Throws an error if the node's software is too old for it to become a manager of this cluster. A
- * node that has not reported its version yet is accepted.
+ * Throws if the node's software is too old to be a manager in this cluster. A node that has not
+ * reported its version yet is accepted.
  */
 export function refuseOldVersion(view: View, nodeId: string): void {
   const [cluster] = view.clusters.list()
@@ -37,9 +37,8 @@ export function refuseOldVersion(view: View, nodeId: string): void {
 }
 
 /**
- * Returns the reason why a program with this version cannot be a manager of this cluster, or
- * undefined if it can. After a downgrade, the program may be too old to read the data that the
- * cluster already contains.
+ * Returns why software of this version cannot be a manager in this cluster, or undefined if it can.
+ * After a downgrade, it may be too old to read the cluster's existing data.
  */
 export function findDowngrade(view: View, version: number = CLUSTER_VERSION): string | undefined {
   const [cluster] = view.clusters.list()
@@ -87,9 +86,9 @@ function findSpec(body: WriteRequest['body']): Spec | undefined {
 }
 
 /**
- * Returns the lowest version of all nodes that are managers or should become managers. Future
- * managers are included, because they must still be able to join the group. Returns undefined if
- * one of these nodes has not reported its version.
+ * Returns the lowest version among current managers and nodes being promoted. The latter count
+ * because they must still be able to join. Returns undefined if any of these nodes has not reported
+ * its version.
  */
 function lowestVersion(view: View): number | undefined {
   let lowest: number | undefined

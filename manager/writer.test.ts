@@ -1,7 +1,7 @@
 /**
- * Tests the writer, the part of the leader that turns requests into log entries: which entries it
- * proposes for a group of requests, and when it answers the callers. Changes of the leadership are
- * tested in `manager.test.ts`.
+ * Tests the writer, which turns requests into log entries on the leader. The tests check which
+ * entries it proposes for a batch of requests and when it replies. Leadership changes are tested in
+ * `manager.test.ts`.
  */
 import { expect, test } from 'vitest'
 import { silentLog } from '../lib/log.ts'

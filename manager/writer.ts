@@ -1,13 +1,12 @@
 /**
- * Writer is the leader's queue of writes. It evaluates requests and runs the control loops one
- * after another. Each of them sees the changes of earlier ones, even if they are not committed yet.
- * The changes of all requests that are waiting at the same time share one proposal. The callers get
- * their answers when this proposal is committed. Even a refusal is sent only then, because its
- * reason may be another request's change that is not committed yet.
+ * Writer is the leader's write queue. It evaluates requests and runs the control loops one at a
+ * time, and each sees the changes of earlier ones, even uncommitted changes. All requests waiting
+ * at the same time are batched into one proposal, and callers get their replies when it commits.
+ * Refusals wait too, because they may be caused by another request's uncommitted change.
  *
- * The writer also determines the cluster time, which is stored in the log entries. If this manager
- * loses the leadership, all uncommitted changes are discarded, and the callers are informed that
- * the outcome is unknown.
+ * The writer also sets the cluster time stored in log entries. If this manager loses leadership,
+ * all uncommitted changes are discarded, and callers get an error saying that the outcome is
+ * unknown.
  */
 import { assert } from '../lib/assert.ts'
 import { SwarmError } from '../lib/errors.ts'
@@ -36,25 +35,24 @@ import type { View } from './store/view.ts'
 import type { Working } from './store/working.ts'
 
 /**
- * The maximum number of proposals that are not committed yet. When this number is reached, further
- * requests wait and then share a larger proposal.
+ * The maximum number of uncommitted proposals. At this limit, new requests wait and are batched
+ * into a larger proposal.
  */
 const IN_FLIGHT_MAX = 4
 /** The maximum number of requests that share one proposal. */
 const BATCH_REQUESTS_MAX = 512
 /**
- * When this many objects have changed, the changes are proposed before more requests are evaluated.
- * Otherwise the log entry could become too large. Every manager applies a log entry in one step,
- * which takes a few milliseconds for this many objects.
+ * Once this many objects have changed, the batch is proposed before more requests are evaluated.
+ * This keeps log entries small, because managers apply each entry in one step. An entry of this
+ * size takes a few milliseconds.
  */
 const BATCH_OBJECTS_MAX = 250
 /** The maximum number of waiting requests. Further requests are refused immediately. */
 const QUEUE_MAX = 20_000
 /**
- * The maximum interval at which the leader writes the cluster time to the log while a control loop
- * has a timer pending. The actual interval is a quarter of the remaining wait. A new leader resumes
- * from the last written time, so without these writes, frequent leader changes could keep a timer
- * from ever expiring.
+ * While a control loop has a timer pending, the leader logs the cluster time at least this often.
+ * The actual interval is a quarter of the remaining wait. A new leader resumes from the last logged
+ * time, so without these writes, frequent leader changes could keep a timer from ever expiring.
  */
 const TIME_ENTRY_MAX_MS = 5_000
 const TIME_ENTRY_MIN_MS = 1_000
@@ -92,8 +90,8 @@ export type WriterRun = {
 type Answer = { readonly origin: Origin; readonly outcome: Omit<WriteReply, 'index'> | SwarmError }
 export type Waiting = { readonly origin: Origin; readonly request: WriteRequest }
 /**
- * Error responses that the leader delays until a quorum has confirmed its leadership, and until the
- * earlier proposals that may have caused the errors are committed.
+ * Error responses that the leader is holding back. They are sent once a quorum has confirmed its
+ * leadership and any earlier proposals that may have caused them have committed.
  */
 type Confirming = {
   readonly answers: readonly Answer[]
@@ -103,12 +101,12 @@ type Confirming = {
    */
   readonly after: number
   /**
-   * The log index that Raft returns when a quorum has confirmed that this manager still leads
+   * The log index that Raft returns once a quorum confirms that this manager is still the leader
    * (ReadIndex). Undefined until then.
    */
   readonly index: number | undefined
 }
-/** A proposed log entry that is not committed yet, and the answers to send when it is committed. */
+/** An uncommitted proposal, and the replies to send when it commits. */
 type InFlight = { readonly proposal: number; readonly answers: readonly Answer[] }
 
 export class Writer {
@@ -118,8 +116,8 @@ export class Writer {
   #waiting: Waiting[] = []
   #inFlight: InFlight[] = []
   /**
-   * Refusals that wait until a quorum confirms that this manager still leads, by the id of the
-   * ReadIndex request.
+   * Refusals waiting for a quorum to confirm that this manager is still the leader, keyed by
+   * ReadIndex request id.
    */
   #confirming = new Map<number, Confirming>()
   /** The sequence number of the last committed proposal, or 0 if there is none. */
@@ -127,21 +125,16 @@ export class Writer {
   #sequence = 0
   #effects: WriterEffect[] = []
 
-  /**
-   * The cluster time and the monotonic time at which this manager began to lead, in milliseconds.
-   */
+  /** The cluster time and the monotonic time when this manager became leader, in milliseconds. */
   #baseTimeMs: number
   #baseMonotonicMs: number
   /** The cluster time of the last proposed entry, in milliseconds. */
   #lastTimeMs: number
-  /**
-   * The log index of the last digest that was written into a log entry. A digest is a hash of the
-   * replicated state.
-   */
+  /** The log index covered by the last state digest (hash) that was included in a log entry. */
   #digestIndex = 0
 
   /**
-   * Creates the queue of writes for a new leader. The store must already have applied the first log
+   * Creates the write queue for a new leader. The store must already have applied the first log
    * entry of the leader's term.
    */
   constructor(config: WriterConfig, term: number, monotonicMs: number) {
@@ -173,10 +166,7 @@ export class Writer {
     return Math.max(this.#lastTimeMs, this.#baseTimeMs + elapsed)
   }
 
-  /**
-   * Returns the state on which the leader bases its decisions. It includes all changes that are not
-   * committed yet.
-   */
+  /** Returns the state that the leader uses for its decisions, including uncommitted changes. */
   view(): View {
     return this.#working.view
   }
@@ -189,13 +179,13 @@ export class Writer {
 
   /**
    * Evaluates waiting requests, runs the control loops that have work, and proposes the resulting
-   * changes. Stops early when `isOver` reports that the time budget of this round of the main loop
-   * is spent. The next call does the remaining work.
+   * changes. Stops early when `isOver` reports that this main loop iteration has used up its time
+   * budget. The next call picks up the remaining work.
    */
   run(options: WriterRun): void {
     if (!this.isDue(options.monotonicMs)) return
-    // If the time budget is spent and a proposal is still in flight, propose nothing now. The
-    // commit of that proposal wakes the writer again, which can then propose a larger batch.
+    // If the time budget is used up and a proposal is in flight, do not propose now. When that
+    // proposal commits, the writer runs again and can propose a larger batch.
     if (this.#inFlight.length > 0 && options.isOver()) return
     const now = this.clusterMs(options.monotonicMs)
     const answers = this.#evaluate(now, options)
@@ -212,8 +202,8 @@ export class Writer {
   }
 
   /**
-   * Called when the log entry of the oldest open proposal has been committed and applied. Answers
-   * the callers that were waiting for it. `index` is the log index of the entry.
+   * Replies to the callers waiting on the oldest in-flight proposal. Called once its log entry, at
+   * `index`, has been committed and applied.
    */
   committed(index: number): void {
     const entry = this.#inFlight.shift()
@@ -226,9 +216,9 @@ export class Writer {
   }
 
   /**
-   * Handles the result of a ReadIndex request, which checks that this manager still leads. If the
-   * check failed, `index` is undefined, and the client requests that waited for it are refused.
-   * They have changed nothing.
+   * Handles the result of a ReadIndex request, which checks that this manager is still the leader.
+   * If the check failed, `index` is undefined and the client requests waiting on it are refused.
+   * None of them changed any state.
    */
   readDone(id: number, index: number | undefined): void {
     const confirming = this.#confirming.get(id)
@@ -248,9 +238,9 @@ export class Writer {
   }
 
   /**
-   * Ends this queue of writes, because the manager is no longer the leader. Callers whose requests
-   * have already been evaluated are informed that the outcome is unknown. All other requests are
-   * returned, so that they can be sent to the next leader.
+   * Shuts down the write queue when the manager loses leadership. Requests that were already
+   * evaluated fail with an unknown outcome. The rest are returned, so that they can be sent to the
+   * next leader.
    */
   stop(): readonly Waiting[] {
     const unknown = new SwarmError(
@@ -274,8 +264,8 @@ export class Writer {
   }
 
   /**
-   * Evaluates waiting requests in order, until the batch is full or the available time is over.
-   * Each call evaluates at least one request, so no request has to wait forever.
+   * Evaluates waiting requests in order until the batch is full or time runs out. Each call
+   * evaluates at least one request, to prevent starvation.
    */
   #evaluate(now: number, options: WriterRun): readonly Answer[] {
     const answers: Answer[] = []
@@ -308,8 +298,8 @@ export class Writer {
   }
 
   /**
-   * Returns the refusal for a request whose handler has thrown an error. If the error is a bug, it
-   * is written to the log, and only this request fails.
+   * Converts a handler's exception to a refusal. If the exception is a bug, it is logged and only
+   * this request fails.
    */
   #refusalOf(error: unknown, request: WriteRequest): SwarmError {
     if (error instanceof SwarmError) return error
@@ -370,8 +360,8 @@ export class Writer {
   }
 
   /**
-   * Divides the changes between several log entries of limited size. The changes of all tasks in
-   * one slot stay in the same entry, unless they are too large for it.
+   * Splits the changes across several size-limited log entries. Changes to tasks in the same slot
+   * stay in one entry unless they do not fit.
    */
   #split(groups: readonly (readonly Change[])[]): readonly (readonly Change[])[] {
     try {
@@ -384,9 +374,9 @@ export class Writer {
   }
 
   /**
-   * Sends the answers to refused requests when no new log entry is proposed. A refusal may depend
-   * on earlier proposals that are not committed yet. So the answers are sent only when these
-   * proposals are committed and a quorum has confirmed that this manager still leads.
+   * Replies to refused requests when there is no new log entry to propose. A refusal may depend on
+   * earlier uncommitted proposals, so the replies wait until those commit and a quorum confirms
+   * that this manager is still the leader.
    */
   #confirm(answers: readonly Answer[]): void {
     const id = ++this.#sequence
@@ -411,8 +401,8 @@ export class Writer {
   }
 
   /**
-   * Returns the newest digest of the replicated state, so that the next log entry can contain it.
-   * Returns undefined if an earlier entry already contains this digest.
+   * Returns the newest state digest for inclusion in the next log entry, or undefined if an earlier
+   * entry already carried it.
    */
   #digestCheck(): DigestCheck | undefined {
     const check = this.#config.store.lastDigest()

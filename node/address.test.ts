@@ -1,4 +1,4 @@
-/** Tests how addresses from users are parsed, and which address a node advertises. */
+/** Tests how user-supplied addresses are parsed, and which address a node advertises. */
 import type { networkInterfaces } from 'node:os'
 import { describe, expect, test } from 'vitest'
 import { formatAddress, isUnspecified, parseAddress, parseManagerAddress } from './address.ts'
@@ -102,7 +102,7 @@ describe('the advertised address', () => {
   })
 
   test.each([
-    // The columns are: the flag `--advertise-addr`, the listen address, the expected advertised
+    // Columns: the `--advertise-addr` flag, the listen address, and the expected advertised
     // address.
     ['10.1.1.1', anywhere, '10.1.1.1:2377'],
     ['10.1.1.1:4000', anywhere, '10.1.1.1:4000'],

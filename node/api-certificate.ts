@@ -1,8 +1,8 @@
 /**
- * Provides the server certificate of the HTTPS listener at which API clients authenticate with
- * tokens (docs/access.md). Each manager issues its own certificate with the cluster's API CA, and
- * keeps it only in memory. It is reissued when the CA or the node's address changes, and long
- * before it expires.
+ * Provides the server certificate for the token-authenticated HTTPS API listener (docs/access.md).
+ * Each manager issues its own certificate from the cluster's API CA and keeps it only in memory.
+ * The certificate is reissued when the CA or the node's address changes, and well before it
+ * expires.
  */
 import { hostname, networkInterfaces } from 'node:os'
 import type { Log } from '../lib/log.ts'

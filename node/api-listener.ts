@@ -15,8 +15,8 @@ import { readNamedFile } from './io/named-file.ts'
 import { TlsGate } from './io/tls-gate.ts'
 
 /**
- * How long one TLS handshake may hold up the next queued connection. The time is generous, because
- * API clients may be far away and slow.
+ * How long one TLS handshake may hold up the next queued connection. The limit is generous, because
+ * API clients may be slow or far away.
  */
 const TURN_MS = 1_000
 

@@ -1,7 +1,7 @@
 /**
- * Implements the interface `Backend`: answers requests of the HTTP API with the node, its manager
- * and its runtime. Reading and writing the cluster's state needs a manager. Requests about this
- * node itself work without one.
+ * Implements `Backend`, which serves HTTP API requests using the node, its manager and its runtime.
+ * Reading or writing cluster state requires a manager. Requests about this node itself work without
+ * one.
  */
 
 import { readFileSync } from 'node:fs'
@@ -55,11 +55,11 @@ export type BackendOptions = {
   readonly config: Config
   readonly runtime: Runtime
   readonly log: Log
-  /** The local networks of this node. Undefined if its tasks have no networks. */
+  /** This node's local networks. Undefined if tasks on this node do not use networks. */
   readonly networks: LocalNetworks | undefined
-  /** The containers of `docker run`. Undefined if this node runs only tasks of services. */
+  /** The containers created with `docker run`. Undefined if this node runs only service tasks. */
   readonly standalone: StandaloneContainers | undefined
-  /** Builds images. Undefined if this node cannot build any. */
+  /** The image builder. Undefined if this node cannot build images. */
   readonly builds: LocalBuilds | undefined
   /**
    * Returns the recent lag of the daemon's main loop, in milliseconds. A high lag means that the
@@ -335,7 +335,7 @@ export class NodeBackend implements Backend {
     )
   }
 
-  /** Returns the warning that Docker shows when a manager wants to leave the swarm. */
+  /** Returns the warning that Docker shows when a manager tries to leave the swarm. */
   #leaveWarning(): string {
     const managers = this.#options.node.listManagers()
     const reachable = managers.filter((manager) => manager.isReachable).length

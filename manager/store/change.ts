@@ -16,16 +16,14 @@ import type { StoreEvent } from './watch.ts'
 /** A change that creates one object, replaces it as a whole, or removes it by id. */
 export type Change = Put | Remove
 
-/**
- * A change that creates or updates an object. `K` limits the tables to which the object can belong.
- */
+/** A change that creates or updates an object. `K` restricts which tables the object can be in. */
 export type Put<K extends TableName = TableName> = {
   [P in K]: {
     readonly kind: 'create' | 'update'
     readonly table: P
     readonly object: Tables[P]
     /**
-     * Only for updates: the object before the change. If it is given, the log entry may store only
+     * The object before the change, for updates only. If it is set, the log entry can store just
      * the difference.
      */
     readonly before?: Tables[P]
@@ -37,7 +35,7 @@ export type Remove<K extends TableName = TableName> = {
 }[K]
 
 /**
- * A compact form of a task's update in a log entry. It contains only the new values
+ * The compact form of a task update in a log entry. It contains only the new values
  * (`task-step.ts`).
  */
 export type Step = { readonly kind: 'step'; readonly table: 'tasks'; readonly object: Task }
@@ -47,11 +45,11 @@ export function changedId(change: Change | Step): string {
 }
 
 /**
- * Throws an error if the object has changed since the client read it. `version` is the version that
- * the client has read: the index of the log entry that last changed the object.
+ * Throws if the object has changed since the client read it. `version` is the version the client
+ * read, which is the index of the log entry that last changed the object.
  *
- * While the leader has uncommitted changes of the object, its version is 0. Every update is then
- * refused, because no client has read these changes.
+ * An object with uncommitted changes on the leader has version 0. All updates to it are refused,
+ * because no client can have seen those changes.
  */
 export function requireVersion(object: Tables[TableName], version: number): void {
   const current = object.meta?.version ?? 0

@@ -111,8 +111,8 @@ test('a digest that another manager asks for is counted at once', () => {
 })
 
 /**
- * Creates random changes for one log entry. As in a real entry, several changes may concern the
- * same object.
+ * Creates random changes for one log entry. As in a real entry, several changes may affect the same
+ * object.
  */
 function changesFor(store: Store, wishes: readonly Wish[]): readonly Change[] {
   const working = store.working()

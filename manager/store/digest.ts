@@ -1,11 +1,10 @@
 /**
- * Computes a digest (a hash) of all objects in the store. Managers compare their digests to detect
- * diverging states. The digest is the sum of the 128-bit hashes of all objects, added word by word
- * modulo 2^32, so it does not depend on the order of the changes. The hash of each object is kept,
- * so that it can be subtracted when the object changes. The digest is not designed to resist
- * forgery.
+ * Computes a digest (a hash) of all objects in the store. Managers compare digests to detect
+ * divergence. The digest is the sum of the objects' 128-bit hashes, added word by word modulo 2^32,
+ * so it does not depend on the order of changes. Each object's hash is kept so that it can be
+ * subtracted when the object changes. The digest is not designed to resist forgery.
  *
- * Hashing is expensive, and objects often change several times in a row. So a change only marks its
+ * Hashing is expensive, and objects often change several times in a row, so a change only marks its
  * object as *stale*. A request for the current digest is called a *cut*. After a cut, the stale
  * objects are hashed as they were at that moment, a few at a time, while the store continues to
  * change.
@@ -22,7 +21,7 @@ const WORDS = DIGEST_BYTES / 4
 
 const SLOTS_MIN = 256
 
-/** The contents of an object as they are hashed, or undefined if the object does not exist. */
+/** The object contents to hash, or undefined if the object does not exist. */
 export type Body = StoreChange['object']
 
 /**
@@ -31,24 +30,21 @@ export type Body = StoreChange['object']
  */
 export type FindBody = (table: TableName, id: string) => Body
 
-/** The ids of objects that have changed and must be hashed again, by table. */
+/** The ids of changed objects that need rehashing, grouped by table. */
 type Stale = ReadonlyMap<TableName, Set<string>>
 
 /** A request for the digest of the store at a certain moment. */
 export interface Cut {
   /**
-   * The digest of the store at the moment of the request. Undefined until all objects that had
-   * changed before that moment have been hashed.
+   * The digest of the store at the time of the request. It is computed incrementally, and is
+   * undefined until it is complete.
    */
   readonly digest: Uint8Array | undefined
 }
 
 class Pending implements Cut {
   digest: Uint8Array | undefined
-  /**
-   * The objects that must still be rehashed to complete the requested digest, because they had
-   * changed before the request.
-   */
+  /** The objects that must be rehashed before this digest is complete. */
   readonly stale: Stale
   /** Returns the contents of an object as they were when the digest was requested. */
   readonly find: FindBody
@@ -61,8 +57,7 @@ class Pending implements Cut {
 
 export class Digest {
   /**
-   * The sum of the hashes of all objects. If an object has changed and has not been hashed again
-   * yet, the sum contains its earlier hash.
+   * The sum of all object hashes. A changed object contributes its old hash until it is rehashed.
    */
   readonly #words = new Uint32Array(WORDS)
   /**
@@ -71,7 +66,9 @@ export class Digest {
    */
   #hashes = new Uint32Array(SLOTS_MIN * WORDS)
   readonly #slots: ReadonlyMap<TableName, Map<string, number>> = newByTable(() => new Map())
-  /** The free list: positions in `#hashes` that removed objects have vacated. */
+  /**
+   * The free list: positions in `#hashes` that can be reused because their objects were removed.
+   */
   readonly #free: number[] = []
   #slotCount = 0
   /**
@@ -95,8 +92,8 @@ export class Digest {
   }
 
   /**
-   * Requests the digest of the current state. `find` must return the objects in this state even
-   * after later changes. This method must not be called between two changes of the same log entry.
+   * Requests a digest of the current state. `find` must keep returning objects as they are now,
+   * even after later changes. Do not call this while a log entry is only partly applied.
    */
   cut(find: FindBody): Cut {
     const made = new Pending(this.#stale, find)
@@ -127,8 +124,8 @@ export class Digest {
   }
 
   /**
-   * Continues to compute a requested digest: hashes up to `max` of the objects that it does not
-   * include yet. Returns the number of hashed objects.
+   * Makes progress on a requested digest by rehashing up to `max` stale objects. Returns how many
+   * it hashed.
    */
   #settleSome({ stale, find }: Pending, max: number): number {
     let count = 0

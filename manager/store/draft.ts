@@ -19,15 +19,12 @@ export class Draft {
     this.#timeMs = view.timeMs
   }
 
-  /** A view of the state with all changes so far. It does not show changes that are made later. */
+  /** A read-only view of the draft as it is now. Later changes do not affect the view. */
   get view(): View {
     return viewOf(this.#tables, this.#index, this.#timeMs)
   }
 
-  /**
-   * All changes in order. If an object was changed several times, the list contains each of these
-   * changes.
-   */
+  /** All changes, in order. An object that was changed several times appears once per change. */
   get changes(): readonly Change[] {
     return this.#changes
   }

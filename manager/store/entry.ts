@@ -1,7 +1,7 @@
 /**
- * Packs changes into log entries. An entry can contain at most 2,000 changes and 1 MiB. All changes
- * of one slot (the position of a task in its service) must become visible at the same time. So they
- * form a group that is never divided between two entries.
+ * Packs changes into log entries. An entry holds at most 2,000 changes and 1 MiB. All changes to
+ * one slot (a task's position in its service) must become visible atomically, so they are never
+ * split across entries.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import {
@@ -23,7 +23,7 @@ export const ENTRY_CHANGES_MAX = 2_000
  * entry's other fields.
  */
 const CHANGES_BYTES_MAX = ENTRY_BYTES_MAX - 64
-/** The maximum number of bytes that the encoding adds before each change in an entry. */
+/** The maximum framing overhead per change in an entry, in bytes. */
 const CHANGE_FRAME_BYTES = 5
 
 /** The times in an entry, in milliseconds: the cluster time, and the leader's wall-clock time. */
@@ -50,18 +50,17 @@ export function encodeEntry(changes: readonly Change[], stamp: Stamp): Uint8Arra
 }
 
 /**
- * Decodes a log entry. Throws SwarmError 'invalid-argument' if the bytes are damaged, and
- * 'unimplemented' if a newer version of the program has written them.
+ * Decodes a log entry. Throws SwarmError 'invalid-argument' if the bytes are corrupt, or
+ * 'unimplemented' if a newer version of tsswarm wrote them.
  */
 export function decodeEntry(bytes: Uint8Array): StoreEntry {
   return decodeStoreEntry(bytes)
 }
 
 /**
- * Divides changes into groups. The changes of one group must be in the same log entry: all changes
- * of the tasks in one slot, or all changes of one other object. The groups are in the order of
- * their first changes. `before` is a view from before the changes, which still contains removed
- * tasks.
+ * Groups the changes that must go into the same log entry. Task changes are grouped by slot, and
+ * all other changes by object. Groups are ordered by their first change. `before` is the state
+ * before the changes, and is used to look up removed tasks.
  */
 export function groupChanges(
   changes: readonly Change[],

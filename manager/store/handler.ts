@@ -1,8 +1,8 @@
 /**
- * A handler turns a request into changes. Handlers run on the leader, one after another. Each
- * handler sees the changes of earlier ones, even if they are not committed yet. Handlers are pure
- * functions. To reject a request, they throw a SwarmError, and all changes of the request are
- * discarded. When the changes are committed, the caller gets the reply and the log index.
+ * A handler turns a request into changes. Handlers are pure functions that run on the leader, one
+ * at a time. Each sees the changes of earlier handlers, even uncommitted ones. To reject a request,
+ * a handler throws a SwarmError, which discards all of its changes. Once the changes are committed,
+ * the caller gets the reply and the log index.
  */
 import type { Random } from '../../lib/random.ts'
 import type { Caller, WriteReply } from '../../proto/gen/control.ts'
@@ -15,10 +15,7 @@ export type HandlerContext = {
    * never decreases.
    */
   readonly now: number
-  /**
-   * The wall-clock time, in milliseconds. It may only be used for certificates and for times that
-   * are displayed.
-   */
+  /** The wall-clock time, in milliseconds. Use it only for certificates and for display. */
   readonly wallMs: number
   readonly random: Random
   readonly caller: Caller

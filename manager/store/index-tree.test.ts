@@ -1,6 +1,6 @@
 /**
- * Compares two forms of an index: one that is updated only when it is read, and one that is updated
- * immediately. Both must have the same contents after any sequence of changes, reads and copies.
+ * Checks that a lazily updated index and an eagerly updated one have the same contents after any
+ * sequence of changes, reads and copies.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
@@ -18,9 +18,8 @@ import { findValue, hashedKey, newEdit, newTree, orderedKey, walkTexts } from '.
 const KEYS = ['a', 'b', 'c']
 
 /**
- * One copy of the index in both implementations: `late` is updated lazily on reads, and `prompt` is
- * updated at once. `edit` is the copy-on-write token: tree nodes created with it may be changed in
- * place.
+ * The same index in both implementations: `late` is lazy and `prompt` is eager. `edit` is the
+ * copy-on-write token, which allows in-place changes to the tree nodes created with it.
  */
 type Fork = { late: LateIndex; prompt: IndexTree; edit: ReturnType<typeof newEdit> }
 
@@ -77,8 +76,8 @@ function add(fork: Fork, link: Link): void {
 }
 
 /**
- * Returns the changes of the index that remove an id from its current key and add it to `key`. If
- * `key` is already the current key, the id is only removed.
+ * Returns the index changes that move an id from its current key to `key`. If the id is already
+ * under `key`, it is just removed.
  */
 function toggle(tree: IndexTree, text: string, key: string): readonly Link[] {
   const content = contentOf(tree)

@@ -1,11 +1,11 @@
 /**
- * An index tree maps each key of an index to the ids of the objects with this key. An eager index
- * is updated on each change. A lazy index (`LateIndex`) only records the changes in a list, and
- * applies them when it is read. This is faster for indexes that change often and are read rarely,
- * such as the index of tasks by node (see docs/store.md).
+ * An index tree maps each key to the ids of the objects with that key. An eager index is updated on
+ * every change. A lazy index (`LateIndex`) records changes in a list and applies them on the next
+ * read. This is faster for indexes that change often and are rarely read, such as tasks by node
+ * (see docs/store.md).
  *
- * Both kinds are persistent like the trees in `tree.ts`: later changes do not affect a copy. So a
- * lazy index appends to its list of changes in place only if no copy can share this list.
+ * Both kinds are persistent, like the trees in `tree.ts`: later changes do not affect a copy. A
+ * lazy index therefore appends to its list in place only if no copy can share the list.
  */
 import { assert, defined } from '../../lib/assert.ts'
 import {
@@ -24,17 +24,17 @@ import {
 } from './tree.ts'
 
 /**
- * The ids of the objects that have the same key. Most keys have only one id, which is then stored
- * without a tree.
+ * The ids of the objects that share a key. Most keys have a single id, which is stored as a plain
+ * string instead of a tree.
  */
 export type Ids = string | Node<never>
 
 export type IndexTree = Node<Ids>
 
-/** A change of an index: an id is added to a key or removed from it. */
+/** One index change, which adds an id to a key or removes it. */
 export type Link = { readonly key: string; readonly id: Key; readonly isLinked: boolean }
 
-/** Applies several changes to an index. All of them must concern the same key. */
+/** Applies several changes to an index. They must all have the same key. */
 export function withLinks(tree: IndexTree, links: readonly Link[], edit: Edit): IndexTree {
   const [first] = links
   if (first === undefined) return tree
@@ -48,32 +48,32 @@ export function withLinks(tree: IndexTree, links: readonly Link[], edit: Edit): 
   return after === undefined ? removeValue(tree, key, edit) : replaceValue(tree, key, after, edit)
 }
 
-/** An index that records its latest changes and adds them to its tree only when it is read. */
+/** A lazy index, which buffers changes and applies them to its tree only when it is read. */
 export type LateIndex = {
   /**
-   * The copy-on-write token with which this version of the index was created. Changes with the same
-   * token are appended to `links` in place, until the index is read. Any other change creates a new
+   * The copy-on-write token that created this version of the index. Until the index is read,
+   * changes with the same token are appended to `links` in place. Any other change creates a new
    * version.
    */
   readonly edit: Edit
   readonly links: Link[]
   /**
-   * The number of recorded changes that have not been applied to a tree yet. It covers `links` of
-   * this version and of the older versions in the `before` chain.
+   * The number of buffered changes not yet applied to a tree, including those of older versions in
+   * the `before` chain.
    */
   count: number
   /**
-   * The previous version of the index, to which the changes in `links` apply. Undefined if `tree`
-   * already contains all changes.
+   * The previous version of the index. The changes in `links` apply on top of it. Undefined if
+   * `tree` is up to date.
    */
   before: LateIndex | undefined
-  /** The tree with all changes. Undefined if nobody has read the index since the last change. */
+  /** The up-to-date tree, or undefined if the index has not been read since the last change. */
   tree: IndexTree | undefined
 }
 
 /**
- * After this number of recorded changes, the tree is updated even if nobody reads the index. This
- * takes about 5 ms.
+ * Once this many changes are buffered, they are applied to the tree without waiting for a read.
+ * Applying them takes about 5 ms.
  */
 const LINKS_MAX = 4_096
 
@@ -81,7 +81,7 @@ export function newLateIndex(): LateIndex {
   return { edit: newEdit(), links: [], count: 0, before: undefined, tree: newTree() }
 }
 
-/** Records a change of the index without updating its tree. */
+/** Buffers a change to the index without updating its tree. */
 export function withLateLink(index: LateIndex, link: Link, edit: Edit): LateIndex {
   if (index.count >= LINKS_MAX) treeOf(index)
   if (index.edit !== edit || index.tree !== undefined) {
@@ -125,7 +125,7 @@ function withId(ids: Ids | undefined, id: Key, edit: Edit): Ids {
   return insertKey(others, id, edit)
 }
 
-/** Removes an id from the ids of a key. Returns undefined if no ids remain. */
+/** Removes an id from a key's set of ids. Returns undefined if the set becomes empty. */
 function withoutId(ids: Ids | undefined, id: Key, edit: Edit): Ids | undefined {
   assert(ids !== undefined, 'an indexed key is there', { id: id.text })
   if (typeof ids === 'string') {

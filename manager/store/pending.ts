@@ -1,11 +1,11 @@
 /**
- * PendingTable is one table of the leader's working view, in which the leader prepares changes. It
- * overlays the store's objects with the leader's changes that the store has not applied yet. Such a
- * change is called *open* until it is proposed to Raft, and *proposed* until it is applied. The
- * table keeps an object's state after each change, so that open changes can be reverted.
+ * PendingTable is one table of the working view, where the leader prepares changes. It overlays the
+ * store's objects with changes that the store has not applied yet. A change is *open* until it is
+ * proposed to Raft, and *proposed* until it is applied. The table keeps each object's intermediate
+ * states so that open changes can be reverted.
  *
- * Invariant: each object in `table` is in the state after its last pending change. If it has no
- * pending change, it is the store's object.
+ * Invariant: each object in `table` reflects its last pending change, or is the store's object if
+ * no change is pending.
  */
 import { assert, defined } from '../../lib/assert.ts'
 import { emptyMeta, type Meta } from '../../proto/gen/objects.ts'
@@ -28,16 +28,16 @@ export class PendingTable<K extends TableName> {
    * store.
    */
   readonly table: Table<K>
-  /** The store's own table. It contains only changes that were applied, and no pending ones. */
+  /** The store's own table, which contains applied changes only. */
   readonly #base: Table<K>
   /**
-   * The newest proposed state of each object whose changes were proposed to Raft but are not
-   * applied yet, by id. Each state links to the previous one through `older`.
+   * The newest state of each object with proposed but unapplied changes, keyed by id. Each state
+   * links to the previous one through `older`.
    */
   readonly #proposed: Map<string, Version<K>> = new Map()
   /**
-   * For each object with changes that were not proposed yet, its newest state, by the object's id.
-   * Each state refers to the previous one, so that the changes can be reverted.
+   * The newest state of each object with changes not yet proposed, keyed by id. Each state links to
+   * the previous one so that changes can be reverted.
    */
   readonly #open: Map<string, Version<K>> = new Map()
 
@@ -67,10 +67,7 @@ export class PendingTable<K extends TableName> {
     push(this.#open, id, undefined)
   }
 
-  /**
-   * Reverts the last change of an object. This is only possible if the change has not been proposed
-   * yet.
-   */
+  /** Reverts the last change to an object. The change must not have been proposed yet. */
   undo(id: string): void {
     const { older } = defined(this.#open.get(id), 'an open change has its version')
     if (older === undefined) this.#open.delete(id)
@@ -79,8 +76,8 @@ export class PendingTable<K extends TableName> {
   }
 
   /**
-   * Combines all changes of an object that have not been proposed yet into one change, and marks
-   * this change as proposed. Returns an empty list if the changes cancel each other out.
+   * Merges an object's unproposed changes into one change and marks it as proposed. Returns an
+   * empty list if the changes cancel out.
    */
   take(id: string): readonly (Put<K> | Remove<K>)[] {
     const last = this.#open.get(id)
@@ -93,13 +90,13 @@ export class PendingTable<K extends TableName> {
   }
 
   /**
-   * Must be called when the store has applied the oldest proposed change of each of these objects.
-   * These changes then no longer count as pending.
+   * Drops the oldest proposed change of each given object. Call it once the store has applied those
+   * changes.
    */
   commit(ids: readonly string[]): void {
     for (const id of ids) this.#shift(id)
-    // If no other changes are pending, this table must now be equal to the store's table. It is
-    // then faster to copy the store's table than to update the objects one by one.
+    // With no changes pending, this table must equal the store's table. Copying that table is
+    // faster than updating objects one by one.
     if (this.#proposed.size === 0 && this.#open.size === 0) this.table.adopt(this.#base, ids)
     else for (const id of ids) this.#settle(id)
   }

@@ -1,8 +1,8 @@
 /**
- * A Round is the input for one run of a reconciler, which is a control loop of the leader. An
- * Outcome is the result of the run. The leader runs the reconcilers in a fixed order, and each of
- * them sees the changes of the earlier ones. If a reconciler runs again after its own changes, it
- * must find nothing more to change.
+ * A Round is the input to one run of a reconciler (a control loop on the leader), and an Outcome is
+ * the result. The leader runs the reconcilers in a fixed order, and each sees the changes of the
+ * earlier ones. Reconcilers must be idempotent: a second run right after the first must change
+ * nothing.
  */
 import type { Random } from '../../lib/random.ts'
 import type { Change } from './change.ts'
@@ -21,16 +21,13 @@ export type Round = {
    * entries, and it never goes back.
    */
   readonly now: number
-  /** The wall-clock time, in milliseconds. It may only be used for times that are displayed. */
+  /** The wall-clock time, in milliseconds. Use it only for display. */
   readonly wallMs: number
   readonly random: Random
 }
 
 export type Changed = {
-  /**
-   * Whether the control loop must check every object. This is the case when it runs for the first
-   * time on a new leader.
-   */
+  /** Whether the control loop must check every object. True for its first run on a new leader. */
   readonly all: boolean
   readonly ids: { readonly [K in Exclude<TableName, AccessTableName>]: ReadonlySet<string> }
 }
@@ -38,14 +35,10 @@ export type Changed = {
 export type Outcome = {
   readonly changes: readonly Change[]
   /**
-   * The cluster time, in milliseconds, at which this reconciler must run again even if nothing
-   * changes.
+   * When this reconciler must run again even if nothing changes, in milliseconds of cluster time.
    */
   readonly nextMs: number | undefined
-  /**
-   * Objects that were skipped because the reconciler failed with an exception while it handled
-   * them.
-   */
+  /** Objects that were skipped because the reconciler threw an exception while processing them. */
   readonly problems?: readonly Problem[]
 }
 

@@ -1,8 +1,8 @@
 /**
- * The schema lists all tables with their indexes. All other code in this folder works with any
- * table. An index assigns a key to objects, and `view.TABLE.by(index, key)` returns all objects
- * with this key. Names are indexed in lower case, because two names must not differ only in upper
- * and lower case. Keys that combine several values are created only by the functions in this file.
+ * The schema lists all tables and their indexes. The rest of this folder is generic over tables. An
+ * index assigns a key to each object, and `view.TABLE.by(index, key)` returns all objects with that
+ * key. Names are indexed in lower case, because they must be unique regardless of case. Composite
+ * keys are built only by the functions in this file.
  */
 
 import {
@@ -42,23 +42,20 @@ import type { TableName, Tables } from './view.ts'
 export type Index<T> = {
   readonly name: string
   /**
-   * Whether two objects must never have the same key in this index. The request handlers must check
-   * this before they change an object. If the store finds two such objects, this is a bug.
+   * Whether keys in this index must be unique. Request handlers must check uniqueness before they
+   * change an object. The store treats a duplicate as a bug.
    */
   readonly unique: boolean
-  /**
-   * Returns the key under which the index contains the object. Returns undefined if the object does
-   * not belong in the index.
-   */
+  /** Returns the object's key in this index, or undefined if the object is not indexed. */
   readonly key: (object: T) => string | undefined
   /**
-   * An optional shortcut for indexes whose keys are expensive to compute. Returns true if both
-   * objects certainly have the same key, without computing it.
+   * An optional fast path for keys that are expensive to compute. Returns true only if both objects
+   * are known to have the same key.
    */
   readonly isSame?: (before: T, after: T) => boolean
   /**
-   * Whether the index is updated only when somebody reads it (`index-tree.ts`). This is useful for
-   * indexes that change often and are read rarely.
+   * Whether the index is updated lazily, on reads (`index-tree.ts`). This suits indexes that change
+   * often and are rarely read.
    */
   readonly isLate?: boolean
 }
@@ -68,7 +65,7 @@ export type TableSchema<K extends TableName> = {
   readonly indexes: readonly Index<Tables[K]>[]
   readonly empty: Tables[K]
   readonly encode: (object: Tables[K]) => Uint8Array
-  /** Converts an object to the form that it has in log entries and snapshots. */
+  /** Converts an object to its form in log entries and snapshots. */
   readonly wrap: (object: Tables[K]) => NonNullable<StoreChange['object']>
 }
 
@@ -108,16 +105,16 @@ export const SCHEMA: Schema = {
       { ...index('node', (task: Task) => textOf(task.nodeId)), isLate: true },
       { name: 'slot', unique: false, key: slotKey, isSame: isSameSlot },
       index('desired', (task) => task.desiredState),
-      // This index contains only tasks in the state `new`. An index with all states would be
-      // expensive, because tasks change their states often.
+      // Only tasks in state `new` are indexed. Indexing every state would be expensive, because
+      // task states change often.
       index('unallocated', (task) => ((task.status?.state ?? 'new') === 'new' ? 'new' : undefined)),
       index('replaces', (task) => textOf(task.replaces)),
       {
         ...index('image', (task: Task) => imageKey(task.spec?.container?.image ?? '')),
         isLate: true,
       },
-      // This index contains only tasks that were replaced because their node was down, but that can
-      // still continue when the node returns.
+      // Indexes only tasks that were replaced because their node went down, but that can resume if
+      // the node comes back.
       index('lost', (task) => (task.lostClusterMs > 0 ? 'lost' : undefined)),
     ],
     empty: emptyTask,
@@ -185,7 +182,7 @@ function isManager({ spec, member }: Node): boolean {
   return spec?.role === 'manager' || member !== undefined
 }
 
-/** The names of all tables, in the order in which a snapshot contains them. */
+/** All table names, in snapshot order. */
 export const TABLE_NAMES: readonly TableName[] = [
   'clusters',
   'nodes',
@@ -200,23 +197,22 @@ export const TABLE_NAMES: readonly TableName[] = [
   'apiCas',
 ]
 
-/** Returns the key for looking up a name in the indexes by name, which are case-insensitive. */
+/** Returns the lookup key for a name. Name indexes are case-insensitive. */
 export function nameKey(name: string): string {
   return name.toLowerCase()
 }
 
 /**
- * Returns the key under which an image reference is found in the index `image`. If the reference
- * contains a digest, the key is the digest. Otherwise it is the whole reference. Returns undefined
- * for an empty reference.
+ * Returns an image reference's key in the `image` index: its digest if it has one, or else the
+ * whole reference. Returns undefined for an empty reference.
  */
 export function imageKey(image: string): string | undefined {
   return textOf(image.slice(image.indexOf('@') + 1))
 }
 
 /**
- * Returns the key of the task's slot in the index `slot`. The key contains the slot number in a
- * replicated service, and the node in a global service. Returns undefined if the task has neither.
+ * Returns the task's key in the `slot` index. The key contains the slot number for a replicated
+ * service, or the node for a global service. Returns undefined if the task has neither.
  */
 export function slotKey(task: Pick<Task, 'serviceId' | 'slot' | 'nodeId'>): string | undefined {
   if (task.serviceId === '') return undefined
@@ -243,8 +239,7 @@ function versionIndexes<T extends Secret | Config>(): readonly Index<T>[] {
       const name = nameOf(spec)
       return name === undefined ? undefined : `${name}/${generation}`
     }),
-    // This index contains only those versions of secrets and configs that have replaced an older
-    // version.
+    // Indexes only the secret and config versions that replaced an older version.
     index('newer', ({ generation }) => (generation > 0 ? 'newer' : undefined)),
   ]
 }

@@ -1,6 +1,6 @@
 /**
- * Tests that a restored snapshot is the same as the saved state, that equal states result in equal
- * bytes, and that damaged snapshots are detected.
+ * Tests that restoring a snapshot reproduces the saved state, that equal states produce identical
+ * bytes, and that corrupt snapshots are detected.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
@@ -125,8 +125,8 @@ function restore(bytes: Uint8Array, cuts: readonly number[]): Store {
 }
 
 /**
- * Returns the position at which the first record ends. This record is the head of the snapshot and
- * is shorter than 128 bytes.
+ * Returns the end offset of the first record, which is the snapshot header. The header is shorter
+ * than 128 bytes.
  */
 function recordEnd(bytes: Uint8Array): number {
   return 1 + (bytes[0] ?? 0)

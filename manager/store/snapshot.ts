@@ -1,12 +1,11 @@
 /**
- * Converts the state of the store to a stream of bytes and back. The stream begins with a head,
- * which is followed by one record for each object. The records are sorted by table and id, so equal
- * states result in equal bytes. Before each record, the stream contains its length.
+ * Serializes the store to a byte stream and restores it. The stream is a header followed by one
+ * length-prefixed record per object. Records are sorted by table and id, so equal states produce
+ * identical bytes.
  *
- * The state is saved and restored in small steps, so that the caller can do other work in the
- * meantime. Restoring a snapshot creates a second store. The current store continues to exist until
- * its owner calls `replaceBy`. The digest in the head proves that the restored state is the same as
- * the saved one.
+ * Saving and restoring proceed in small steps, so the caller can do other work in between.
+ * Restoring builds a second store, and the current one stays in use until its owner calls
+ * `replaceBy`. The digest in the header verifies that the restored state matches the saved one.
  */
 import { assert, defined } from '../../lib/assert.ts'
 import { equalBytes } from '../../lib/crypto.ts'
@@ -34,8 +33,8 @@ import type { TableName, Tables, TableView, View } from './view.ts'
 export const CHUNK_BYTES_MAX = 65_536
 
 /**
- * The number of objects to hash in one step while the digest at the start of a snapshot is
- * computed. Such a step takes about as long as encoding one chunk of the snapshot.
+ * How many objects to hash per step when computing the digest for the snapshot header. One step
+ * takes about as long as encoding one chunk.
  */
 const HASHES_PER_STEP = 200
 
@@ -46,9 +45,9 @@ const HASHES_PER_STEP = 200
 const RECORD_BYTES_MAX = 2_097_152
 
 /**
- * Returns a snapshot of the store's current state, in chunks of at most CHUNK_BYTES_MAX. Each chunk
- * is computed only when the caller requests it, and some chunks are empty. In the meantime, the
- * store may apply further entries, but `replaceBy` must not be called.
+ * Returns a snapshot of the store's current state, in chunks of at most CHUNK_BYTES_MAX. Chunks are
+ * computed on demand, and some are empty. The store may apply more entries while the snapshot is
+ * being read, but `replaceBy` must not be called.
  */
 export function saveSnapshot(store: Store): Generator<Uint8Array, undefined> {
   return stepsOf(store, store.view(), store.cutDigest())
@@ -99,8 +98,8 @@ export class SnapshotReader {
   }
 
   /**
-   * Returns the restored store. This method must be called after the whole snapshot has been read.
-   * Throws SwarmError 'data-loss' if the restored state differs from the saved one.
+   * Returns the restored store. Call it after feeding in the whole snapshot. Throws SwarmError
+   * 'data-loss' if the restored state differs from the saved one.
    */
   finish(): Store {
     const head = this.#head
@@ -179,10 +178,7 @@ function* chunksOf(records: Iterable<Uint8Array>): Generator<Uint8Array, undefin
   if (length > 0) yield chunk.slice(0, length)
 }
 
-/**
- * Returns the bytes that precede a record in a snapshot. They contain the length of the record as a
- * varint, as in protobuf.
- */
+/** Returns a record's length prefix, encoded as a protobuf varint. */
 function lengthOf(record: Uint8Array): Uint8Array {
   assert(record.length <= RECORD_BYTES_MAX, 'an object is within the limits', {
     length: record.length,
@@ -195,8 +191,8 @@ function lengthOf(record: Uint8Array): Uint8Array {
 }
 
 /**
- * Returns the start and end of the contents of the record at `position`. Returns undefined if the
- * record is not complete yet.
+ * Returns the start and end offsets of the record payload at `position`, or undefined if the record
+ * is incomplete.
  */
 function nextRecord(
   bytes: Uint8Array,

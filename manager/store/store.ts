@@ -1,12 +1,12 @@
 /**
- * Store contains the replicated state on one manager. It applies log entries in order, notifies its
- * subscribers of the changes, and returns immutable views of the state. On the leader, it can also
- * open one writable working view, in which the leader prepares changes.
+ * Store holds the replicated state on one manager. It applies log entries in order, notifies
+ * subscribers of changes, and returns immutable views of the state. On the leader, it can also open
+ * one writable working view for preparing changes.
  *
- * Changes are validated before they are proposed. So an entry that does not fit the current state
- * is a bug, and the node stops rather than diverge from the other managers. The store also computes
- * digests of its state, by which managers detect divergence. `manager.ts` decides what happens in
- * that case.
+ * Changes are validated before they are proposed, so an entry that conflicts with the current state
+ * is a bug. The node then stops rather than diverge from the other managers. The store also
+ * computes digests of its state, which managers compare to detect divergence. `manager.ts` decides
+ * how to handle a mismatch.
  */
 import { assert } from '../../lib/assert.ts'
 import { equalBytes } from '../../lib/crypto.ts'
@@ -26,17 +26,17 @@ import { Working } from './working.ts'
  */
 export const DIGEST_INTERVAL = 1_024
 /**
- * The number of recent digests (hashes of the state) that the store keeps. It needs several,
- * because a manager receives the leader's digest of a log index only with a later log entry.
+ * How many recent digests (state hashes) the store keeps. It needs several, because the leader's
+ * digest for a log index arrives in a later entry.
  */
 const DIGESTS_MAX = 8
 /**
- * While a digest is being computed, this number of objects is hashed after each log entry. This
- * takes about 2 ms.
+ * How many objects to hash after each log entry while a digest is being computed. This takes about
+ * 2 ms.
  */
 export const HASHES_PER_ENTRY = 256
 
-/** The state with which a store starts, for example from a snapshot. */
+/** The initial state of a store, for example from a snapshot. */
 export type StoreState = {
   readonly tables: TableSet
   readonly index: number
@@ -45,15 +45,14 @@ export type StoreState = {
 }
 
 /**
- * The result of comparing the digest in a log entry with this manager's own digest. `none` means
- * that the entry contains no digest. `unknown` means that this manager does not have its own digest
- * of that index.
+ * The result of comparing the digest in a log entry with this manager's own. `none` means that the
+ * entry has no digest. `unknown` means that this manager has no digest for that index.
  */
 export type CheckResult = 'none' | 'equal' | 'different' | 'unknown'
 
 /**
- * The result of applying a log entry: the changed objects, and whether the digest of the state in
- * the entry equals this manager's own digest.
+ * The result of applying a log entry: the changed objects, and whether the entry's state digest
+ * matches this manager's.
  */
 export type Applied = { readonly events: readonly StoreEvent[]; readonly check: CheckResult }
 
@@ -66,16 +65,17 @@ export class Store {
   #digest: Digest
   /** The most recent digests (hashes) of this manager's state, oldest first. */
   #digests: readonly DigestCheck[] = []
-  /** The digest (hash) of the state that is being computed now, and the log index of this state. */
+  /** The state digest (hash) currently being computed, and the log index it covers. */
   #counting: { readonly index: number; readonly cut: Cut } | undefined
   /**
-   * The view of the current state. Undefined if nobody has requested it since the last log entry.
+   * The cached view of the current state, or undefined if none has been requested since the last
+   * log entry.
    */
   #view: View | undefined
   #working: Working | undefined
   /**
-   * The `meta` (version and times) of the last changed object. To save memory, the next changed
-   * object shares it if its values are the same.
+   * The `meta` (version and timestamps) of the last changed object. To save memory, the next object
+   * reuses it if the values match.
    */
   #meta: Meta = emptyMeta
   readonly #find: FindBody = (table, id) => bodyIn(this.#tables, table, id)
@@ -88,10 +88,10 @@ export class Store {
   }
 
   /**
-   * Applies a log entry. Its index must be higher than that of the last entry, and its cluster time
-   * must not be lower. The store keeps the objects in the entry and changes their `meta`, so the
-   * caller must not use them any more. Throws SwarmError 'unimplemented' if this version of the
-   * program does not know a part of the entry. In this case, no part of the entry is applied.
+   * Applies a log entry. Its index must be higher than the previous entry's, and its cluster time
+   * must not be lower. The store takes ownership of the entry's objects and modifies their `meta`,
+   * so the caller must not reuse them. If the entry contains anything that this version does not
+   * support, applies nothing and throws SwarmError 'unimplemented'.
    */
   apply(index: number, entry: StoreEntry): Applied {
     assert(index > this.#index, 'entries are applied in order', { index, last: this.#index })
@@ -115,8 +115,8 @@ export class Store {
   }
 
   /**
-   * Returns a view of the state after the last applied log entry. A view never changes, and it
-   * costs almost nothing to create one.
+   * Returns a view of the state as of the last applied log entry. Views are immutable and very
+   * cheap to create.
    */
   view(): View {
     this.#view ??= viewOf(this.#tables, this.#index, this.#timeMs)
@@ -143,18 +143,15 @@ export class Store {
   }
 
   /**
-   * Requests the digest of the current state. Later calls of `hashSome` compute it, even if the
-   * state changes in the meantime.
+   * Requests a digest of the state as it is now. Later calls to `hashSome` compute it
+   * incrementally, unaffected by changes made in between.
    */
   cutDigest(): Cut {
     const tables = forkTableSet(this.#tables)
     return this.#digest.cut((table, id) => bodyIn(tables, table, id))
   }
 
-  /**
-   * Continues to compute the requested digests of the state. Each call hashes up to `count`
-   * objects.
-   */
+  /** Makes progress on the requested state digests by hashing up to `count` objects. */
   hashSome(count: number): void {
     this.#digest.settle(count)
     this.#keepDigest()
@@ -169,8 +166,8 @@ export class Store {
   }
 
   /**
-   * Returns the digest of the state at this log index. Returns undefined if no digest was computed
-   * at this index, or if the digest is no longer kept.
+   * Returns the state digest at the given log index, or undefined if none was computed there or it
+   * has been discarded.
    */
   findDigest(index: number): Uint8Array | undefined {
     // Finish the digest now if it is still being computed, because the caller will not ask for it
@@ -180,9 +177,9 @@ export class Store {
   }
 
   /**
-   * Replaces the state with that of the store `other`, which was restored from a snapshot and must
-   * not be used afterwards. Must not be called on a leader, because a leader prepares its next
-   * changes on top of the current state. Views that were opened earlier do not change.
+   * Replaces the state with that of `other`, a store restored from a snapshot. `other` must not be
+   * used afterwards. Existing views are unaffected. Never call this on a leader, whose pending
+   * changes build on the current state.
    */
   replaceBy(other: Store): void {
     assert(this.#working === undefined, 'a leader installs no snapshot')
@@ -223,8 +220,8 @@ export class Store {
     const { before, after } = this.#tables.tasks.replace(step.id, (there) =>
       withMeta(takeTaskStep(there, step), this.#metaAfter(there, wallMs)),
     )
-    // Reuse the id string of the existing object. The equal string from the log entry would be a
-    // second copy in memory.
+    // Reuse the existing object's id string, so that the log entry's copy does not stay in memory
+    // as a duplicate.
     return { kind: 'update', table: 'tasks', id: before.id, before, after }
   }
 
@@ -238,8 +235,8 @@ export class Store {
   }
 
   /**
-   * Returns the `meta` (version and times) for an object that the current log entry changes. If the
-   * entry changes several objects that were created at the same time, they share one `meta`.
+   * Returns the `meta` (version and timestamps) for an object changed by the current log entry.
+   * Objects in the same entry share one `meta` if they have the same creation time.
    */
   #newMeta(createdMs: number, updatedMs: number): Meta {
     const last = this.#meta
@@ -249,8 +246,8 @@ export class Store {
   }
 
   /**
-   * Starts to compute a digest of the current state. Does nothing if the previous digest is not
-   * finished yet, which can happen after many changes.
+   * Starts computing a digest of the current state. Does nothing if the previous digest is
+   * unfinished, which can happen after many changes.
    */
   #beginDigest(): void {
     this.#counting ??= { index: this.#index, cut: this.cutDigest() }
@@ -273,9 +270,8 @@ export class Store {
 }
 
 /**
- * Sets the `meta` of an object without copying the object. This is safe, because the object is new
- * and no other code uses it. Copying each object would take a quarter of the time that is needed to
- * apply log entries.
+ * Sets an object's `meta` in place. This is safe because the object is new and not yet shared.
+ * Copying each object would account for a quarter of the time spent applying log entries.
  */
 function withMeta<T extends { readonly meta: Meta | undefined }>(object: T, meta: Meta): T {
   const own: { meta: Meta | undefined } = object

@@ -1,7 +1,7 @@
 /**
- * TableSet contains one table for each kind of object, such as services and tasks. The store, each
- * view of the state and the leader's working view (`working.ts`) have their own TableSet. All code
- * that lists the tables one by one, to create or copy them, is in this file.
+ * A TableSet holds one table per kind of object, such as services and tasks. The store, each view
+ * and the leader's working view (`working.ts`) have their own TableSet. This is the only file that
+ * enumerates the tables to create or copy them.
  */
 import { SCHEMA } from './schema.ts'
 import { Table } from './table.ts'
@@ -48,8 +48,8 @@ export function viewOf(tables: TableSet, index: number, timeMs: number): View {
 }
 
 /**
- * Returns all tables of a view, which is the cluster's state after a certain log entry. The caller
- * must not change the tables.
+ * Returns the tables behind a view (the cluster state as of one log entry). The caller must not
+ * modify them.
  */
 export function tablesOf(view: View): TableSet {
   return {
@@ -70,8 +70,8 @@ export function tablesOf(view: View): TableSet {
 function tableOf<K extends TableName>(view: TableViews, name: K): Table<K> {
   const table: unknown = view[name]
   if (table instanceof Table) return table
-  // A caller with limited rights has a filtered view and not a real table. Build a table from the
-  // objects that the caller may see.
+  // A caller with restricted access has a filtered view instead of a real table. Build a table from
+  // the objects it may see.
   const copy = new Table<K>(SCHEMA[name])
   for (const object of view[name].list()) copy.create(object)
   return copy

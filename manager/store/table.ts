@@ -1,9 +1,8 @@
 /**
- * Table is one table of the store, together with its indexes. It updates the indexes after each
- * change. A change fails if a created object already exists, if a changed object does not exist, or
- * if it violates a unique index. `fork()` returns an independent copy in constant time, and the
- * store's views consist of such copies. An iterator returns the objects as they were when the
- * iterator was created.
+ * Table is one table of the store, with indexes that it keeps up to date. It is an error to create
+ * an object twice, change a missing object, or violate a unique index. `fork()` returns an
+ * independent copy in constant time, and the store's views are built from these copies. Iterators
+ * are not affected by later changes.
  */
 import { assert, defined } from '../../lib/assert.ts'
 import type { StoreChange } from '../../proto/gen/store.ts'
@@ -39,19 +38,17 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
   #size = 0
   #rows: Node<Tables[K]> = newTree()
   /**
-   * A cache of the objects by id. It contains all objects that were read or written since
-   * `remember` was called. Without the cache, finding an object takes about ten times as long.
-   * Undefined for tables that do not need the cache.
+   * A cache of every object read or written since `remember` was called, keyed by id. Lookups take
+   * about ten times as long without it. Undefined if the table does not need a cache.
    */
   #recent: Map<string, Tables[K]> | undefined
   /**
-   * The trees of the indexes, in the order of the schema. Each tree maps keys to the ids of
-   * objects. Trees of indexes that are updated only when they are read are in `#late` instead.
+   * The index trees, in schema order. Each maps keys to object ids. Lazily updated indexes are in
+   * `#late` instead.
    */
   readonly #trees: IndexTree[]
   /**
-   * The indexes that are updated only when they are read, in the order of the schema. The value is
-   * undefined for all other indexes.
+   * The lazily updated indexes, in schema order. The positions of all other indexes hold undefined.
    */
   readonly #late: (LateIndex | undefined)[]
   /**
@@ -106,10 +103,7 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
     return object === undefined ? undefined : this.schema.wrap(object)
   }
 
-  /**
-   * Returns an independent copy of the table. Later changes of one of the tables do not affect the
-   * other one.
-   */
+  /** Returns an independent copy of the table. Changing either one does not affect the other. */
   fork(): Table<K> {
     this.#share()
     const copy = new Table(this.schema)
@@ -120,16 +114,16 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
   }
 
   /**
-   * Starts to keep a cache of the objects that are read or written. This is useful for tables in
-   * which single objects are read often.
+   * Turns on caching of the objects that are read or written. This helps tables with frequent
+   * lookups by id.
    */
   remember(): void {
     this.#recent = new Map()
   }
 
   /**
-   * Makes this table equal to the table `other`. Before the call, the tables may differ only in the
-   * objects with these ids. Each of these objects must exist in both tables or in neither of them.
+   * Makes this table equal to `other`. The two may differ only in the objects listed in `ids`, and
+   * each of those must exist in both tables or in neither.
    */
   adopt(other: Table<K>, ids: readonly string[]): void {
     other.#share()

@@ -1,6 +1,6 @@
 /**
- * Updates a task in two ways: with steps, which contain only the new values, and with whole
- * objects. The results must be the same.
+ * Checks that updating a task with a delta (a step) gives the same result as replacing the whole
+ * object.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
@@ -13,8 +13,8 @@ const STAMP = { timeMs: 5_000, wallMs: 6 }
 const MADE = task({ id: 't1', serviceId: 's1', slot: 1 })
 
 /**
- * Generates random tasks. Each field has only a few possible values, so two of these tasks often
- * have the same value in a field, or one of them has the field's default value.
+ * Generates random tasks. Each field has only a few possible values, so that equal values and
+ * default values come up often.
  */
 const anyTask = fc
   .record({
@@ -24,8 +24,8 @@ const anyTask = fc
     startAfterMs: fc.constantFrom(0, 1),
     endedClusterMs: fc.constantFrom(0, 7),
     networks: fc.constantFrom(emptyTask.networks, [{ ...emptyNetworkAddress, networkId: 'w1' }]),
-    // The following fields normally never change after a task was created. If one of them does
-    // change, the change must not get lost.
+    // The following fields normally never change after a task is created. If one does, the change
+    // must not be lost.
     slot: fc.constantFrom(1, 1, 1, 2),
     serviceId: fc.constantFrom('s1', 's1', 's1', 's2'),
     madeByUpdate: fc.constantFrom(false, false, true),

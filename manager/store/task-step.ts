@@ -1,8 +1,8 @@
 /**
  * A task step is a delta encoding of a task update in a log entry. It contains only the new values,
- * because little except its status changes after a task is created. With whole tasks, including
- * their specs and names, log entries would be three times as large. Every manager would also have
- * to decode the same strings repeatedly.
+ * since little besides the status changes after a task is created. Logging whole tasks, with their
+ * specs and names, would triple the size of entries and make every manager decode the same strings
+ * repeatedly.
  */
 import { isEqual } from '../../lib/equal.ts'
 import { emptyTask, type Task } from '../../proto/gen/objects.ts'
@@ -33,9 +33,9 @@ export function findTaskStep(before: Task, after: Task): Task | undefined {
 }
 
 /**
- * Applies a delta (a step) to a task and returns the new task. Add a field here only when all
- * supported versions of the program can read it from a step. Until then, a change of that field
- * must be logged as a whole task.
+ * Applies a delta (a step) to a task and returns the new task. Add a field here only once every
+ * supported tsswarm version can read it from a step. Until then, a change to that field must log
+ * the whole task.
  */
 export function takeTaskStep(before: Task, step: Task): Task {
   return {

@@ -43,9 +43,8 @@ test('orderedKey() tells ids apart that differ in one of their first ten charact
 })
 
 /**
- * Random key strings from a small set, so that operations often hit the same key. Many share a long
- * prefix, and therefore the numeric rank that the tree compares first. This forces a comparison of
- * the full strings.
+ * Random keys from a small set, so that operations often hit the same key. The tree compares keys
+ * by prefix first, so many of these keys share a long prefix to force full string comparisons.
  */
 const text = fc.oneof(
   fc.integer({ min: 0, max: 400 }).map((i) => `prefixed${i}`),
@@ -95,7 +94,7 @@ test.each([
 
   for (let step = 0; step < 24_000; step++) {
     const name = names[random.integer(names.length)] ?? ''
-    // The tree grows for a while and then shrinks until only a few keys remain. This happens twice.
+    // The test runs two cycles of growing the tree and then shrinking it to a few keys.
     const isPut = random.integer(10) < (step % 12_000 < 6_000 ? 9 : 1)
     if (isPut) {
       root = put(root, keyOf(name), step, edit)
@@ -170,7 +169,7 @@ function countLeaves(node: Node<number>): number {
   return node.children.reduce((count, child) => count + countLeaves(child), 0)
 }
 
-/** Returns the places at which a node of the tree violates its invariant. */
+/** Returns all invariant violations in a tree node. */
 function listFaults(node: Node<number>, isRoot: boolean): readonly string[] {
   const { ranks, texts, values, children } = node
   const faults: string[] = []

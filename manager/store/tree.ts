@@ -1,19 +1,17 @@
 /**
- * A persistent B+tree. It is a sorted map from keys to values, or a sorted set of keys. Each change
- * results in a new root and leaves the old version of the tree unchanged. So an old version can be
- * kept without copying it (see docs/store.md).
+ * A persistent B+tree, used as a sorted map or a sorted set. Each change produces a new root and
+ * leaves the old version intact, so old versions can be kept without copying (see docs/store.md).
  *
- * A function that changes the tree takes a root and an `Edit`, which is a copy-on-write token, and
- * returns the new root. Nodes that were created with the same token are changed in place, and all
- * others are copied first. To preserve the current version, the caller must use a new token for the
- * next change. The tree does not count its keys, because the caller knows whether a key already
- * existed.
+ * Functions that modify the tree take a root and an `Edit` (a copy-on-write token) and return the
+ * new root. Nodes created with the same token are modified in place, and all others are copied
+ * first. To preserve the current version, use a new token for the next change. The tree does not
+ * count its keys, because the caller knows whether a key already existed.
  */
 import { assert, defined } from '../../lib/assert.ts'
 
 /**
- * A key of the tree. Keys are sorted by a numeric rank first, and then by their text. Comparing
- * ranks is faster, because they are contiguous in memory, while strings are scattered.
+ * A tree key. Keys sort by numeric rank first, then by text. Ranks are faster to compare because
+ * they are contiguous in memory, while strings are scattered.
  */
 export type Key = { readonly rank: number; readonly text: string }
 
@@ -24,14 +22,13 @@ export type Key = { readonly rank: number; readonly text: string }
 export type Edit = { readonly name: 'edit' }
 
 /**
- * A node of the tree.
+ * A tree node.
  *
- * Invariant: the keys, which are stored in `ranks` and `texts`, are in ascending order. A leaf of a
- * map has a value for each key, and a leaf of a set has no values. A branch has a child for each
- * key. Child i contains all keys from key i up to, but not including, key i + 1. The first key of a
- * branch is the same as the parent's key for this branch. At the left edge of the tree, it may
- * differ, because it is never read there. Only a root can be empty, and no branch has only one
- * child.
+ * Invariants: the keys (stored in `ranks` and `texts`) are in ascending order. A map leaf has one
+ * value per key, and a set leaf has none. A branch has one child per key. Child i holds the keys
+ * from key i (inclusive) to key i + 1 (exclusive). A branch's first key equals its key in the
+ * parent, except along the left edge of the tree, where it is never read. Only a root can be empty,
+ * and no branch has just one child.
  */
 export type Node<V> = {
   /**
@@ -54,13 +51,12 @@ export type Node<V> = {
 /** The maximum number of keys in a node. */
 const WIDTH = 32
 /**
- * If a child has this number of keys or fewer, it is merged with a neighbour before a key is
- * removed from it.
+ * A child with at most this many keys is merged with a neighbour before a key is removed from it.
  */
 const SMALL = WIDTH / 4
 /**
- * The number of leading characters of a key that are packed into its rank, a number for fast
- * comparisons. With more characters, the rank could exceed the largest safe integer.
+ * How many leading characters of a key are packed into its rank, a number used for fast
+ * comparisons. Any more could exceed the largest safe integer.
  */
 const RANK_CHARACTERS = 10
 const CLASSES = 39
@@ -68,8 +64,8 @@ const CLASSES = 39
 /**
  * Returns a key that sorts like `text` but compares faster. The first ten characters are packed
  * into a number, the rank. The texts are compared only if the ranks are equal, which is rare for
- * ids. Each digit and lower-case letter has its own code in the rank. All other characters share a
- * few codes, and the rank ignores everything after such a character.
+ * ids. Each digit and lower-case letter has its own code. Other characters share a few codes, so
+ * packing stops after the first of them.
  */
 export function orderedKey(text: string): Key {
   let rank = 0
@@ -83,16 +79,16 @@ export function orderedKey(text: string): Key {
 }
 
 /**
- * Codes for packing the first characters of a key into a number that compares quickly. Digits and
- * lower-case letters, of which ids consist, each have their own code. All ASCII characters between
- * these two ranges share BETWEEN, and all characters after `z` share ABOVE.
+ * Character codes for packing a key's prefix into a number that is fast to compare. Ids use digits
+ * and lower-case letters, so each of those has its own code. The ASCII characters between the two
+ * ranges share BETWEEN, and those after `z` share ABOVE.
  */
 const BETWEEN = 11
 const ABOVE = 38
 
 /**
- * Returns a character's code in the rank, the number into which a key's first characters are
- * packed. The code is 0 for the end of the string and for all characters before `0` in ASCII.
+ * Returns the code used to pack a character into a key's numeric rank. The code is 0 for the end of
+ * the string and for ASCII characters before `0`.
  */
 function classOf(code: number): number {
   if (code < 0x30) return 0
@@ -157,8 +153,8 @@ export type LeafPosition<V> = {
 }
 
 /**
- * Returns the position of an existing key, at which its value may be replaced in place. Nodes on
- * the path that are shared with older versions of the tree are copied first.
+ * Returns the position of an existing key, so that its value can be replaced in place. First copies
+ * any nodes on the path that are shared with older versions of the tree.
  */
 export function ownPosition<V>(from: Node<V>, key: Key, edit: Edit): LeafPosition<V> {
   const root = owned(from, edit)
@@ -213,8 +209,8 @@ function* walkLeaves<V>(root: Node<V>): Generator<Node<V>, undefined> {
 }
 
 /**
- * Returns a root that may be changed and has room for another key. If necessary, the root is copied
- * first. A full root is split, and a new root is created above the two halves.
+ * Returns a writable root with room for another key, copying the root if necessary. A full root is
+ * split, and a new root is created above the two halves.
  */
 function ownedWithRoom<V>(root: Node<V>, key: Key, edit: Edit): Node<V> {
   const top = owned(root, edit)
@@ -228,8 +224,8 @@ function ownedWithRoom<V>(root: Node<V>, key: Key, edit: Edit): Node<V> {
 }
 
 /**
- * Returns the leaf to which `key` can be added. On the way to this leaf, full nodes are split, and
- * nodes that belong to older versions of the tree are copied.
+ * Returns the leaf where `key` should be inserted. On the way down, splits full nodes and copies
+ * nodes shared with older versions of the tree.
  */
 function leafWithRoom<V>(top: Node<V>, key: Key): Node<V> {
   let node = top
@@ -252,7 +248,7 @@ function insertText<V>(leaf: Node<V>, key: Key): number {
   return position
 }
 
-/** Returns the position of the first key in the node that is equal to or higher than `key`. */
+/** Returns the position of the node's first key that is greater than or equal to `key`. */
 function lowerBound<V>(node: Node<V>, key: Key): number {
   let low = 0
   let high = node.ranks.length
@@ -297,8 +293,8 @@ function childAt<V>(children: readonly Node<V>[], position: number): Node<V> {
 function owned<V>(node: Node<V>, edit: Edit): Node<V> {
   if (node.edit === edit) return node
   const { keysEdit, ranks, texts, children } = node
-  // Only the leaves of a map have values. In all other tree nodes, the list of values is always
-  // empty, so the copy can share it with the original.
+  // Only map leaves have values. In all other nodes the array is always empty, so the copy can
+  // share it.
   const values = node.values.length === texts.length ? node.values.slice() : node.values
   return { edit, keysEdit, ranks, texts, values, children: children?.slice() }
 }
@@ -349,8 +345,8 @@ function ownedChild<V>(parent: Node<V>, children: Node<V>[], position: number): 
 function splitChild<V>(parent: Node<V>, position: number, key: Key): void {
   const children = childrenOf(parent)
   const child = childAt(children, position)
-  // Detect keys that arrive in ascending order, as they do from a snapshot. For them, a split in
-  // the middle would leave every left node half empty forever.
+  // Detect keys arriving in ascending order, as they do from a snapshot. Splitting in the middle
+  // would then leave every left node permanently half empty.
   const ascends = position === children.length - 1 && isBelow(child, WIDTH - 1, key)
   splitAt(parent, position, ascends ? WIDTH - 2 : WIDTH / 2)
 }
@@ -374,8 +370,8 @@ function splitAt<V>(parent: Node<V>, position: number, half: number): void {
 }
 
 /**
- * Merges the child with a neighbouring node of the tree. If their keys do not fit into one node,
- * both nodes remain, and each of them gets half of the keys.
+ * Merges a child with its sibling. If their keys do not fit in one node, divides the keys evenly
+ * between the two instead.
  */
 function joinChild<V>(parent: Node<V>, position: number): void {
   const children = childrenOf(parent)
@@ -398,7 +394,7 @@ function childrenOf<V>(branch: Node<V>): Node<V>[] {
   return defined(branch.children, 'a branch has children')
 }
 
-/** Inserts a value into a list. Unlike splice(), it does not create an array for the result. */
+/** Inserts a value into an array. Unlike splice(), it does not allocate a result array. */
 function insertAt<T>(list: T[], position: number, value: T): void {
   list.push(value)
   for (let i = list.length - 1; i > position; i--) {
@@ -408,7 +404,7 @@ function insertAt<T>(list: T[], position: number, value: T): void {
   list[position] = value
 }
 
-/** Removes a value from a list. Unlike splice(), it does not create an array for the result. */
+/** Removes a value from an array. Unlike splice(), it does not allocate a result array. */
 function removeAt<T>(list: T[], position: number): void {
   for (let i = position + 1; i < list.length; i++) {
     const after = list[i]

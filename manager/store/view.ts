@@ -1,7 +1,7 @@
 /**
- * A View is the replicated state after a certain log entry, and it never changes. Reconcilers and
- * request handlers read views and return changes (`change.ts`), which `store.ts` applies. Lists are
- * sorted by id, so that every manager with the same state makes the same decisions.
+ * A View is the immutable replicated state as of one log entry. Reconcilers and request handlers
+ * read views and return changes (`change.ts`), which `store.ts` applies. Lists are sorted by id, so
+ * that managers with the same state make the same decisions.
  */
 import type { ApiCa, Role, Token } from '../../proto/gen/access.ts'
 import type {
@@ -31,10 +31,10 @@ export type Tables = {
 }
 
 export type TableName = keyof Tables
-/** The tables of access control. No reconciler reads them. */
+/** The access control tables. No reconciler reads them. */
 export type AccessTableName = 'tokens' | 'roles' | 'apiCas'
 
-/** One table of the replicated state, as it was after a certain log entry. */
+/** One table of the replicated state, as of one log entry. */
 export interface TableView<T> {
   readonly size: number
   get(id: string): T | undefined

@@ -1,7 +1,7 @@
 /**
- * Tests how subscribers learn about changes of the store. A subscriber that applies all changes
- * must have the same state as the store. If its queue becomes too long, the subscriber must be
- * asked to read everything again, so that it never misses a change.
+ * Tests the store's change feed. A subscriber that applies every change must end up with the same
+ * state as the store. If its queue overflows, it must get a reset instead of silently missing
+ * changes.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
@@ -96,10 +96,7 @@ function newTask(id: string): Change {
   return { kind: 'create', table: 'tasks', object: task({ id }) }
 }
 
-/**
- * Creates random changes for one log entry. Each change must be possible after the changes before
- * it.
- */
+/** Creates random changes for one log entry. Each change must be valid given the ones before it. */
 function fittingChanges(
   store: Store,
   wishes: Parameters<typeof changeFor>[1][],

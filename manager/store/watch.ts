@@ -1,13 +1,12 @@
 /**
- * The change feed of a store informs subscribers about all changes. Each subscriber has a queue,
- * which receives every applied log entry with changes, in order and exactly once. If the subscriber
- * is too slow for its queue, or if a snapshot has replaced the whole state, the queue contains a
- * `reset` instead. The subscriber must then read everything again from a current view, and
- * afterwards receives only later entries.
+ * The store's change feed. Each subscriber has a queue that receives every applied log entry with
+ * changes, in order and exactly once. If the queue overflows or a snapshot replaces the state, the
+ * subscriber gets a `reset` instead. It must then reread everything from a current view, and the
+ * feed continues with later entries.
  */
 import type { TableName, Tables } from './view.ts'
 
-/** The change of one object by a log entry that the store has applied. */
+/** Describes how an applied log entry changed one object. */
 export type StoreEvent<K extends TableName = TableName> = {
   [P in K]: { readonly table: P; readonly id: string } & (
     | { readonly kind: 'create'; readonly before: undefined; readonly after: Tables[P] }
@@ -22,16 +21,15 @@ export type Delivery =
       readonly index: number
       readonly timeMs: number
       /**
-       * The wall-clock time that the leader has written into the log entry, in milliseconds. It is
-       * only displayed to users.
+       * The leader's wall-clock time from the log entry, in milliseconds. It is for display only.
        */
       readonly wallMs: number
       readonly events: readonly StoreEvent[]
     }
   /**
-   * Tells the subscriber that it has missed changes, because its queue was too long or the store
-   * was replaced. The subscriber must read the whole state from a view, which includes all changes
-   * up to the log index `index`.
+   * Signals that the subscriber missed changes, because its queue overflowed or the store's state
+   * was replaced. The subscriber must reread the whole state from a view, which includes all
+   * changes up to log index `index`.
    */
   | { readonly kind: 'reset'; readonly index: number }
 
@@ -46,8 +44,8 @@ export type SubscribeOptions = {
 
 export interface Subscription {
   /**
-   * Returns everything that has arrived in the queue since the last call, oldest first. This can be
-   * log entries, or a reset, after which the subscriber must read the whole state.
+   * Returns everything queued since the last call, oldest first: either log entries, or a reset
+   * that tells the subscriber to reread the whole state.
    */
   drain(): readonly Delivery[]
   close(): void
@@ -89,9 +87,9 @@ export class WatchFeed {
 class Queue {
   readonly #options: SubscribeOptions
   /**
-   * The log entries that the subscriber has not read yet. If there are too many, a single reset
-   * replaces them and all entries that arrive before it is read. A reset tells the subscriber to
-   * read the whole state again.
+   * The log entries that the subscriber has not read yet. On overflow they are replaced by a single
+   * reset, which tells the subscriber to reread the whole state. New entries are dropped until the
+   * reset is read.
    */
   #waiting: Delivery[] = []
   #events = 0

@@ -1,6 +1,6 @@
 /**
- * Compares the working view with a simple model that copies all objects. The test makes, reverts
- * and proposes random changes in any order, and commits the proposals later.
+ * Compares the working view with a simple model that copies all objects. The test applies, reverts
+ * and proposes changes in random order, and commits the proposals later.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'

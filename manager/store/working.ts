@@ -1,13 +1,12 @@
 /**
- * Working is the view in which the leader prepares changes. It contains the newest applied state,
- * together with the leader's own changes that have not been applied yet. The leader handles a
- * request or runs the reconcilers on this view, takes the resulting changes, proposes them and
- * continues without waiting.
+ * Working is the view where the leader prepares changes. It combines the latest applied state with
+ * the leader's own unapplied changes. The leader runs a request handler or the reconcilers on this
+ * view, proposes the resulting changes, and continues without waiting.
  *
- * When the store has applied a proposal, this view uses the store's new objects. Until then, the
- * changed objects have the `meta.version` 0 (docs/store.md). Other code decides when changes are
- * proposed and what a client gets as the answer. If the manager loses the leadership, the view is
- * closed. Its pending changes are then discarded, and the store has never contained them.
+ * Once the store applies a proposal, the view switches to the store's new objects. Until then,
+ * changed objects have `meta.version` 0 (docs/store.md). Other code decides when to propose and how
+ * to reply to clients. If the manager loses leadership, the view is closed and its pending changes
+ * are discarded without ever reaching the store.
  */
 import { assert } from '../../lib/assert.ts'
 import { type Change, changedId, type Put } from './change.ts'
@@ -36,7 +35,7 @@ export class Working {
    * reverted.
    */
   #open: { readonly table: TableName; readonly id: string }[] = []
-  /** The number of changes that `takeChanges` has handed out so far for proposing to Raft. */
+  /** How many changes `takeChanges` has returned so far to be proposed to Raft. */
   #takenCount = 0
   #isDropped = false
 
@@ -68,9 +67,8 @@ export class Working {
   }
 
   /**
-   * Applies changes to this view. An assertion fails if a created object already exists, if a
-   * changed object does not exist, or if a unique name is used twice. The changes before the failed
-   * one then remain applied.
+   * Applies changes to this view. Creating an object twice, changing a missing object or reusing a
+   * unique name fails an assertion. Changes before the failing one stay applied.
    */
   apply(changes: readonly Change[]): void {
     this.#assertUsable()
@@ -89,8 +87,8 @@ export class Working {
   }
 
   /**
-   * Returns the current position in the list of changes, to which `rollback` can return later. The
-   * position is valid until the next call of `takeChanges`.
+   * Returns a savepoint to pass to `rollback` later. It is valid until the next call to
+   * `takeChanges`.
    */
   savepoint(): number {
     this.#assertUsable()
@@ -110,8 +108,8 @@ export class Working {
   }
 
   /**
-   * Returns all changes since the last call, so that they can be proposed. If an object was changed
-   * several times, these changes are combined into one. The view continues to show them.
+   * Returns all changes since the last call, so that they can be proposed. Multiple changes to one
+   * object are merged. The changes stay visible in the view.
    */
   takeChanges(): readonly Change[] {
     this.#assertUsable()
@@ -124,8 +122,8 @@ export class Working {
   }
 
   /**
-   * Records that the store has applied proposed changes of these objects. Only the store calls this
-   * method.
+   * Records that the store has applied the proposed changes to these objects. Only the store calls
+   * this method.
    */
   commit(head: Head, changed: readonly Pick<StoreEvent, 'table' | 'id'>[]): void {
     this.#head.index = head.index

@@ -1,7 +1,7 @@
 /**
- * Damages the files of a closed log in all ways in which a disk or an operator could. The log must
- * then either open with exactly the acknowledged entries, or be refused with an error that names
- * the damaged file and the position in it. It must never open with fewer or different entries.
+ * Damages the files of a closed log in every way a disk or an operator could. The log must either
+ * open with exactly the acknowledged entries, or fail with an error that names the damaged file and
+ * offset. It must never open with fewer or different entries.
  */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../../lib/errors.ts'
@@ -83,8 +83,8 @@ class Member {
 }
 
 /**
- * Creates a member whose log has a snapshot. Some old segments were removed after the snapshot, and
- * three new segments follow it. A segment is one file of the log.
+ * Creates a Raft member whose log has a snapshot followed by three new segment files. Some older
+ * segments have been removed.
  */
 function newMember(raftId = 7): Member {
   const member = new Member(raftId)
@@ -122,8 +122,8 @@ function isBlank(bytes: Uint8Array, at: number): boolean {
   return bytes.subarray(start, start + 512).every((byte) => byte === 0)
 }
 
-// This test checks only a part of the bytes, to save time. `replay.test.ts` and
-// `snapshot-file.test.ts` check every byte of a segment and of a snapshot.
+// To save time, this test checks only some of the bytes. `replay.test.ts` and
+// `snapshot-file.test.ts` check every byte of a segment and a snapshot.
 test('a flipped bit anywhere in any file is refused, or changes nothing', () => {
   const member = newMember()
   const whole = member.look()

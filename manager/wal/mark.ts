@@ -1,13 +1,12 @@
 /**
- * The mark is a small file that names the last log record known to be durable. If the log ends
- * before this record, acknowledged data has been lost: either the newest files are missing, or the
- * log's directory was replaced with an older copy. Nothing inside the directory could reveal this,
- * so the mark is stored outside of it.
+ * The mark is a small file that identifies the last log record known to be durable. If the log ends
+ * before that record, acknowledged data has been lost: either the newest files are missing, or the
+ * log directory was replaced with an older copy. Nothing inside the directory could reveal this, so
+ * the mark is stored outside it.
  *
- * The mark is updated after each sync of the log, but is itself synced only when a new segment
- * starts. So after a crash, it may lag behind the log, but is never ahead of it. The mark is not
- * encrypted, because it protects only against accidents and not against attackers. docs/log.md
- * describes the format.
+ * The mark is updated after every log sync, but is itself synced only when a new segment starts.
+ * After a crash it may lag behind the log, but it is never ahead. It is not encrypted, because it
+ * guards against accidents, not attackers. docs/log.md describes the format.
  */
 import { crc32c } from '../../lib/crc32c.ts'
 import { type Disk, isDiskError } from '../../lib/disk.ts'
@@ -47,8 +46,8 @@ function findMark(disk: Disk, path: string): SafeMark | undefined {
 }
 
 /**
- * The mark file names the last record of the log that was safely on disk. If the log ends before
- * this record, a part of the log is missing, and this function throws an error.
+ * Throws if the log ends before the last durable record noted in the mark file, which means that
+ * part of the log is missing.
  */
 export function checkMark(
   disk: Disk,
@@ -64,8 +63,8 @@ export function checkMark(
 }
 
 /**
- * Updates the mark file, which names the last log record that is known to be on disk. The file has
- * its full size from the beginning, so updates succeed even if the disk is full.
+ * Updates the mark file, which identifies the last log record known to be durable. The file is
+ * preallocated, so updates succeed even on a full disk.
  */
 export class MarkWriter {
   readonly #disk: Disk
@@ -78,8 +77,7 @@ export class MarkWriter {
     this.#raftId = raftId
     const bytes = readSector(disk, path)
     if (bytes?.length === SECTOR_BYTES) return
-    // If a crash interrupted the creation of this file, the file is incomplete. It is then removed
-    // and created again.
+    // The file is incomplete if a crash interrupted its creation. Remove it and create it again.
     if (bytes !== undefined) disk.remove(path)
     disk.create(path, SECTOR_BYTES)
     disk.sync(path)
@@ -87,8 +85,8 @@ export class MarkWriter {
   }
 
   /**
-   * Stores in the mark file that all records up to `sequence` are on disk. This update can get lost
-   * in a power failure until `sync` is called.
+   * Notes in the mark file that all records up to `sequence` are durable. The update is not safe
+   * from power failure until `sync` is called.
    */
   move(sequence: number): void {
     const bytes = new Uint8Array(SECTOR_BYTES)

@@ -1,7 +1,7 @@
 /**
  * Applies random operations, faults and crashes to the log. After each restart, the log must
- * contain everything that was synced. It may also contain a part of the data that was written
- * later, but nothing else.
+ * contain everything that was synced. It may also contain some of the data written later, but
+ * nothing else.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
@@ -157,8 +157,8 @@ class OracleRun {
   }
 
   /**
-   * Restarts the log. If the disk is full, the restart must fail without changing anything, and
-   * must succeed when there is space again.
+   * Reopens the log. On a full disk, this must fail without changing anything, and then succeed
+   * once space is freed.
    */
   #reopen(): OpenedWal {
     try {
@@ -278,10 +278,7 @@ class OracleRun {
     expect(read(this.#wal)).toBe(`state ${index}`)
   }
 
-  /**
-   * Simulates a sync that fails. The daemon must then end, and it restarts while the machine keeps
-   * running.
-   */
+  /** Simulates a failed sync. The daemon must exit, and is then restarted without a reboot. */
   #failSync(): void {
     const { disk } = this.#world
     const { now, lastIndex } = this.#model

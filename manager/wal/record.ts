@@ -1,12 +1,11 @@
 /**
- * The format of one record on disk. It consists of a header, an encrypted body, and padding up to
- * the end of the last disk sector. Each record starts at a new sector, so a write never changes a
- * sector that contains acknowledged data. The header and the body have separate checksums. So the
- * header can be trusted even if the body was only partly written. No sector of a complete record
- * contains only zeros.
+ * The on-disk format of a record: a header, an encrypted body, and padding to the next sector
+ * boundary. Each record starts in a new sector, so a write never touches a sector that holds
+ * acknowledged data. The header and body have separate checksums, so the header can be trusted even
+ * if the body was only partly written. A complete record never contains an all-zero sector.
  *
- * This file only separates valid from invalid bytes. `segment.ts` decides whether invalid bytes
- * result from an interrupted write or from damage. docs/log.md describes the format.
+ * This file only tells valid bytes from invalid ones. `segment.ts` decides whether invalid bytes
+ * are a torn write or corruption. docs/log.md describes the format.
  */
 import { assert } from '../../lib/assert.ts'
 import { crc32c } from '../../lib/crc32c.ts'
@@ -24,16 +23,13 @@ const TYPE_AT = 20
  */
 const PADDING = 0xff
 
-/** The types of records. On disk, a type is represented by its position in this list. */
+/** The record types. On disk, a type is stored as its index in this list. */
 const RECORD_TYPES = ['metadata', 'batch', 'chunk', 'end'] as const
 export type RecordType = (typeof RECORD_TYPES)[number]
 
 export type PlainRecord = {
   readonly type: RecordType
-  /**
-   * The sequence number of the record. The next record has the next number, even if it is in
-   * another file of the log.
-   */
+  /** The record's sequence number. Numbers are consecutive, even across log files. */
   readonly sequence: number
   readonly plaintext: Uint8Array
 }
@@ -54,9 +50,9 @@ export type SealedRecord = {
 }
 
 /**
- * What was found at a position in the file: a valid record, or one of these:
- * - `blank`: a sector that contains only zeros, or the end of the file.
- * - `bad-header`: the bytes are not a valid header of a record.
+ * The result of parsing at a file offset. It is a valid record or one of these:
+ * - `blank`: an all-zero sector, or the end of the file.
+ * - `bad-header`: the bytes are not a valid record header.
  * - `bad-body`: the header is valid, but the body is damaged or incomplete.
  */
 export type Frame =
@@ -65,9 +61,7 @@ export type Frame =
   | { readonly kind: 'bad-header' }
   | { readonly kind: 'bad-body'; readonly sequence: number; readonly end: number }
 
-/**
- * Returns the size on disk of a record. `plaintextBytes` is the size of its unencrypted contents.
- */
+/** Returns the on-disk size of a record with `plaintextBytes` of unencrypted contents. */
 export function recordBytes(plaintextBytes: number): number {
   return roundUp(RECORD_HEADER_BYTES + plaintextBytes + TAG_BYTES)
 }
@@ -121,8 +115,7 @@ export function isZero(bytes: Uint8Array, start: number, end: number): boolean {
 }
 
 /**
- * Returns whether the given range contains a disk sector with only zeros. `start` and `end` must be
- * at the start of a sector.
+ * Returns whether the range contains an all-zero sector. `start` and `end` must be sector-aligned.
  */
 export function hasZeroSector(bytes: Uint8Array, start: number, end: number): boolean {
   for (let at = start; at < end; at += SECTOR_BYTES) {

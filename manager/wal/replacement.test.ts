@@ -1,7 +1,4 @@
-/**
- * Tests that a log is replaced with another one either completely or not at all, even if the
- * machine crashes during the replacement.
- */
+/** Tests that replacing a log with another is atomic, even if the machine crashes midway. */
 import { expect, test } from 'vitest'
 import { isDiskError } from '../../lib/disk.ts'
 import { newSeededRandom } from '../../lib/random.ts'
@@ -39,8 +36,8 @@ class World {
   }
 
   /**
-   * Returns which log is in the directory: the old one, or the new one that replaces it. The
-   * function finds this out in the same way as a node at its start.
+   * Returns whether the directory holds the old log or its replacement, using the same check as a
+   * node at startup.
    */
   found(): 'old' | 'new' {
     const raftId = findReplacement(this.disk, DIRECTORY, { keys: KEYS, raftId: OLD.raftId })
@@ -113,8 +110,8 @@ test('nothing of the old log is left once the new one has made a snapshot of its
   wal.setKeys(KEYS)
   wal.compact(11)
 
-  // Only the first segment of the new log recorded that it had replaced another log. Compaction has
-  // removed that segment, so `findReplacement` must now find nothing.
+  // Only the new log's first segment recorded the replacement. Compaction has removed that segment,
+  // so `findReplacement` must now find nothing.
   expect(findReplacement(made.disk, DIRECTORY, { keys: KEYS, raftId: 7 })).toBeUndefined()
   expect(made.open(NEW).snapshot?.index).toBe(11)
 })

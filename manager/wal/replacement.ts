@@ -1,12 +1,12 @@
 /**
- * Replaces the log of one member with the log of a new member in the same directory. The new log
- * starts with a state that was derived from the old log. `--force-new-cluster` uses this function
- * to recover a cluster that has lost its quorum.
+ * Replaces a Raft member's log with a new member's log in the same directory. The new log starts
+ * from a state derived from the old one. `--force-new-cluster` uses this to recover a cluster that
+ * has lost quorum.
  *
- * The replacement happens completely or not at all. First, the new snapshot is written. Then the
- * first segment file of the new log is written, which names the replaced log. When this file gets
- * its final name, all older segments become invalid. The callers compute the new state and change
- * the node's Raft id (see docs/log.md).
+ * The replacement is atomic. The new snapshot is written first, followed by the new log's first
+ * segment, which identifies the replaced log. Renaming that segment to its final name invalidates
+ * all older segments. Callers compute the new state and change the node's Raft id (see
+ * docs/log.md).
  */
 import { type Disk, isDiskError } from '../../lib/disk.ts'
 import type { SnapshotMeta } from '../../proto/gen/wal.ts'
@@ -20,17 +20,17 @@ import { removeLeftovers, Wal, type WalOptions } from './wal.ts'
 export type ReplacementState = {
   readonly hardState: HardState
   /**
-   * The snapshot with which the log of the new member begins. Its index must be higher than the
-   * index of every entry in the old log.
+   * The snapshot that starts the new member's log. Its index must be higher than any entry index in
+   * the old log.
    */
   readonly snapshot: SnapshotMeta
   readonly chunks: Iterable<Uint8Array>
 }
 
 /**
- * Replaces the log in `directory` with the log of the new member `options.identity`. The old log
- * must not be open. The errors are the same as those of `openWal`. If the disk is full, the error
- * is `resource-exhausted`, and the old log stays unchanged.
+ * Replaces the log in `directory` with a log for the new member `options.identity`. The old log
+ * must not be open. Throws the same errors as `openWal`. On a full disk, throws
+ * `resource-exhausted` and leaves the old log unchanged.
  */
 export function replaceLog(
   disk: Disk,
@@ -55,8 +55,8 @@ export function replaceLog(
 }
 
 /**
- * Returns the Raft id of the new member if its log has replaced the log of the member
- * `options.raftId`. Returns undefined if that log has not been replaced.
+ * If the log of member `options.raftId` has been replaced, returns the new member's Raft id.
+ * Otherwise returns undefined.
  */
 export function findReplacement(
   disk: Disk,

@@ -1,8 +1,7 @@
 /**
- * Damages the files of a closed log in all ways in which a disk could. If the last record is
- * incomplete, it must be dropped, because it was never acknowledged. All other damage must be
- * reported. The log must never open with fewer or different entries than those that were
- * acknowledged.
+ * Damages the files of a closed log in every way a disk could. An incomplete last record must be
+ * dropped, because it was never acknowledged. All other damage must be reported. The log must never
+ * open with acknowledged entries missing or altered.
  */
 import { expect, test } from 'vitest'
 import { readFile } from '../../lib/disk.ts'

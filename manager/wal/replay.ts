@@ -1,11 +1,10 @@
 /**
- * Reads the state of a Raft member from the files of its log, which `wal.ts` has written. The log
- * consists of batches, which are applied one after another. A new entry replaces all earlier
- * entries with the same or a higher index. A snapshot replaces the entries that it covers. If the
- * snapshot came from the leader, it replaces the whole log.
+ * Rebuilds a Raft member's state from the log files written by `wal.ts`. The log is a series of
+ * batches, applied in order. A new entry replaces all earlier entries with the same or a higher
+ * index. A snapshot replaces the entries it covers, or the whole log if it came from the leader.
  *
- * This file also detects damage that is not visible in a single file: missing segments, missing
- * entries, and entries that do not follow the snapshot.
+ * This file also detects damage that no single file reveals: missing segments, missing entries, and
+ * entries that do not line up with the snapshot.
  */
 import type { Disk } from '../../lib/disk.ts'
 import { emptyHardState } from '../../proto/gen/raft.ts'
@@ -22,18 +21,16 @@ import {
   type WalIdentity,
 } from './segment.ts'
 
-/** The value of the vote if the member has not voted in the current term. */
+/** The vote value that means the member has not voted in the current term. */
 export const NO_VOTE = 0
 
-/**
- * The information about a segment file that is needed to decide whether the file can be removed.
- */
+/** The information needed to decide whether a segment file can be removed. */
 export type SegmentSummary = {
   readonly path: string
   readonly keyId: number
   /**
-   * The highest index of all entries that were ever written to the segment. Some of these entries
-   * may have been replaced later. 0 if the segment has no entries.
+   * The highest entry index ever written to the segment, even if that entry was later overwritten.
+   * 0 if the segment has no entries.
    */
   readonly lastIndex: number
 }
@@ -44,8 +41,8 @@ export type Replayed = {
   /** All entries after the snapshot. */
   readonly entries: readonly Entry[]
   /**
-   * All segments in the log's directory, oldest first. If this log has replaced the log of another
-   * member, the old segments are included, but their contents are ignored.
+   * All segments in the log directory, oldest first. If this log replaced another member's log, the
+   * old segments are listed too, but their contents are ignored.
    */
   readonly segments: readonly SegmentSummary[]
   /** The newest segment and the end of its records. Undefined if there are no segments. */
@@ -53,8 +50,8 @@ export type Replayed = {
 }
 
 /**
- * Reads a member's state from the directory of its log. The function does not change the files. It
- * throws an error if any of them is damaged or does not belong to this member.
+ * Reads a member's state from its log directory without modifying any files. Throws if a file is
+ * damaged or belongs to another member.
  */
 export function replay(
   disk: Disk,
@@ -91,10 +88,7 @@ export function listHeads(disk: Disk, directory: string, keys: DataKeys): readon
   return listSegments(disk, directory).map((path) => readSegmentHead(disk, path, keys))
 }
 
-/**
- * Returns whether this is the first segment of a new member whose log has replaced the log of
- * another member.
- */
+/** Returns whether this is the first segment of a log that replaced another member's log. */
 export function isReplacement({ metadata }: SegmentHead): boolean {
   return metadata.replacesRaftId !== 0
 }
@@ -104,16 +98,15 @@ class ReplayState {
   #hardState: HardState = emptyHardState
   #snapshot: SnapshotMeta | undefined
   /**
-   * The log entries that were read so far, without gaps between them. After the last segment,
-   * `finish` removes the entries that the snapshot covers, and checks that the remaining entries
-   * follow the snapshot without a gap.
+   * The contiguous log entries read so far. After the last segment, `finish` drops those covered by
+   * the snapshot and checks that the rest follow it without a gap.
    */
   #entries: Entry[] = []
 
   /**
-   * Begins to replay a segment. Its first record names the snapshot that was current when the
-   * segment was started. Except in the oldest segment, this must match the snapshot from the replay
-   * so far, or the log is damaged.
+   * Starts replaying a segment. Its first record names the snapshot that was current when the
+   * segment was created. For every segment but the oldest, that must be the latest snapshot
+   * replayed so far, or the log is damaged.
    */
   enter(head: SegmentHead, isOldest: boolean): void {
     const { hardState, snapshot } = head.metadata
@@ -164,8 +157,8 @@ class ReplayState {
 }
 
 /**
- * Raises the commit index to the index of the snapshot if it is lower. All entries that a snapshot
- * covers are committed, even if the commit index was not written before a crash.
+ * Raises the commit index to at least the snapshot's index. Everything in a snapshot is committed,
+ * even if a crash lost the commit index update.
  */
 export function liftHardState(hardState: HardState, snapshot: SnapshotMeta | undefined): HardState {
   if (snapshot === undefined) return hardState

@@ -1,12 +1,11 @@
 /**
- * Encrypts the files of the log and its snapshots. Each file has its own key, which is derived with
- * HKDF from the member's data key and a random salt at the start of the file. The nonce of a record
- * is its sequence number. A file is written only once and by a single process, and the sequence
- * numbers always increase. So no nonce is used twice with the same key.
+ * Encrypts log and snapshot files. Each file has its own key, derived with HKDF from the member's
+ * data key and a random salt in the file header. A record's nonce is its sequence number. A file is
+ * written only once, by a single process, with increasing sequence numbers, so no nonce is reused
+ * with the same key.
  *
- * The header of a file contains the id of the data key, so old files remain readable after a new
- * data key was introduced. `node/identity/identity.ts` manages the data keys. docs/log.md describes
- * the format.
+ * The header also holds the data key's id, so old files stay readable after a key rotation.
+ * `node/identity/identity.ts` manages the data keys. docs/log.md describes the format.
  */
 import { assert, defined } from '../../lib/assert.ts'
 import { crc32c } from '../../lib/crc32c.ts'
@@ -22,21 +21,18 @@ import {
 import { SwarmError } from '../../lib/errors.ts'
 import type { Random } from '../../lib/random.ts'
 
-/**
- * The number of bytes that a disk writes either completely or not at all. The detection of
- * interrupted writes depends on this.
- */
+/** The number of bytes that a disk writes atomically. Torn-write detection depends on this. */
 export const SECTOR_BYTES = 512
 
 /**
- * The version of the file format. If a file has a higher version, it is refused, and the error asks
- * the operator to upgrade first.
+ * The file format version. A file with a higher version is refused with an error that asks the
+ * operator to upgrade.
  */
 export const FORMAT_VERSION = 1
 
 export type FileType = 'segment' | 'snapshot'
 
-/** Each file starts with eight characters that show its type. */
+/** The eight-character magic string at the start of each type of file. */
 const MAGIC_BY_TYPE: Readonly<Record<FileType, string>> = {
   segment: 'tsswmlog',
   snapshot: 'tsswmsnp',
@@ -48,16 +44,16 @@ const SALT_AT = 16
 const SALT_BYTES = 32
 const CRC_AT = SECTOR_BYTES - 4
 
-/** The data keys of this member, by their ids. New files are encrypted with the key `currentId`. */
+/** This member's data keys, by id. New files are encrypted with the key `currentId`. */
 export type DataKeys = {
   readonly currentId: number
-  /** The keys by their ids. Each key consists of 32 random bytes. */
+  /** The keys, by id. Each is 32 random bytes. */
   readonly keys: ReadonlyMap<number, Uint8Array>
 }
 
 /**
- * Creates the error for a damaged file. The message contains the file, the position, and the reason
- * why this cannot be the result of an interrupted last write.
+ * Creates the error for a damaged file. The message gives the file, the offset, and why a torn
+ * write cannot explain the damage.
  */
 export function newDamageError(file: string, offset: number, reason: string): SwarmError {
   return new SwarmError(
@@ -93,8 +89,8 @@ export class FileCipher {
   }
 
   /**
-   * Decrypts a record. Returns undefined if the record was not encrypted with the key of this file,
-   * or was changed later.
+   * Decrypts a record. Returns undefined if the record was encrypted with a different key or has
+   * been modified.
    */
   open(sequence: number, sealed: Uint8Array, associated: Uint8Array): Uint8Array | undefined {
     return open(this.#key, sealed, { nonce: nonceOf(sequence), associated })
@@ -172,10 +168,7 @@ function refuseNewer(file: string, version: number): void {
   )
 }
 
-/**
- * Returns the nonce for a record. It is the record's sequence number as 12 bytes, with the most
- * significant byte first.
- */
+/** Returns a record's nonce, which is its sequence number as 12 big-endian bytes. */
 function nonceOf(sequence: number): Uint8Array {
   const nonce = new Uint8Array(NONCE_BYTES)
   new DataView(nonce.buffer).setBigUint64(NONCE_BYTES - 8, BigInt(sequence))

@@ -1,13 +1,12 @@
 /**
- * A segment is one file of the log. Its first record contains the owner of the log and the state at
- * the start of the segment. It is followed by batches of changes, from which `replay.ts` computes
- * the state.
+ * A segment is one file of the log. Its first record holds the log's owner and the state at the
+ * start of the segment. Batches of changes follow, which `replay.ts` turns into the current state.
  *
- * This file also tells a torn (interrupted) write from damage. Invalid bytes count as torn only if
- * they follow the last valid record of the newest segment, include an all-zero sector, and are not
- * followed by another record. Torn bytes are dropped, because they were never acknowledged. All
- * other invalid bytes are damage. In an older segment, the bytes after the last record are ignored.
- * The first sequence number of the next segment shows which record is the last.
+ * This file also distinguishes torn (interrupted) writes from damage. Invalid bytes count as torn
+ * only if they follow the newest segment's last valid record, include an all-zero sector, and have
+ * no record after them. Torn bytes are dropped, because they were never acknowledged. All other
+ * invalid bytes are damage. In an older segment, bytes after the last record are ignored. The next
+ * segment's first sequence number identifies that last record.
  */
 import { assert } from '../../lib/assert.ts'
 import { type Disk, readFile } from '../../lib/disk.ts'
@@ -38,14 +37,13 @@ import {
 const SUFFIX = '.segment'
 const NUMBER_DIGITS = 16
 /**
- * The maximum size of the header and the metadata of a segment. This is sufficient for about 400
+ * The maximum combined size of a segment's header and metadata. This is enough for about 400
  * members.
  */
 export const HEAD_BYTES_MAX = 4096
 
 /**
- * Identifies the member of the Raft group to which a log belongs. A Raft id is used for only one
- * data directory.
+ * Identifies the Raft member that owns a log. A Raft id is never reused for another data directory.
  */
 export type WalIdentity = { readonly clusterId: string; readonly raftId: number }
 
@@ -59,20 +57,17 @@ export type SegmentHead = {
    * consecutively.
    */
   readonly firstSequence: number
-  /** The position of the first batch of records in the segment file, in bytes. */
+  /** The byte offset of the first batch in the segment file. */
   readonly batchesAt: number
 }
 
 /**
- * Describes the end of the valid records in a segment file. `offset` is its position in the file,
- * in bytes.
+ * Describes where the valid records in a segment file end. `offset` is the byte offset of that
+ * point.
  */
 export type SegmentEnd = {
   readonly offset: number
-  /**
-   * The position in the file at which the last valid batch of records begins, in bytes. If there is
-   * no valid batch, the value is the same as `offset`.
-   */
+  /** The byte offset of the last valid batch in the file. Equal to `offset` if there is none. */
   readonly lastAt: number
   /** The sequence number that the next record will get. */
   readonly nextSequence: number
@@ -80,10 +75,7 @@ export type SegmentEnd = {
   readonly isTorn: boolean
 }
 
-/**
- * Returns the file name of a segment. The number has leading zeros, so that the alphabetical order
- * of the names is the order of the segments.
- */
+/** Returns a segment's file name. The number is zero-padded so that names sort in segment order. */
 export function formatSegmentName(number: number): string {
   return `${String(number).padStart(NUMBER_DIGITS, '0')}${SUFFIX}`
 }
@@ -97,8 +89,8 @@ export function listSegments(disk: Disk, directory: string): readonly string[] {
 }
 
 /**
- * Reads the header and the metadata of a segment. Throws an error if they are damaged, or if the
- * format version or the data key is not known.
+ * Reads a segment's header and metadata. Throws if they are damaged, or if the format version or
+ * data key is unknown.
  */
 export function readSegmentHead(disk: Disk, path: string, keys: DataKeys): SegmentHead {
   const bytes = disk.read(path, 0, HEAD_BYTES_MAX)
@@ -125,10 +117,9 @@ export function checkIdentity(file: string, found: WalIdentity, expected: WalIde
 }
 
 /**
- * Calls `visit` for each batch of a segment, in order. Throws an error if the segment is damaged.
- * `nextFirstSequence` is the first sequence number of the following segment, and reveals batches
- * that are missing at the end. It is undefined for the newest segment, whose last record may be
- * torn.
+ * Calls `visit` for each batch in a segment, in order. Throws if the segment is damaged.
+ * `nextFirstSequence` is the next segment's first sequence number, used to detect batches missing
+ * from the end. It is undefined for the newest segment, whose last record may be torn.
  */
 export function readBatches(
   disk: Disk,
@@ -196,8 +187,8 @@ type Stop = {
 function judgeEnd(head: SegmentHead, bytes: Uint8Array, stop: Stop): SegmentEnd {
   const { at, lastAt, sequence, frame } = stop
   const { path, metadata } = head
-  // A segment is preallocated to its full length before it gets its final name. So a shorter file
-  // is damage, and cannot be the result of a crash.
+  // A segment is preallocated to its full length before it gets its final name, so a crash cannot
+  // leave a shorter file. Treat one as damage.
   if (bytes.length !== metadata.sizeBytes) {
     const reason = `it is cut off, its length is no longer ${metadata.sizeBytes}`
     throw newDamageError(path, bytes.length, reason)
@@ -237,10 +228,7 @@ export class SegmentWriter {
   readonly path: string
   readonly #disk: Disk
   readonly #head: SegmentHead
-  /**
-   * The file offset at which the next record is written. It never exceeds the preallocated length
-   * of the file.
-   */
+  /** The file offset of the next write. It never exceeds the file's preallocated length. */
   #at: number
 
   constructor(disk: Disk, head: SegmentHead) {
@@ -263,8 +251,7 @@ export class SegmentWriter {
   }
 
   /**
-   * Writes a record with a single write call. The record can get lost in a power failure until the
-   * file is synced.
+   * Writes a record with a single write call. The record is not durable until the file is synced.
    */
   append(record: PlainRecord): void {
     assert(this.hasRoomFor(record.plaintext.length), 'a record fits into its segment')

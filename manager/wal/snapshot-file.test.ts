@@ -44,7 +44,7 @@ function load(disk: SimDisk, change: Partial<typeof source> = {}): Uint8Array {
   return Uint8Array.from(chunks.flatMap((chunk) => [...chunk]))
 }
 
-/** Returns the kind of the error that `act` throws, or `none` if it throws no error. */
+/** Returns the kind of error that `act` throws, or `none` if it does not throw. */
 function refusal(act: () => unknown): unknown {
   try {
     act()

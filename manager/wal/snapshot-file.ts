@@ -1,9 +1,8 @@
 /**
- * Writes and reads snapshot files, which have the same record format and encryption as the log. A
- * snapshot is divided into chunks, so that hundreds of megabytes can be written and read in small
- * steps. The file gets its final name when it is complete and synced. It becomes valid only when a
- * batch in the log names it. `wal.ts` and its caller decide when a snapshot is made and which
- * snapshots are kept.
+ * Writes and reads snapshot files, which use the same record format and encryption as the log. A
+ * snapshot is split into chunks, so that hundreds of megabytes can be processed in small steps. The
+ * file gets its final name once it is complete and synced, but takes effect only when a log batch
+ * refers to it. `wal.ts` and its caller decide when to take snapshots and which to keep.
  */
 import { assert } from '../../lib/assert.ts'
 import { type Disk, isDiskError } from '../../lib/disk.ts'
@@ -30,10 +29,7 @@ const SUFFIX = '.snapshot'
 const NUMBER_DIGITS = 16
 /** The maximum size of the snapshot data in one record. */
 export const CHUNK_BYTES_MAX: number = 1024 * 1024
-/**
- * The file is synced each time this amount of data has been written. This limits the duration of a
- * single sync.
- */
+/** How many bytes are written between syncs. The limit keeps each sync short. */
 const UNSYNCED_BYTES_MAX = 8 * CHUNK_BYTES_MAX
 
 export type SnapshotFileOptions = {
@@ -43,8 +39,7 @@ export type SnapshotFileOptions = {
 }
 
 /**
- * Returns the file name of a snapshot. The numbers have leading zeros, so that the alphabetical
- * order of the names is the order of the snapshots.
+ * Returns a snapshot's file name. The numbers are zero-padded so that names sort in snapshot order.
  */
 export function formatSnapshotName(meta: SnapshotMeta): string {
   const index = String(meta.index).padStart(NUMBER_DIGITS, '0')
@@ -68,10 +63,7 @@ export class SnapshotWriter {
   #sequence = 0
   #sizeBytes = 0
   #unsyncedBytes = 0
-  /**
-   * Whether data can still be written to the file. This is no longer possible after `finish` or
-   * `abort`.
-   */
+  /** Whether the file is still writable. False after `finish` or `abort`. */
   #isOpen = true
 
   constructor(
@@ -106,8 +98,8 @@ export class SnapshotWriter {
   }
 
   /**
-   * Completes and syncs the file, and gives it its final name. The snapshot becomes valid only when
-   * a batch in the log names it.
+   * Completes and syncs the file, and renames it to its final name. The snapshot takes effect only
+   * when a log batch refers to it.
    */
   finish(): void {
     assert(this.#isOpen, 'a snapshot is finished once')
@@ -145,16 +137,16 @@ export type SnapshotSource = {
 }
 
 /**
- * Returns the id of the data key with which the snapshot file is encrypted. Throws an error if the
- * start of the file is not valid.
+ * Returns the id of the data key that encrypts the snapshot file. Throws if the start of the file
+ * is invalid.
  */
 export function checkSnapshotFile(disk: Disk, directory: string, source: SnapshotSource): number {
   return openSnapshotFile(disk, directory, source).cipher.keyId
 }
 
 /**
- * Returns the contents of a snapshot in chunks. Damage is detected only when the damaged part is
- * read. So the caller must not use any chunk before it has read all of them.
+ * Yields the contents of a snapshot in chunks. Damage is detected only on reaching the damaged
+ * part, so the caller must read all chunks before relying on any.
  */
 export function* readSnapshotFile(
   disk: Disk,

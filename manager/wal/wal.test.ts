@@ -377,8 +377,8 @@ test('no nonce is used twice under one key, over restarts, full disks and failed
     if (hex.startsWith(Buffer.from('tsswm').toString('hex'))) salts.set(path, hex.slice(32, 96))
     const frame = parseFrame(bytes, 0)
     if (frame.kind !== 'record') return
-    // The salt of a segment is in its first sector. If the test has not seen the write of this
-    // sector, it reads the salt from the disk.
+    // A segment's salt is in its first sector. If the test did not see that sector being written,
+    // it reads the salt from disk.
     const salt = salts.get(path) || saltOf(path)
     const nonce = `${salt}/${frame.sequence}`
     expect(sealed.get(nonce) ?? hex).toBe(hex)

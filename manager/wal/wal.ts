@@ -31,8 +31,8 @@ import {
 const SEGMENT_BYTES_DEFAULT: number = 16 * 1024 * 1024
 const OLD_SNAPSHOTS_MIN = 1
 /**
- * The next segment file is preallocated by writing zeros in steps of this size. Each step takes
- * some milliseconds on a slow disk.
+ * The next segment file is preallocated by writing this many zero bytes at a time. Each write takes
+ * a few milliseconds on a slow disk.
  */
 const SLICE_BYTES = 1024 * 1024
 /** The file name of the next segment while it is being filled with zeros. */
@@ -42,14 +42,14 @@ export type WalOptions = {
   /** The owner of the log. If the files belong to another cluster or member, they are refused. */
   readonly identity: WalIdentity
   readonly keys: DataKeys
-  /** The source of random salts, from which the encryption key of each file is derived. */
+  /** The source of the random salts used to derive each file's encryption key. */
   readonly random: Random
   /** The size of a segment file. A segment is larger only if a single batch needs more space. */
   readonly segmentBytes?: number
   /**
-   * The path of the mark file, which names the last durable record (`mark.ts`). It lets the log
-   * detect that its directory was replaced with an older copy. Without a mark file, this goes
-   * unnoticed. The file must be in an existing directory outside of the log's directory.
+   * The path of the mark file, which records the last durable log record (`mark.ts`). Without it,
+   * the log cannot detect that its directory was replaced with an older copy. The file must be in
+   * an existing directory outside the log directory.
    */
   readonly mark?: string
 }
@@ -62,8 +62,8 @@ export type OpenedWal = {
   /** All log entries after the newest snapshot. */
   readonly entries: readonly Entry[]
   /**
-   * The position of an incomplete record that was dropped. This is no loss, because the record was
-   * never acknowledged.
+   * The location of a torn record that was dropped. No data was lost, because the record was never
+   * acknowledged.
    */
   readonly torn: { readonly file: string; readonly offset: number } | undefined
 }
@@ -74,7 +74,7 @@ export type WalBatch = {
   /** The entries to append. They replace all existing entries with the same or a higher index. */
   readonly entries?: readonly Entry[]
   /**
-   * A complete snapshot file, which becomes valid with this batch. The snapshot is applied before
+   * A finished snapshot file that takes effect with this batch. The snapshot is applied before
    * `entries`.
    */
   readonly snapshot?: SnapshotMeta | undefined
@@ -86,11 +86,10 @@ export type WalBatch = {
 }
 
 /**
- * Opens the log in `directory`, or creates it. The opened log contains everything that was synced,
- * and possibly the last batch that was not synced. Each start begins a new segment, so nothing is
- * ever appended to old segments. The function throws an error in these cases: the files belong to
- * another member (`failed-precondition`), they are damaged or an older copy (`data-loss`), or the
- * disk is full.
+ * Opens or creates the log in `directory`. The log contains everything that was synced, and
+ * possibly the last unsynced batch. Every open starts a new segment, so old segments are never
+ * appended to. Throws if the files belong to another member (`failed-precondition`), if they are
+ * damaged or an older copy (`data-loss`), or if the disk is full.
  */
 export function openWal(disk: Disk, directory: string, options: WalOptions): OpenedWal {
   makeDirectory(disk, directory)
@@ -118,37 +117,29 @@ export class Wal {
   /** All segments, oldest first. New records are written to the last one. */
   #segments: SegmentSummary[]
   #writer: SegmentWriter
-  /** The number in the file name of the next segment. */
+  /** The number to use in the next segment's file name. */
   #number: number
   #sequence: number
   #hardState: HardState
   #snapshot: SnapshotMeta | undefined
-  /**
-   * The index of the last entry. If the log has no entries after the snapshot, it is the index of
-   * the snapshot.
-   */
+  /** The index of the last entry, or the snapshot's index if no entries follow it. */
   #lastIndex: number
   /** Whether the last record has been written but not synced yet. */
   #isDirty = false
-  /**
-   * Whether the current commit index still has to be written. It is written together with the next
-   * batch.
-   */
+  /** Whether writing the current commit index has been deferred to the next batch. */
   #isCommitDeferred = false
   /**
-   * The Raft id of the earlier member whose log this one replaces, until the id has been written to
-   * the next new segment file. Otherwise 0.
+   * The Raft id of the member whose log this one replaces. It is 0 if there is none, or once the id
+   * has been written to a new segment file.
    */
   #replacesRaftId: number
   readonly #mark: MarkWriter | undefined
   /**
-   * How many bytes of the next segment's file have been filled with zeros and synced. Undefined if
-   * the file does not exist yet.
+   * How many bytes of the next segment file have been zero-filled and synced. Undefined if the file
+   * does not exist yet.
    */
   #spareBytes: number | undefined
-  /**
-   * The first error other than a full disk. After such an error, the log is stopped permanently.
-   */
+  /** The first error other than a full disk. Once it is set, the log is permanently stopped. */
   #failure: unknown
 
   /**
@@ -188,14 +179,14 @@ export class Wal {
     }
     const { path } = last.head
     const { lastAt, offset } = last.end
-    // Write the last record again, so that the next sync makes it durable. After a kill or a failed
-    // sync, the record may exist only in the page cache, where the kernel may wrongly have marked
-    // it as clean.
+    // Rewrite the last record so that the next sync makes it durable. After a killed process or a
+    // failed sync, the record may exist only in the page cache, where the kernel may have wrongly
+    // marked it clean.
     disk.write(path, lastAt, disk.read(path, lastAt, offset - lastAt))
     disk.sync(path)
     this.#writer = this.#beginSegment(0)
-    // Truncate the torn bytes after the last valid record only now that the new segment exists. Its
-    // first sequence number proves that these bytes were never acknowledged.
+    // Truncate the torn write only after the new segment exists. The new segment's first sequence
+    // number proves that those bytes were never acknowledged.
     disk.truncate(path, offset)
   }
 
@@ -208,17 +199,16 @@ export class Wal {
     return this.#lastIndex
   }
 
-  /** Whether an error has stopped the log permanently. In this case, the node must end. */
+  /** Whether an error has permanently stopped the log. If so, the node must exit. */
   get isStopped(): boolean {
     return this.#failure !== undefined
   }
 
   /**
-   * Writes a batch, either completely or not at all. The batch is safely on disk only after `sync`.
-   * If an earlier batch has not been synced yet, this method syncs it first. If only the commit
-   * index has changed, it is written later together with the next batch, because losing it does no
-   * harm. If the disk is full (`resource-exhausted`), nothing has changed, and the caller can try
-   * again. After any other error, the log is stopped.
+   * Writes a batch atomically. It is durable only after `sync`. Any earlier unsynced batch is
+   * synced first. A change to just the commit index is deferred to the next batch, because losing
+   * it is harmless. On a full disk (`resource-exhausted`), nothing changes and the caller can
+   * retry. Any other error stops the log.
    */
   append(batch: WalBatch): void {
     const { hardState = this.#hardState, entries = [], snapshot } = batch
@@ -248,10 +238,7 @@ export class Wal {
     this.#noteWritten(batch, hardState)
   }
 
-  /**
-   * Ensures that all appended batches are safely on disk. If this fails, the log is stopped and the
-   * node must end.
-   */
+  /** Makes all appended batches durable. If this fails, the log stops and the node must exit. */
   sync(): void {
     this.#refuseIfStopped()
     if (!this.#isDirty) return
@@ -276,10 +263,10 @@ export class Wal {
   }
 
   /**
-   * Creates a new snapshot file. The caller must write the data with `write`, call `finish`, and
-   * then append a batch that names the snapshot. If the disk is full, the caller must call `abort`,
-   * and the log continues without the snapshot. After any other disk error, the node must end. This
-   * method throws an error if a snapshot with the same index and term is already being written.
+   * Creates a snapshot file. The caller must `write` the data, call `finish`, and then append a
+   * batch that refers to the snapshot. On a full disk, the caller must call `abort`, and the log
+   * continues without the snapshot. After any other disk error, the node must exit. Throws if a
+   * snapshot with the same index and term is already being written.
    */
   newSnapshot(meta: SnapshotMeta): SnapshotWriter {
     this.#refuseIfStopped()
@@ -288,8 +275,8 @@ export class Wal {
   }
 
   /**
-   * Writes a snapshot to a new file, records the snapshot in the log, and syncs both. If an error
-   * occurs, the snapshot does not become valid.
+   * Writes a snapshot to a new file, records it in the log, and syncs both. On error, the snapshot
+   * does not take effect.
    */
   saveSnapshot(
     meta: SnapshotMeta,
@@ -320,10 +307,10 @@ export class Wal {
   }
 
   /**
-   * Removes the segment files that contain only entries up to `index`, provided that the newest
-   * snapshot covers them. Also removes snapshot files, except the newest one and `oldSnapshots` (at
-   * least one) before it. A transfer of a removed snapshot to a follower fails with `not-found` and
-   * restarts with a newer snapshot.
+   * Removes segment files that contain only entries up to `index` and are covered by the newest
+   * snapshot. Also removes all snapshot files but the newest and the `oldSnapshots` (at least one)
+   * before it. If a removed snapshot was being sent to a follower, the transfer fails with
+   * `not-found` and restarts with a newer one.
    */
   compact(index: number, oldSnapshots = 0): void {
     this.sync()
@@ -351,8 +338,7 @@ export class Wal {
   }
 
   /**
-   * Returns the ids of all data keys that are necessary to read the log after a restart, in
-   * ascending order.
+   * Returns the ids of the data keys needed to read the log after a restart, in ascending order.
    */
   listKeyIds(): readonly number[] {
     const ids = new Set(this.#segments.map((segment) => segment.keyId))
@@ -365,8 +351,8 @@ export class Wal {
   }
 
   /**
-   * Starts a new segment that has enough space for a record of this size. The start of the segment,
-   * which contains its metadata, is synced.
+   * Starts a new segment with room for a record of the given size, and syncs its header and
+   * metadata.
    */
   #beginSegment(plaintextBytes: number): SegmentWriter {
     assert(!this.#isDirty, 'a segment is safe before the next one is begun')
@@ -378,7 +364,7 @@ export class Wal {
   }
 
   /**
-   * Fills the next part of the new segment's file with zeros. Returns false if the file has already
+   * Zero-fills the next slice of the new segment file. Returns false if the file has already
    * reached `sizeBytes`.
    */
   #fillSpare(sizeBytes: number): boolean {
@@ -500,7 +486,7 @@ export class Wal {
   }
 
   /**
-   * Runs a disk operation. If it fails, the log is stopped, because it is then unknown what was
+   * Runs a disk operation. A failure stops the log, because there is no way to know what was
    * written.
    */
   #run<T>(operation: () => T): T {
@@ -512,8 +498,8 @@ export class Wal {
   }
 
   /**
-   * Stops the log permanently and returns the error to throw. If the cause is a SwarmError, the
-   * path of the log is added to its message. All other errors are returned unchanged.
+   * Stops the log permanently and returns the error to throw. A SwarmError gets the log's path
+   * added to its message, and other errors are returned unchanged.
    */
   #stop(cause: unknown): unknown {
     this.#failure = cause
@@ -549,8 +535,8 @@ function removeIfPresent(disk: Disk, directory: string, name: string): void {
 }
 
 /**
- * Throws an error if there are snapshots but no segments. In this case, the directory is not new,
- * but damaged.
+ * Throws if the directory has snapshots but no segments, which means that it is damaged rather than
+ * new.
  */
 function refuseOrphans(disk: Disk, directory: string): void {
   const name = listSnapshots(disk, directory)[0]

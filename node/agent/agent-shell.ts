@@ -1,7 +1,7 @@
 /**
  * Connects the agent's state machine to the outside world. It holds the gRPC session with a
- * manager, starts and stops tasks with a Runtime, stores the agent's encrypted state on disk, and
- * reads log files on request. The rules for all of this are in the state machine (folder `agent/`).
+ * manager, starts and stops tasks through a Runtime, stores the agent's encrypted state on disk,
+ * and reads log files on request. All decisions are made by the state machine (in `agent/`).
  */
 import { readFileSync } from 'node:fs'
 import { Agent, type AgentOutput } from '../../agent/agent.ts'
@@ -62,9 +62,7 @@ export class AgentShell implements LoopPart {
   #options: AgentShellOptions
   #agent: Agent
   #connections = new Map<number, Connection>()
-  /**
-   * Operations of the runtime that have not ended, including health checks. Each can be aborted.
-   */
+  /** In-flight runtime operations, including health checks. Each can be aborted. */
   #operations = new Map<number, AbortController>()
   #logs: LogPublisher
   readonly streams: ContainerStreams
@@ -100,7 +98,7 @@ export class AgentShell implements LoopPart {
     })
   }
 
-  /** Finds the tasks that already run on this node, and then connects to a manager. */
+  /** Discovers the tasks that are already running on this node, and then connects to a manager. */
   async start(description: NodeDescription): Promise<void> {
     const { runtime, loop } = this.#options
     runtime.watch((exit) => {
@@ -158,12 +156,15 @@ export class AgentShell implements LoopPart {
     }
   }
 
-  /** Tells the manager when this node will return, and closes the session. Tasks keep running. */
+  /**
+   * Tells the manager when this node expects to be back, and closes the session. Tasks keep
+   * running.
+   */
   async stop(returnMs: number): Promise<void> {
     await this.#end({ kind: 'stop', returnMs })
   }
 
-  /** Stops and removes all tasks of this node, because it leaves the swarm. */
+  /** Stops and removes all of this node's tasks when it leaves the swarm. */
   async leave(): Promise<void> {
     await this.#end({ kind: 'leave' })
   }
@@ -229,7 +230,8 @@ export class AgentShell implements LoopPart {
   }
 
   /**
-   * Configures the node's networks. A failure is only logged, because the periodic repair retries.
+   * Configures the node's networks. A failure is only logged, because the periodic repair pass will
+   * retry.
    */
   async #setNetworks({ told, mark }: NetworkNews): Promise<void> {
     try {
@@ -244,8 +246,8 @@ export class AgentShell implements LoopPart {
   }
 
   /**
-   * Saves the agent's state on disk, and retries if the disk is full. Until the state is saved, the
-   * agent starts no operation that depends on it.
+   * Saves the agent's state to disk, retrying if the disk is full. Operations that depend on the
+   * state do not start until it is saved.
    */
   #persist(output: Extract<AgentOutput, { readonly kind: 'persist' }>): void {
     if (this.#isEnded) return
@@ -274,15 +276,15 @@ export class AgentShell implements LoopPart {
   }
 
   /**
-   * Returns the certificates for connections to managers. The result is the same object until the
+   * Returns the TLS credentials for connecting to managers. The same object is returned until the
    * node's certificate changes, so that gRPC can reuse connections.
    */
   #findCredentials(): Credentials {
     const { certificatePem: cert, keyPem: key, rootPem: ca } = this.#options.identity()
     const known = this.#credentials
     if (known?.identity?.cert === cert && known.ca === ca) return known
-    // The agent accepts any manager of the cluster. It therefore checks that the server's
-    // certificate is valid for the name of the manager role.
+    // Any manager in the cluster will do, so verify the server's certificate against the name
+    // shared by all managers.
     const made = { kind: 'tls', ca, identity: { cert, key }, serverName: 'swarm-manager' } as const
     this.#credentials = made
     return made
@@ -338,8 +340,8 @@ export class AgentShell implements LoopPart {
     const connection = this.#connections.get(session)
     if (connection === undefined) return
     this.#connections.delete(session)
-    // Closing the stream does not lose messages that were sent before, such as the announcement
-    // that the node will return.
+    // Closing the stream does not drop messages already sent, such as the notice that the node will
+    // be back.
     connection.stream.end()
     setTimeout(() => connection.channel.close(), 100)
   }

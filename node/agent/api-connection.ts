@@ -1,6 +1,6 @@
 /**
- * Proxies a stream from a manager to this node's own API socket, so that a client of the manager
- * can also use this node. The bytes are passed on unchanged.
+ * Proxies a stream from a manager to this node's API socket, so that the manager's clients can also
+ * reach this node. Bytes are forwarded unchanged.
  */
 import { once } from 'node:events'
 import { createConnection } from 'node:net'
@@ -9,8 +9,8 @@ import type { FromContainer, ToContainer } from '../../proto/gen/container-strea
 import type { BidiStream } from '../../proto/rpc.ts'
 
 /**
- * Copies bytes between the stream and the API's socket in both directions. Resolves when the API
- * has closed the connection, or the manager's stream has ended.
+ * Copies bytes in both directions between the manager's stream and the API socket. Resolves when
+ * either side closes.
  */
 export async function connectApi(
   socketPath: string | undefined,

@@ -1,8 +1,8 @@
 /**
  * ContainerStreams is the agent's side of interactive container requests, such as exec and attach.
- * It connects to the manager that asks for a stream, reads the request and passes it to the
- * runtime. It then copies bytes in both directions with backpressure. A process that was started
- * for a request ends with the request, unless it was detached.
+ * When a manager asks for a stream, it connects to that manager, reads the request and passes it to
+ * the runtime. It then copies bytes in both directions with backpressure. A process started for a
+ * request ends with the request, unless it was detached.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import type {
@@ -44,8 +44,8 @@ type Stream = BidiStream<ToContainer, FromContainer>
 type Orders = AsyncIterator<ToContainer>
 
 /**
- * The maximum number of changed files that one message lists. Longer lists are sent in several
- * messages, because the size of a message is limited.
+ * The maximum number of changed files listed in one message. Longer lists are split to stay under
+ * the message size limit.
  */
 const CHANGES_MAX = 1_000
 const MEASURE_MS = 1_000
@@ -213,8 +213,8 @@ export class ContainerStreams {
   }
 
   /**
-   * Connects the client's stream to a process in a container. When the client has detached, the
-   * process keeps running if `isKept` is true. Otherwise the process is ended.
+   * Connects the client's stream to a process in a container. When the client detaches, the process
+   * is terminated unless `isKept` is true.
    */
   async #beAt(
     session: Session,
@@ -273,10 +273,7 @@ async function measure(
   }
 }
 
-/**
- * Yields the input that the client sends to the process, until the client ends the input. Throws an
- * error if the connection is lost before.
- */
+/** Yields the client's input for the process until EOF. Throws if the connection is lost first. */
 async function* inputOf(orders: Orders): AsyncGenerator<Uint8Array> {
   for (;;) {
     const { value, done } = await orders.next()
@@ -288,8 +285,8 @@ async function* inputOf(orders: Orders): AsyncGenerator<Uint8Array> {
 }
 
 /**
- * Passes the client's input, signals and changes of the terminal's size to the process, in order,
- * until the stream ends.
+ * Forwards the client's input, signals and terminal resizes to the process, in order, until the
+ * stream ends.
  */
 async function obey(orders: Orders, session: Session, detach: () => void): Promise<void> {
   try {
@@ -305,8 +302,8 @@ async function obey(orders: Orders, session: Session, detach: () => void): Promi
       else if (body?.kind === 'detach') detach()
     }
   } catch {
-    // Ignore the error: the connection to the client is lost, and the caller ends the container's
-    // process.
+    // Ignore the error. The client connection is gone, and the caller terminates the process in the
+    // container.
   }
 }
 

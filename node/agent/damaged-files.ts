@@ -1,6 +1,6 @@
 /**
- * Lists files of the state directory that cannot be read, for `tsswarm doctor`. The daemon runs
- * without the data in these files, and leaves the files for the user to restore.
+ * Lists unreadable files in the state directory, for `tsswarm doctor`. The daemon runs without
+ * their data and leaves them in place for the user to restore.
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'

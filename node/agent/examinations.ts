@@ -1,7 +1,7 @@
 /**
- * Answers the requests of `tsswarm doctor` about this node (docs/doctor.md): its clock, disk,
- * connections and networks, and its endpoint in the doctor's temporary test network. This file only
- * reports facts. The requesting manager decides which of them are problems.
+ * Answers `tsswarm doctor`'s queries about this node (docs/doctor.md): its clock, disk, connections
+ * and networks, and its endpoint in the temporary test network. This file only reports facts. The
+ * requesting manager decides which of them are problems.
  */
 import { statfs } from 'node:fs/promises'
 import { connect } from 'node:net'
@@ -33,8 +33,7 @@ type Asker = {
 const CONNECT_MS = 2_000
 
 /**
- * Answers the request if it is one of the node checks of `tsswarm doctor`. Returns false for any
- * other request.
+ * Answers the request if it is a `tsswarm doctor` node check. Returns false for any other request.
  */
 export async function examine(
   wanted: ToContainer['body'],
@@ -113,8 +112,8 @@ function tryToConnect(addr: string): Promise<Connection> {
 }
 
 /**
- * Keeps this node's endpoint in the test network until the stream ends. Other nodes may still test
- * the path to this endpoint after this node has finished its own tests.
+ * Keeps this node's endpoint in the test network until the stream ends, because other nodes may
+ * still be probing it after this node finishes its own tests.
  */
 async function beProbed(
   diagnosis: Diagnosis,

@@ -1,4 +1,4 @@
-/** Tests that the audit log survives restarts, and stays within its limits for size and age. */
+/** Tests that the audit log survives restarts and stays within its size and age limits. */
 import { appendFileSync, mkdtempSync, readdirSync, rmSync, statSync, utimesSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

@@ -1,6 +1,6 @@
 /**
- * Stores this node's audit log in files, and deletes old entries (docs/access.md). The files have
- * the format of a container's log, so the code that reads and ships those logs also works for them.
+ * Stores this node's audit log in files and deletes old entries (docs/access.md). The files use the
+ * container log format, so the same code can read and ship them.
  */
 import { closeSync, mkdirSync, openSync, readdirSync, rmSync, statSync, writeSync } from 'node:fs'
 import { hostname } from 'node:os'
@@ -15,10 +15,7 @@ import { DRIVER_FILE } from '../log-shipping/driver-file.ts'
 import { NodeLogShipping } from '../log-shipping/log-shipping.ts'
 import type { AuditSettings } from './audit-settings.ts'
 
-/**
- * The name that identifies the audit log on a remote log server, where a container's log would
- * carry the container's name.
- */
+/** The audit log's name on a remote log server. It takes the place of the container name. */
 const NAME = 'audit'
 /**
  * A file is rotated when it reaches this fraction of the audit log's maximum size or age, because

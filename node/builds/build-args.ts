@@ -1,6 +1,6 @@
 /**
- * The build arguments of a `docker build`: their defaults in the Dockerfile and the values that the
- * user has set. An argument applies from its ARG instruction to the end of the build stage.
+ * Tracks the build arguments of a `docker build`: the Dockerfile's defaults and the user's values.
+ * An argument is in scope from its ARG instruction to the end of the build stage.
  */
 import type { ImagePlatform } from '../../proto/node-image.ts'
 
@@ -17,10 +17,7 @@ const PROXIES: ReadonlySet<string> = new Set(
 
 export class BuildArgs {
   readonly #given: ReadonlyMap<string, string>
-  /**
-   * Arguments that the Dockerfile declares before its first FROM, and arguments that describe the
-   * platform.
-   */
+  /** The arguments declared before the first FROM, plus the platform arguments. */
   readonly #global: Map<string, string | undefined>
   #declared = new Map<string, string | undefined>()
   readonly #used = new Set<string>()
@@ -38,7 +35,7 @@ export class BuildArgs {
     )
   }
 
-  /** Declares a build argument whose ARG instruction stands before the first FROM. */
+  /** Declares a build argument whose ARG instruction comes before the first FROM. */
   declareGlobal(name: string, value: string | undefined): void {
     this.#used.add(name)
     this.#global.set(name, value)
@@ -67,8 +64,8 @@ export class BuildArgs {
   }
 
   /**
-   * Returns the build arguments that a command gets as environment variables, as `NAME=value`. If
-   * the image defines a variable of the same name, the image's value is used.
+   * Returns the build arguments to pass to a command as `NAME=value` environment variables. A
+   * variable of the same name in the image takes precedence.
    */
   listFor(env: ReadonlyMap<string, string>): {
     readonly all: readonly string[]

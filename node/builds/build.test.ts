@@ -1,5 +1,5 @@
 /**
- * Tests whole builds, with simulated containers and a simulated store of images. The real store is
+ * Tests complete builds against simulated containers and a simulated image store. The real store is
  * tested in `test/e2e/standalone.test.ts`.
  */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -43,7 +43,7 @@ type Options = Partial<BuildRequest> & {
   readonly last?: string
 }
 
-/** Builds an image and returns the output. Commands do nothing and succeed. */
+/** Builds an image and returns the build output. All commands are no-ops that succeed. */
 async function build(
   text: string,
   { files = {}, leaving = new AbortController(), last, ...options }: Options = {},

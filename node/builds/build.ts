@@ -1,7 +1,7 @@
 /**
- * Build: carries out the instructions of a Dockerfile. Each instruction creates an image from the
- * previous one, unless the build cache contains the result. Commands run in standalone containers,
- * and all other files are copied directly.
+ * Build executes the instructions in a Dockerfile. Each instruction creates an image from the
+ * previous one, unless the result is in the build cache. Commands run in standalone containers, and
+ * files are copied directly, without a container.
  */
 import { hash } from 'node:crypto'
 import type { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'
@@ -57,7 +57,7 @@ export type BuildParts = {
   readonly context: Context
   /** The files of the build context. */
   readonly files: Files
-  /** The additional build contexts from `--build-context` that are folders, by name. */
+  /** The additional build contexts (`--build-context`) that are folders, keyed by name. */
   readonly folders: ReadonlyMap<string, Files>
   readonly images: ImageBuild
   readonly plan: Plan
@@ -65,16 +65,13 @@ export type BuildParts = {
 
 /** The result of a Dockerfile instruction before it is stored as an image. */
 type Outcome = {
-  /**
-   * Describes the instruction in the image's history. This text is also part of the key in the
-   * build cache.
-   */
+  /** The instruction's description in the image history. It is also part of the build cache key. */
   readonly createdBy: string
-  /** Further inputs to the step's cache key, such as digests of files. */
+  /** Additional inputs to the step's cache key, such as file digests. */
   readonly sources?: readonly string[]
-  /** Creates the files of the new image. Not called if the build cache contains the result. */
+  /** Creates the new image's files. Not called on a build cache hit. */
   readonly files: () => Promise<StepFiles>
-  /** Called after the result of the Dockerfile instruction was stored. */
+  /** Called after the instruction's result has been stored. */
   readonly finish?: () => Promise<void>
 }
 
@@ -82,7 +79,7 @@ export class Build {
   readonly #options: BuildTools
   readonly #parts: BuildParts
   readonly #args: BuildArgs
-  /** The finished stages by their position in the Dockerfile. */
+  /** The finished build stages, keyed by their position in the Dockerfile. */
   readonly #stages = new Map<number, Stage>()
   readonly #containers: string[] = []
   #steps: ReadonlyMap<string, BuildImage> = new Map()
@@ -183,7 +180,7 @@ export class Build {
     for (const text of triggers) await this.#run(stage, parseInstruction(text, 0, escapeChar))
   }
 
-  /** Carries out one instruction and makes its result the stage's current image. */
+  /** Executes one instruction and makes its result the stage's current image. */
   async #run(stage: Stage, instruction: Instruction): Promise<void> {
     this.#parts.signal.throwIfAborted()
     const outcome = await this.#execute(stage, instruction)
@@ -250,8 +247,8 @@ export class Build {
   }
 
   /**
-   * Returns the result of an instruction that runs no command. As in Docker, the build's output
-   * shows the id of a container for this instruction, although no container is created.
+   * Returns the result of an instruction that runs no command. As in Docker, the build output shows
+   * a container id for it, although no container is created.
    */
   #setting(createdBy: string, files: StepFiles = { kind: 'none' }): Outcome {
     const id = newHexId(systemRandom).slice(0, SHORT_ID_LENGTH)
@@ -345,8 +342,8 @@ export class Build {
   }
 
   /**
-   * Finds the image that a FROM instruction names: the result of an earlier build stage, or another
-   * image. An image that this node lacks is pulled.
+   * Resolves the base image of a FROM instruction, which is either an earlier build stage or an
+   * image. Pulls the image if this node does not have it.
    */
   async #findBase(given: string): Promise<BuildImage> {
     const { images } = this.#options
@@ -394,7 +391,7 @@ export class Build {
   }
 
   /**
-   * Finds the build stage, image or folder that `--from` names. Without the flag, returns the build
+   * Resolves `--from` to a build stage, image or folder. Without the flag, returns the build
    * context.
    */
   async #findOrigin(reference: string | undefined): Promise<Origin> {

@@ -1,6 +1,6 @@
 /**
- * ClientFiles: a folder on the machine of a client that uses buildx. The node fetches only the files
- * that the instructions of the Dockerfile use, and each of them once.
+ * ClientFiles represents a folder on the buildx client's machine. The node fetches only the files
+ * that the Dockerfile uses, and fetches each one once.
  */
 import { readFile, stat } from 'node:fs/promises'
 import { findInRoot } from '../../agent/runtime/containerd/rootfs.ts'
@@ -9,7 +9,7 @@ import { joinPath } from '../../lib/dockerfile/settings.ts'
 import { decodeText } from '../../lib/text-file.ts'
 import type { ClientFolder } from '../../manager/api/local-builds.ts'
 
-/** The files from which COPY, ADD and bind mounts take their sources. */
+/** The source files for COPY, ADD and bind mounts. */
 export type Files = {
   /** Returns a local folder that contains at least the files that match these paths or patterns. */
   fetch(paths: readonly string[]): Promise<string>
@@ -18,7 +18,7 @@ export type Files = {
 export class ClientFiles implements Files {
   readonly #folder: ClientFolder
   readonly #newFolder: () => Promise<string>
-  /** Ignore rules to use instead of the folder's own `.dockerignore`, if there are any. */
+  /** Optional ignore rules that override the folder's own `.dockerignore`. */
   readonly #ignored: string | undefined
   #place: { readonly root: string; readonly excludes: readonly string[] } | undefined
 
@@ -38,7 +38,7 @@ export class ClientFiles implements Files {
     return this.#place.root
   }
 
-  /** Returns the texts of these files, even if `.dockerignore` excludes them. */
+  /** Returns the contents of the named files, even if `.dockerignore` excludes them. */
   async findTexts(names: readonly string[]): Promise<readonly (string | undefined)[]> {
     const root = await this.#newFolder()
     await this.#folder({ root, paths: names.map(toRelative), excludes: [] })
@@ -46,7 +46,7 @@ export class ClientFiles implements Files {
   }
 }
 
-/** Returns the text of a file in the folder `root`, in any common encoding. */
+/** Reads a text file in the folder `root`. The file may use any common encoding. */
 export async function findText(root: string, name: string): Promise<string | undefined> {
   const path = await findInRoot(root, name)
   // Accept only regular files, because reading a device or a pipe might block forever.

@@ -9,7 +9,10 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import { savedForms } from '../../test/saved-texts.ts'
 import { Context, type HostPrograms } from './context.ts'
 
-/** A stub on which every program fails. The tests unpack no archive, so they need no programs. */
+/**
+ * A stub that fails every command. These tests unpack no archives, so they need no external
+ * programs.
+ */
 const host: HostPrograms = { run: async () => ({ exitCode: 1, stdout: '', stderr: '' }) }
 
 let directory: string

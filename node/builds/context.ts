@@ -1,6 +1,6 @@
 /**
- * The build context: the files that a client sends for a `docker build`. They are unpacked in a
- * folder of this node until the build ends.
+ * The build context, which is the set of files that a client sends for a `docker build`. They are
+ * unpacked into a folder on this node and kept until the build ends.
  */
 import { createWriteStream } from 'node:fs'
 import { copyFile, mkdir, mkdtemp, open, rm, stat } from 'node:fs/promises'
@@ -21,10 +21,10 @@ export type HostPrograms = {
 
 export type ContextSource = AsyncIterable<Uint8Array> | URL | undefined
 
-/** The maximum time for copying or unpacking files, which can take a long time on a slow disk. */
+/** The timeout for copying or unpacking files, which can take a long time on a slow disk. */
 export const FILES_MS: number = 6 * 3_600_000
 const HEAD_BYTES = 512
-/** The first bytes of archives that are compressed with gzip, bzip2, xz and zstd. */
+/** The magic bytes of gzip, bzip2, xz and zstd files. */
 const PACKED = ['1f8b', '425a68', 'fd377a585a00', '28b52ffd']
 
 export class Context {
@@ -67,7 +67,7 @@ export class Context {
     }
   }
 
-  /** The folder with the files of the build context. */
+  /** The folder that holds the build context. */
   get root(): string {
     return join(this.#folder, 'context')
   }
@@ -82,8 +82,8 @@ export class Context {
   }
 
   /**
-   * Removes the Dockerfile and `.dockerignore` if `.dockerignore` excludes them. Clients send both
-   * files in any case, because the builder needs them.
+   * Removes the Dockerfile and `.dockerignore` if `.dockerignore` excludes them. Clients always
+   * send both files, because the builder needs them.
    */
   async removeIgnored(dockerfile: string): Promise<void> {
     const { excludes } = parseIgnoreRules((await findText(this.root, '.dockerignore')) ?? '')

@@ -1,4 +1,4 @@
-/** Prepares the instructions COPY and ADD: their flags, sources and key in the build cache. */
+/** Prepares COPY and ADD instructions by resolving their flags, sources and build cache key. */
 import { hash } from 'node:crypto'
 import { downloadFile } from '../../agent/runtime/containerd/image/download.ts'
 import { readFileInRoot } from '../../agent/runtime/containerd/rootfs.ts'
@@ -29,13 +29,16 @@ export type CopyParts = {
   readonly request: Pick<BuildRequest, 'buildx'>
   readonly instruction: Instruction
   readonly expansion: Expansion
-  /** The folder in the image to which relative paths refer. */
+  /** The directory in the image that relative paths are resolved against. */
   readonly directory: string
   readonly context: Context
   readonly images: ImageBuild
   readonly host: HostPrograms
   readonly signal: AbortSignal
-  /** Finds the place that the flag `--from` names, or the build context without this flag. */
+  /**
+   * Resolves the `--from` flag to a source of files. Without the flag, the source is the build
+   * context.
+   */
   readonly findOrigin: (from: string | undefined) => Promise<Origin>
 }
 

@@ -1,6 +1,6 @@
 /**
- * Copies files into an image for the instructions COPY and ADD, by the rules of Docker: which files
- * a pattern selects, where a file or folder goes, and what the build cache compares.
+ * Copies files into an image for COPY and ADD. It follows Docker's rules for which files a pattern
+ * selects, where they go, and what the build cache compares.
  */
 import { createHash, randomUUID } from 'node:crypto'
 import { createReadStream, createWriteStream } from 'node:fs'
@@ -56,7 +56,7 @@ export type CopyTarget = {
   readonly owner: Owner | undefined
   /** The mode for all copied files. Undefined if they keep their mode. */
   readonly mode: string | undefined
-  /** Whether the files come from another image and not from the build context. */
+  /** Whether the files come from another image rather than the build context. */
   readonly isOfImage?: boolean
 }
 
@@ -98,17 +98,17 @@ export async function findSources(
 }
 
 /**
- * Whether the path itself shows that it is a folder. That is the case if it is empty, ends with a
- * slash, or has `.` or `..` as its last part.
+ * Whether the path's syntax alone marks it as a folder: it is empty, ends with a slash, or has `.`
+ * or `..` as its last component.
  */
 export function isFolderPath(path: string): boolean {
   return /(?:^|\/)\.{0,2}$/.test(path)
 }
 
 /**
- * Returns the text that identifies the sources in the history of the image: their kind, and a
- * digest of their names, modes and contents. The name of a folder is not included, because only its
- * contents are copied.
+ * Returns the string that identifies the sources in the image history: their kind, and a digest of
+ * their names, modes and contents. A folder's own name is excluded, because only its contents are
+ * copied.
  */
 export async function digestSources(sources: readonly Source[]): Promise<string> {
   const digests: string[] = []
@@ -152,8 +152,8 @@ export async function copySources(
 }
 
 /**
- * Returns the host path of a folder in the image, and creates missing folders. No process can
- * modify the image at this point, so the resolved path stays valid.
+ * Returns the host path of a folder in the image, creating it and its parents if needed. No process
+ * can modify the image at this point, so the resolved path stays valid.
  */
 export async function makeFolder(
   root: string,
@@ -243,8 +243,8 @@ tar --extract --file="$3" --directory="$2" --same-owner --same-permissions --num
 }
 
 /**
- * Unpacks an archive into a folder of the image. Returns false if the file is compressed, but
- * contains no archive.
+ * Unpacks an archive into a folder in the image. Returns false if the file is compressed but is not
+ * an archive.
  */
 async function addArchive(
   root: string,
@@ -256,8 +256,8 @@ async function addArchive(
   const { host } = tools
   const test = await host.run(['tar', '--list', `--file=${source.path}`], { timeoutMs: FILES_MS })
   if (test.exitCode !== 0) return false
-  // An empty image has no symlinks that could point outside of its folder. So the archive can be
-  // extracted with `tar`, which is faster than `unpack` but does not guard against such symlinks.
+  // An empty image has no symlinks that could point outside its folder, so `tar` is safe to use. It
+  // is faster than `unpack` but does not guard against symlink escapes.
   const isEmpty = (await readdir(root)).length === 0
   const folder = await makeFolder(root, path, target)
   if (isEmpty) {

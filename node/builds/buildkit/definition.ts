@@ -19,7 +19,7 @@ export function newDefinition(imageId: string): Definition {
 }
 
 /**
- * Returns the ID or name of the image to which an LLB definition refers. Returns undefined if the
+ * Returns the ID or name of the image that an LLB definition refers to. Returns undefined if the
  * definition is anything other than a plain image reference.
  */
 export function findImage({ operations }: Definition): string | undefined {

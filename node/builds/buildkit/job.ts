@@ -1,7 +1,7 @@
 /**
- * A Job is one build that buildx has started. buildx makes several concurrent gRPC calls for it.
- * One names the image and waits for the result, one streams the progress, and one sends the options
- * and starts the work. `server.ts` routes these calls to the job.
+ * A Job is one build started by buildx, which drives it with several concurrent gRPC calls. One
+ * names the image and waits for the result, one streams progress, and one sends the options and
+ * starts the work. `server.ts` routes these calls to the job.
  */
 import { CODES, SwarmError } from '../../../lib/errors.ts'
 import { formatFamiliar, parseReference } from '../../../lib/image-reference.ts'
@@ -33,7 +33,7 @@ export type JobTools = {
 export class Job {
   readonly #tools: JobTools
   readonly #request: SolveRequest
-  /** Aborted when the gRPC call that started the build has ended. */
+  /** Aborted when the gRPC call that started the build ends. */
   readonly #signal: AbortSignal
   readonly #progress = Promise.withResolvers<Progress | undefined>()
   readonly #end = Promise.withResolvers<ReturnedError | undefined>()
@@ -49,7 +49,7 @@ export class Job {
     })
   }
 
-  /** Waits until the client has finished the job, and returns the description of the image. */
+  /** Waits for the client to finish the job, and returns the built image's metadata. */
   async wait(): Promise<ReadonlyMap<string, string>> {
     // Also wait for the client's progress call, which may arrive late and must still find the job.
     const [error] = await Promise.all([this.#end.promise, this.#progress.promise])
@@ -57,7 +57,7 @@ export class Job {
     return this.#results
   }
 
-  /** Sends the progress to the stream until the job ends. */
+  /** Streams build progress to the client until the job ends. */
   async follow(stream: ServerStream<StatusResponse>): Promise<void> {
     this.#progress.resolve(new Progress(this.#request.ref, stream))
     await this.#end.promise

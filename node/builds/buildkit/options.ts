@@ -1,6 +1,6 @@
 /**
- * Converts the options that buildx sends for a build to the settings of this node's builder. An
- * option that needs a real BuildKit is refused with an error that names it.
+ * Converts buildx's build options to settings for this node's builder. Options that need a real
+ * BuildKit are refused with an error that names the option.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import type { JsonObject } from '../../../lib/json.ts'
@@ -16,7 +16,7 @@ export type Settings = Pick<
   'dockerfile' | 'args' | 'labels' | 'target' | 'platform' | 'usesCache' | 'pulls' | 'hostConfig'
 >
 
-/** The source that the flag `--build-context` assigns to a name: an image or a client's folder. */
+/** The source of a named `--build-context`: an image or a folder on the client. */
 export type ContextChoice = { readonly kind: 'image' | 'folder'; readonly name: string }
 
 /** The buildx options that this node accepts. A name that ends with a colon is a prefix. */
@@ -57,7 +57,7 @@ export function readSettings({ frontend, options }: FrontendRequest): Settings {
   }
 }
 
-/** Returns the contexts of the flag `--build-context` by their names. */
+/** Returns the `--build-context` sources, keyed by name. */
 export function readContexts({
   options,
   inputs,
@@ -84,8 +84,8 @@ export function readNames(request: SolveRequest): readonly string[] {
   const all = exporters.length > 0 || type === '' ? exporters : [{ type, attrs }]
   return all.flatMap(({ type, attrs }) => {
     if (type !== 'moby') throw needsBuildKit(`--output type=${type}`)
-    // The attribute `push` needs no work here, because buildx pushes the image itself after the
-    // build, as `docker push` does.
+    // The `push` attribute needs no handling here, because buildx pushes the image itself after the
+    // build, like `docker push`.
     const unknown = [...attrs.keys()].find(
       (key) => !['name', 'load', 'push', 'unpack'].includes(key),
     )
@@ -103,12 +103,12 @@ export function listWarnings(
   { options }: FrontendRequest,
 ): readonly string[] {
   const hasPolicy = sourcePolicySession !== ''
-  // If the context is a URL or standard input, buildx announces a source policy even when there is
-  // none. Such builds therefore get only a warning.
+  // If the context is a URL or standard input, buildx reports a source policy even when there is
+  // none, so these builds only get a warning.
   if (hasPolicy && !options.has('context')) throw needsBuildKit('policies for builds')
   return [
     ...(hasPolicy ? ['if this build has a policy, this node does not check it'] : []),
-    // Cache options cause a warning and not an error, because BuildKit also carries on when it
+    // Cache options cause a warning rather than an error, because BuildKit also continues when it
     // cannot use a cache.
     ...(cache?.imports.length ? ['--cache-from has no effect: this node uses its own cache'] : []),
     ...(cache?.exports.length ? ['--cache-to has no effect: the cache stays on this node'] : []),

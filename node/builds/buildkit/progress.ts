@@ -1,6 +1,6 @@
 /**
- * Progress: shows the events of a build in the format of BuildKit, which buildx displays. Each
- * instruction of the Dockerfile becomes one step (a vertex) with its output and its downloads.
+ * Progress reports build events in BuildKit's format, for buildx to display. Each Dockerfile
+ * instruction becomes one step (a vertex) with its own output and downloads.
  */
 import { hash } from 'node:crypto'
 import type { BuildEvent } from '../../../manager/api/local-builds.ts'
@@ -88,7 +88,7 @@ export class Progress {
     return this.#send({ warnings: [{ vertex: this.#digest, level: 1, short: Buffer.from(text) }] })
   }
 
-  /** Adds to the number of bytes that the client has uploaded for the current build step. */
+  /** Adds to the count of bytes that the client has uploaded for the current build step. */
   countTransfer(bytes: number): void {
     this.#transferredBytes += bytes
     if (Date.now() - this.#transferShownMs < TRANSFER_REPORT_MS) return

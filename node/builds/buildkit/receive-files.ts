@@ -1,6 +1,6 @@
 /**
- * Receives files from a folder of a BuildKit client. The client first sends the metadata of all
- * files, with each folder before its contents. The node then requests the data of the files that it
+ * Receives files from a folder on a BuildKit client. The client first sends the metadata of all
+ * files, listing each folder before its contents. The node then requests the data for the files it
  * does not have yet. All received files are owned by root. Devices, pipes and sockets are skipped.
  */
 import { chmod, type FileHandle, lstat, lutimes, mkdir, open, symlink } from 'node:fs/promises'
@@ -9,12 +9,14 @@ import { SwarmError } from '../../../lib/errors.ts'
 import { emptyPacket, type FileStat, type Packet } from '../../../proto/gen/buildkit/filesync.ts'
 import type { ReverseCall } from './reverse-channel.ts'
 
-/** File type bits of Go's `FileMode`, in which the BuildKit client sends file modes. */
+/**
+ * The file type bits of Go's `FileMode`, the format that the BuildKit client uses for file modes.
+ */
 const FOLDER = 1 << 31
 const LINK = 1 << 27
 const SPECIAL = (1 << 26) | (1 << 25) | (1 << 24) | (1 << 21) | (1 << 19)
 /**
- * The setuid, setgid and sticky bits, as pairs of the value in Go's `FileMode` and the Unix value.
+ * The setuid, setgid and sticky bits, each as a pair of its Go `FileMode` value and its Unix value.
  */
 const FLAGS = [
   [1 << 23, 0o4000],
@@ -67,8 +69,7 @@ export async function receiveFiles(
     for (const { file } of wanted.values()) await file?.close()
   }
   if (!isFinished) throw refusal('the transfer has ended too early')
-  // Set the modification times of folders last, because creating a file changes the time of its
-  // folder.
+  // Set folder modification times last, because creating a file updates its folder's time.
   for (const [path, stat] of folders) await setTime(join(root, path), stat)
 }
 
@@ -103,7 +104,7 @@ async function addEntry(
   return false
 }
 
-/** Appends data to a file. Empty data completes the file. */
+/** Appends data to a file. An empty chunk marks the end of the file. */
 async function addData(root: string, wanted: Wanted, data: Uint8Array): Promise<void> {
   const { stat } = wanted
   wanted.file ??= await open(join(root, stat.path), 'wx', 0o600)

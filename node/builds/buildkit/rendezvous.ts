@@ -8,7 +8,7 @@ import { SwarmError } from '../../../lib/errors.ts'
 const WAIT_MS = 30_000
 
 export class Rendezvous<T> {
-  /** A noun that names the kind of values in this map, for error messages. */
+  /** What to call this map's values in error messages. */
   readonly #noun: string
   readonly #values = new Map<string, T>()
   readonly #added = new EventEmitter().setMaxListeners(0)

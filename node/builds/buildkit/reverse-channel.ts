@@ -1,7 +1,7 @@
 /**
- * Makes gRPC calls over a connection that the other side has opened. A client of BuildKit opens
- * such a connection and then acts as the server. The library grpc-js can only call servers to which
- * it connects itself, so this file writes gRPC's messages to HTTP/2 streams directly.
+ * Makes gRPC calls over a connection that the peer opened. A BuildKit client opens a connection and
+ * then acts as the server on it. grpc-js can only call servers that it dials itself, so this file
+ * writes gRPC messages directly to HTTP/2 streams.
  */
 import { type ClientHttp2Session, connect, constants, type IncomingHttpHeaders } from 'node:http2'
 import { unescape as decodePercents } from 'node:querystring'

@@ -18,7 +18,7 @@ import { openTestBuilder, type TestBuilder } from '../../../test/builder.ts'
 import { type BuildxBuild, BuildxClient, type ClientFile } from '../../../test/buildx-client.ts'
 import { newNodeImage } from '../../../test/images.ts'
 
-/** The bits for a folder and for a link in Go's type FileMode. */
+/** The folder and symlink bits of Go's FileMode. */
 const FOLDER = 2 ** 31
 const LINK = 2 ** 27
 /**
@@ -65,7 +65,7 @@ function exporting(type: string, attrs: Readonly<Record<string, string>> = {}) {
   return { request: { exporters: [{ type, attrs: new Map(Object.entries(attrs)) }] } }
 }
 
-/** Returns the host paths of the mounts of a container, by their paths in the container. */
+/** Returns a map from each of a container's mount points to its host path. */
 function listMounts(id: string): ReadonlyMap<string, string> {
   const { task } = builder.standalone.list().find((each) => each.id === id) ?? {}
   return new Map(task?.spec?.container?.mounts.map(({ target, source }) => [target, source]))

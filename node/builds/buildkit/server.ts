@@ -1,8 +1,8 @@
 /**
- * BuildKitServer answers the gRPC calls that Docker's buildx plugin normally sends to the BuildKit
- * inside a Docker Engine. This makes `docker build` and `docker compose build` work with buildx's
- * default driver. This node's own builder does the work (`../build.ts`). It builds only
- * Dockerfiles, and not BuildKit's low-level format LLB.
+ * BuildKitServer answers the gRPC calls that buildx normally sends to the BuildKit inside a Docker
+ * Engine. This makes `docker build` and `docker compose build` work with buildx's default driver.
+ * The node's own builder does the work (`../build.ts`). It supports only Dockerfiles, not
+ * BuildKit's low-level LLB format.
  */
 import { Duplex, Readable, Writable } from 'node:stream'
 import { SwarmError } from '../../../lib/errors.ts'
@@ -47,7 +47,7 @@ export type BuildKitOptions = {
   readonly build: LocalBuilds['build']
   readonly images: LocalImages
   readonly platform: ImagePlatform
-  /** The address at which containers reach this node. */
+  /** This node's address as seen from containers. */
   readonly gateway: string
   readonly log: Log
 }
@@ -61,8 +61,8 @@ export class BuildKitServer implements BuildKitApi {
   constructor(options: BuildKitOptions) {
     this.#options = options
     const serving: ServiceOptions = {
-      // Admit every call, because the HTTP server has already checked the client before it handed
-      // over the connection.
+      // Admit every call, because the HTTP server checked the client before handing over the
+      // connection.
       admit: () => undefined,
       onError: (error, { path }) => options.log.error({ error, path }, 'a call of buildx failed'),
     }
@@ -81,7 +81,7 @@ export class BuildKitServer implements BuildKitApi {
     })
   }
 
-  /** Lets builds use the client's session until the client closes the connection. */
+  /** Makes the client's session available to builds until the client closes the connection. */
   serveSession(id: string, connection: Duplex): Promise<void> {
     const session = new Session(connection)
     return this.#sessions.offer(id, session, () => session.closed)

@@ -1,6 +1,6 @@
 /**
- * A Session is the connection over which a build fetches data from the BuildKit client: its
- * folders, its standard input, its secrets and its registry credentials.
+ * A Session is the connection that a build uses to fetch folders, standard input, secrets and
+ * registry credentials from the BuildKit client.
  */
 import type { Duplex } from 'node:stream'
 import { SwarmError } from '../../../lib/errors.ts'
@@ -89,7 +89,7 @@ async function ifOffered<T>(answer: Promise<T>): Promise<T | undefined> {
   }
 }
 
-/** Headers can contain only ASCII, so BuildKit encodes other values as in a URL. */
+/** Headers can contain only ASCII, so BuildKit URL-encodes other values. */
 function toMetadata(name: string, values: readonly string[]): Metadata {
   if (values.length === 0) return {}
   if (values.every((value) => /^[!-~]+$/.test(value))) return { [name]: [...values] }
