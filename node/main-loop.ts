@@ -1,8 +1,8 @@
 /**
- * MainLoop is the only timer of the main thread. It drives all state machines in periodic rounds,
- * and new input triggers an extra round. Each round reads the clock once, passes the time to the
- * state machines, and has their I/O code carry out the actions that they return. Each round also
- * increments a counter, which the consensus thread watches to detect a blocked main thread.
+ * MainLoop is the main thread's only timer. It drives all state machines in periodic rounds, and
+ * new input triggers an extra round. Each round reads the clock once and passes the time to the
+ * state machines. Their I/O layers then carry out the resulting actions. Each round also increments
+ * a counter, which the consensus thread watches to detect a blocked main thread.
  */
 import type { Clock } from '../lib/clock.ts'
 import type { Log } from '../lib/log.ts'
@@ -42,12 +42,9 @@ export class MainLoop {
     readonly clock: Clock
     readonly log: Log
     readonly progress: SharedArrayBuffer
-    /**
-     * Called when an assertion or a background task of the daemon has failed. The node must then
-     * end.
-     */
+    /** Called when an assertion or a background task fails. The daemon must then exit. */
     readonly onFatal: (error: unknown) => void
-    /** The interval in milliseconds at which the main loop runs if there is no input. */
+    /** How often the main loop runs when there is no input, in milliseconds. */
     readonly roundMs?: number
   }) {
     this.#clock = options.clock
@@ -84,8 +81,8 @@ export class MainLoop {
   }
 
   /**
-   * Requests another round of the main loop, because there is new input. The round starts as soon
-   * as the current events are handled.
+   * Schedules an extra round of the main loop to process new input. The round starts as soon as the
+   * current events have been handled.
    */
   wake(): void {
     if (this.#isScheduled) return
@@ -96,7 +93,7 @@ export class MainLoop {
     })
   }
 
-  /** Watches a background task of the daemon. If the task fails, the daemon ends. */
+  /** Watches a background task. If the task fails, the daemon exits. */
   run(name: string, work: Promise<unknown>): void {
     work.catch((error: unknown) => {
       this.#log.error({ task: name, error: String(error) }, 'task of the daemon failed')

@@ -1,8 +1,8 @@
 /**
- * The daemon of a node. It reads the settings, opens the container runtime and runs the node until
- * it is stopped. On SIGTERM it transfers Raft leadership and tells the cluster when it expects to
- * be back. Containers keep running. If an assertion fails, the process logs the reason and exits,
- * and systemd or another supervisor restarts it.
+ * The entry point of the daemon. It reads the settings, opens the container runtime and runs the
+ * node until it is stopped. On SIGTERM it transfers Raft leadership and tells the cluster when it
+ * expects to be back. Containers keep running. If an assertion fails, the process logs the reason
+ * and exits, and systemd or another supervisor restarts it.
  */
 
 import { mkdirSync } from 'node:fs'
@@ -31,7 +31,7 @@ import { describeNode, findApiSocket, offered, openRuntime } from './runtime.ts'
 import { openStandalone } from './standalone/open.ts'
 import { VERSION } from './version.ts'
 
-/** The interval at which the daemon sends a new description of the node to the cluster. */
+/** How often the daemon sends the node's current description to the cluster. */
 const DESCRIBE_MS = 20_000
 /** The interval at which the daemon checks whether the disk is full. */
 const DISK_LOOK_MS = 2_000
@@ -58,8 +58,8 @@ async function main(config: Config, log: Log): Promise<void> {
   })
   loop.start()
   const { runtime, networks, keeper, logShipping, clean } = await openRuntime(config, log)
-  // Validates the configured resource reservations for other programs at startup. Invalid values
-  // would otherwise make every later report of the node's resources fail.
+  // Fails at startup if the settings reserve too much CPU or memory for other programs. Otherwise
+  // every later report of the node's resources would fail.
   offered((await runtime.describe()).resources, config)
   const standalone = await openStandalone({ runtime, config, log })
   const describe = async (identity: Identity) => {
@@ -100,9 +100,9 @@ async function main(config: Config, log: Log): Promise<void> {
   })
   for (const address of config.api) await api.listen(listenerOf(address, config, issuer))
   const socket = findApiSocket(config)
-  // Containers that mount Docker's socket get a relay socket of the keeper, the daemon's helper
-  // process. The relay copies the owner and mode of the API socket, so the API must already be
-  // listening.
+  // Containers that mount the Docker socket get a relay socket, served by the keeper (the daemon's
+  // helper process). The relay copies the API socket's owner and mode, so the API must be listening
+  // first.
   if (socket !== undefined && runtime.name === 'containerd') await keeper.relayApi(socket)
   if (config.metrics !== undefined) listenMetrics(config.metrics, backend, log)
   let refreshed = Promise.resolve()
@@ -146,8 +146,8 @@ async function main(config: Config, log: Log): Promise<void> {
 }
 
 /**
- * Calls `onChange` as soon as the disk becomes full or has space again. While the disk is full, the
- * cluster sends no new tasks to this node.
+ * Calls `onChange` when the disk fills up, and again when space is freed. While the disk is full,
+ * the cluster assigns no new tasks to this node.
  */
 function watchDisk(folder: string, onChange: () => void): void {
   let wasFull = false
@@ -165,8 +165,8 @@ function watchDisk(folder: string, onChange: () => void): void {
 }
 
 /**
- * Lets tests block the main thread. If the environment contains TSSWARM_DEBUG_STALL_MS, the signal
- * SIGUSR2 blocks this thread for that time. Otherwise this function does nothing.
+ * Lets tests block the main thread. If TSSWARM_DEBUG_STALL_MS is set, SIGUSR2 blocks the thread for
+ * that many milliseconds. Otherwise this function does nothing.
  */
 function addStallHook(log: Log): void {
   const stallMs = Number(process.env['TSSWARM_DEBUG_STALL_MS'] ?? 0)
@@ -178,8 +178,8 @@ function addStallHook(log: Log): void {
 }
 
 /**
- * The timeouts of the HTTP server for metrics. Its port may be public, so idle connections are
- * closed soon.
+ * The metrics server's HTTP timeouts. Its port may be public, so idle connections are closed
+ * quickly.
  */
 const METRICS_TIMEOUTS = {
   headersTimeout: 5_000,

@@ -1,6 +1,6 @@
 /**
- * Returns the daemon's metrics in the text format of Prometheus. Metrics that also exist in
- * SwarmKit have the same names. The values are computed for each request.
+ * Renders the daemon's metrics in the Prometheus text format. Metrics that also exist in SwarmKit
+ * keep their SwarmKit names. Values are computed on each scrape.
  */
 
 import { countTasks } from '../manager/api/http/service-status.ts'
@@ -189,8 +189,8 @@ function perNodeFamilies({ view, history, monotonicMs }: Cluster): readonly Fami
 function perServiceFamilies({ view, history, monotonicMs }: Cluster): readonly Family[] {
   const services = [...view.services.list()]
   const usage = history.listServices(view, monotonicMs)
-  // Jobs get no task counts, because a job is meant to end and its number of running tasks says
-  // nothing about its health.
+  // Task counts are not exported for jobs. A job is meant to finish, so its number of running tasks
+  // says nothing about its health.
   const lasting = services.filter(({ jobStatus }) => jobStatus === undefined)
   const counts = new Map(lasting.map((service) => [service.id, countTasks(view, service)]))
   const each = newSampler(services, ({ id, spec }: Service) => ({

@@ -1,9 +1,10 @@
 /**
- * The class Node manages a node's life cycle: starting, creating or joining a cluster, unlocking,
+ * The Node class manages a node's life cycle: starting, creating or joining a cluster, unlocking,
  * leaving and stopping. It always runs the agent. It also runs a manager while the node's
- * certificate has that role, and switches without a restart. The node's identity is saved on disk
- * before other nodes can rely on it (`identity/own-identity.ts`). `membership/local-manager.ts`
- * starts and stops the manager. `membership/role-changes.ts` carries out promotions and demotions.
+ * certificate has the manager role, and changes roles without a restart. The node's identity is
+ * saved on disk before other nodes can rely on it (`identity/own-identity.ts`).
+ * `membership/local-manager.ts` starts and stops the manager. `membership/role-changes.ts` carries
+ * out promotions and demotions.
  */
 import { join } from 'node:path'
 import type { Runtime } from '../agent/runtime/runtime.ts'
@@ -48,26 +49,26 @@ import { RoleChanges } from './membership/role-changes.ts'
 import { findApiSocket } from './runtime.ts'
 
 /**
- * The error message of a manager that autolock has locked. It is identical to Docker's, because
- * clients recognise the locked state by this text.
+ * The error message that a locked manager returns. It must match Docker's exactly, because clients
+ * detect the locked state from this text.
  */
 export const LOCKED =
   'Swarm is encrypted and needs to be unlocked before it can be used. Please use "docker swarm unlock" to unlock it.'
 const REMOVED =
   'This node was removed from the swarm. To join again, run "tsswarm leave --force" here, and then the command that "tsswarm join-token worker" prints on a manager.'
 /**
- * When the daemon stops, it announces to the cluster that it will return within this time. The
- * cluster replaces the node's tasks only if the daemon is still away after this time.
+ * The expected downtime that the daemon announces to the cluster when it stops. The node's tasks
+ * are rescheduled only if the daemon stays down longer than this.
  */
 const RETURN_MS = 60_000
 /**
- * The interval at which the node checks the age of its certificate. A failed change of the node's
- * role is tried again at the same interval.
+ * How often the node checks whether its certificate needs renewal, and retries a failed role
+ * change.
  */
 const LOOK_MS = 1_000
-/** Docker's clients send this listen address if the user has not chosen one. */
+/** The listen address that Docker clients send when the user specifies none. */
 const LISTEN_DEFAULT = '0.0.0.0:2377'
-/** The maximum time that `init` and `join` wait until the agent is connected to a manager. */
+/** How long `init` and `join` wait for the agent to connect to a manager. */
 const SESSION_MS = 3_000
 const POLL_MS = 20
 
@@ -91,8 +92,8 @@ export type NodeOptions = {
    */
   readonly isHostShuttingDown: () => Promise<boolean>
   /**
-   * Returns the running containers of `docker run`. When the host shuts down, the daemon stops them
-   * too.
+   * Returns the running `docker run` containers, so that the daemon can stop them when the host
+   * shuts down.
    */
   readonly listStandalone: () => readonly Task[]
 }
@@ -146,8 +147,8 @@ export class Node {
   }
 
   /**
-   * The reason why this node cannot work normally, for example that it was removed from its
-   * cluster. The string is empty if the node works normally.
+   * Explains why this node is not working normally, for example because it was removed from its
+   * cluster. Empty if all is well.
    */
   get error(): string {
     return this.isRemoved ? REMOVED : (this.#manager.findShutOutReason() ?? '')
@@ -174,14 +175,14 @@ export class Node {
   }
 
   /**
-   * Whether this node serves its images to other nodes. A worker cannot if another program has
-   * bound its port.
+   * Whether this node serves its images to other nodes. False on a worker whose port is taken by
+   * another program.
    */
   get sendsImages(): boolean {
     return this.manager !== undefined || this.#images?.isOpen === true
   }
 
-  /** Starts the node. If it already belongs to a cluster, it connects to that cluster again. */
+  /** Starts the node, and reconnects to its cluster if it belongs to one. */
   async start(): Promise<void> {
     const { log } = this.#options
     this.#lookTimer = setInterval(() => {
@@ -202,7 +203,7 @@ export class Node {
     await this.#resume()
   }
 
-  /** Starts the manager and the agent again after a restart of the daemon, if they ran before. */
+  /** Resumes the manager and the agent after a daemon restart, if they were running before. */
   async #resume(): Promise<void> {
     const { log } = this.#options
     const identity = this.#identity.load()
@@ -221,14 +222,14 @@ export class Node {
         return
       }
     } else if (this.#roles.nextStep() === 'forget-member') {
-      // Removes the Raft log that this worker still has because it crashed during its demotion.
+      // This worker crashed during its demotion, so its leftover Raft log is removed now.
       this.#manager.forgetMember()
     }
     await this.#startAgent()
     this.#state = 'active'
   }
 
-  /** Decrypts the secrets of a locked manager with the unlock key. The manager then starts. */
+  /** Decrypts a locked manager's secrets with the unlock key, and then starts the manager. */
   async unlock(key: Uint8Array): Promise<void> {
     await this.#looked.promise
     if (this.#state !== 'locked') throw new SwarmError('already-exists', 'swarm is not locked')
@@ -236,8 +237,8 @@ export class Node {
     try {
       await this.#resume()
     } catch (error) {
-      // A manager that fails to start after unlocking is a fatal error, just as it is when the
-      // daemon starts.
+      // If the manager fails to start after unlocking, the error is fatal, just as it is at daemon
+      // startup.
       this.#options.onFatal(error)
       throw error
     }
@@ -269,8 +270,8 @@ export class Node {
     const raftId = newRaftId({ members: [], random: systemRandom })
     const managers = [record.advertiseAddr]
     const identity = { ...certificates, record: { ...record, raftId, managers } }
-    // Describes the node now, because the manager picks the ingress subnet before the agent
-    // connects, and that subnet must not overlap with the node's routes.
+    // Collects the node's description early. The manager picks the ingress subnet before the agent
+    // connects, and needs the node's routes to avoid an overlap.
     const description = await this.#options.describe(identity)
     this.#identity.remove()
     this.#member.bootstrap(cluster.id, {
@@ -348,9 +349,8 @@ export class Node {
   }
 
   /**
-   * Handles an error at the start of a manager. If the manager runs but has not received the
-   * cluster's state in time, only a warning is logged, and the manager keeps running. Other errors
-   * are thrown.
+   * Handles an error from starting the manager. If the manager is merely slow to catch up with the
+   * cluster state, this logs a warning and leaves it running. Other errors are rethrown.
    */
   #goOnLate = (error: unknown): void => {
     if (this.manager === undefined) throw error
@@ -409,8 +409,8 @@ export class Node {
   }
 
   /**
-   * Leaves the cluster: stops all tasks, informs the managers, and removes all data of the cluster
-   * from the disk.
+   * Leaves the cluster: stops all tasks, notifies the managers, and deletes all cluster data from
+   * disk.
    */
   async leave(): Promise<void> {
     if (this.#state === 'locked') {
@@ -428,8 +428,8 @@ export class Node {
   }
 
   /**
-   * Leaves the cluster without the unlock key. The managers cannot be informed. The containers are
-   * removed, because no cluster manages them any more.
+   * Leaves the cluster while the node is still locked, so the managers cannot be notified. The
+   * node's containers are removed, because no cluster manages them anymore.
    */
   async #leaveLocked(): Promise<void> {
     const { runtime, log, onLeft } = this.#options
@@ -458,9 +458,7 @@ export class Node {
     await this.#options.onLeft()
   }
 
-  /**
-   * Stops the manager, the agent and all tasks, and removes all data of the cluster from the disk.
-   */
+  /** Stops the manager, the agent and all tasks, and deletes all cluster data from disk. */
   async #abandon(): Promise<void> {
     this.#agent = undefined
     this.#identity.forget()
@@ -509,8 +507,8 @@ export class Node {
   }
 
   /**
-   * Returns the new root certificate for a root rotation: the user's certificate `given`, or a
-   * newly generated one if there is none.
+   * Returns the new root certificate for a root rotation. Uses the user's certificate (`given`) if
+   * there is one, and generates one otherwise.
    */
   newNextRoot(present: RootCa, given: KeyAndCertificate | undefined): Promise<NextRoot> {
     const { signer, loop } = this.#options
@@ -532,8 +530,8 @@ export class Node {
     managers: readonly string[],
   ): NodeRecord {
     const { config } = this.#options
-    // If the user has chosen no listen address, Docker's clients send their default. This default
-    // must not override the address in the daemon's own settings.
+    // Docker clients send a default listen address when the user specifies none. That default must
+    // not override the address in the daemon's settings.
     const isDefault = request.listenAddr === '' || request.listenAddr === LISTEN_DEFAULT
     const listen = parseAddress(
       isDefault ? config.listen : request.listenAddr,
@@ -593,8 +591,8 @@ export class Node {
   }
 
   /**
-   * Returns the object that shares images with other nodes. Undefined if the node has no images, or
-   * if sharing is disabled.
+   * Returns the component that shares images with other nodes, or undefined if the node has no
+   * images or sharing is disabled.
    */
   #exchangeImages(): ImageExchange | undefined {
     const { identity } = this
@@ -621,7 +619,7 @@ export class Node {
   }
 
   /**
-   * Uses the new certificate and root certificate for new connections, and reports them to the
+   * Switches to the renewed node and root certificates for new connections, and reports them to the
    * cluster.
    */
   #identityRenewed(): void {

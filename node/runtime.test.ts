@@ -1,6 +1,5 @@
 /**
- * Tests which resources a node offers to the cluster: those of its machine, minus those that the
- * settings reserve.
+ * Tests that a node offers the cluster its machine's resources minus the configured reservations.
  */
 import { expect, test } from 'vitest'
 import { emptyResources } from '../proto/gen/types.ts'

@@ -37,7 +37,7 @@ export type OpenedRuntime = {
 }
 
 /**
- * The interval at which the node's network is repaired, in case other programs have removed parts
+ * How often the daemon repairs the node's network setup, in case other programs have removed parts
  * of it.
  */
 const MEND_MS = 10_000
@@ -69,8 +69,9 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
     ...(config.containerd === undefined ? {} : { containerd: withScheme(config.containerd) }),
   })
   const target = findApiSocket(config)
-  // Has the keeper, the daemon's helper process, open the relay socket that containers mount to
-  // reach the API. It must exist now, because tasks can start before the API listens.
+  // Tells the keeper (the daemon's helper process) to open the relay socket that containers mount
+  // to reach the API. The socket is needed this early because tasks can start before the API is
+  // listening.
   if (target !== undefined) await keeper.relayApi(target)
   const runtime = await openContainerd({
     ...{ host, logShipping },
@@ -136,8 +137,8 @@ export async function describeNode(
 }
 
 /**
- * Returns the resources that this node offers: those of its machine, minus the reserved ones.
- * Throws a SwarmError `invalid-argument` if nothing is left.
+ * Returns the resources that this node offers to the cluster: the machine's total minus the
+ * reservations. Throws an `invalid-argument` SwarmError if nothing is left.
  */
 export function offered(has: Resources, { reserved }: Pick<Config, 'reserved'>): Resources {
   const left = {
@@ -158,8 +159,8 @@ export function offered(has: Resources, { reserved }: Pick<Config, 'reserved'>):
 }
 
 /**
- * Returns the machine's processors and memory. `docker info` shows them if the node belongs to no
- * cluster.
+ * Returns the machine's CPU and memory capacity, which `docker info` shows when the node is not in
+ * a cluster.
  */
 export function machineResources(): { readonly nanoCpus: number; readonly memoryBytes: number } {
   return { nanoCpus: availableParallelism() * 1e9, memoryBytes: totalmem() }
@@ -184,7 +185,7 @@ function withScheme(address: string): string {
   return address.startsWith('/') ? `unix://${address}` : address
 }
 
-/** Returns the path of the first unix socket on which the daemon's API listens. */
+/** Returns the path of the daemon's first Unix socket for the API. */
 export function findApiSocket({ api }: Config): string | undefined {
   const address = api.find((each) => each.startsWith('unix://'))
   return address?.slice('unix://'.length)

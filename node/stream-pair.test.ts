@@ -1,7 +1,4 @@
-/**
- * Tests two connected ends of a message stream within one process: the order of messages, limits,
- * and the end of the stream.
- */
+/** Tests the in-process message stream: message order, buffer limits, and closing. */
 import { expect, test } from 'vitest'
 import { newStreamPair } from './stream-pair.ts'
 

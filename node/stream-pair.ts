@@ -1,7 +1,7 @@
 /**
- * Creates two connected ends of a message stream within one process. Each end behaves like a
- * network call, so the same code can serve callers in this process and on other nodes. The number
- * of unread messages is limited.
+ * Creates an in-process message stream with two connected ends. Each end behaves like a network
+ * stream, so the same code can serve both local and remote callers. The buffer of unread messages
+ * is bounded.
  */
 import type { ClientStream } from '../proto/rpc.ts'
 import { CALL_OVER } from '../proto/rpc-stream.ts'

@@ -1,8 +1,9 @@
 /**
- * Compares assignment marks, the sequence numbers by which agents detect outdated task assignments.
- * A mark consists of the cluster's epoch and the Raft log index at which the assignments were
- * computed. Marks are compared by epoch first, then by index. Only force-new-cluster and a restore
- * raise the epoch. An agent refuses a message with a lower mark than it has already seen.
+ * Compares assignment marks, the sequence numbers that agents use to detect outdated task
+ * assignments. A mark consists of the cluster's epoch and the Raft log index at which the
+ * assignments were computed. Marks are compared by epoch first, then by index. Only
+ * force-new-cluster and a restore raise the epoch. An agent rejects any message whose mark is lower
+ * than one it has already seen.
  */
 import type { AssignmentMark } from './gen/dispatcher.ts'
 

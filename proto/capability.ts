@@ -3,7 +3,7 @@
  * Managers refuse unknown names, and agents give the capabilities to containers.
  */
 
-/** All capabilities, in the order of their numbers in linux/capability.h. */
+/** All Linux capabilities, ordered by their numbers in linux/capability.h. */
 export const CAPABILITIES: readonly string[] = (
   'CHOWN DAC_OVERRIDE DAC_READ_SEARCH FOWNER FSETID KILL SETGID SETUID SETPCAP LINUX_IMMUTABLE ' +
   'NET_BIND_SERVICE NET_BROADCAST NET_ADMIN NET_RAW IPC_LOCK IPC_OWNER SYS_MODULE SYS_RAWIO ' +

@@ -11,7 +11,7 @@ export type WantedConfigNetwork = {
   readonly name: string
   readonly labels: ReadonlyMap<string, string>
   readonly options: ReadonlyMap<string, string>
-  /** The addresses of the network. They must include an IPv4 subnet. */
+  /** The network's address configuration. It must include an IPv4 subnet. */
   readonly ipam: IpamConfig
 }
 
@@ -40,8 +40,8 @@ export type MacvlanOptions = {
 }
 
 /**
- * Parses the options of a network. Throws a SwarmError `invalid-argument` that names the wrong
- * option.
+ * Parses a macvlan network's options. Throws an `invalid-argument` SwarmError that names the
+ * invalid option.
  */
 export function parseMacvlanOptions(options: ReadonlyMap<string, string>): MacvlanOptions {
   for (const option of options.keys())

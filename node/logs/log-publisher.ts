@@ -16,7 +16,7 @@ import { mergeByTime, type Timed } from './log-merge.ts'
 
 const PIECES_MAX = 512
 const BYTES_MAX = 64 * 1024
-/** The maximum time for which log output is buffered to be sent in one batch. */
+/** How long log output may be buffered before it is sent as a batch. */
 const FLUSH_MS = 50
 
 export type LogPublisherOptions = {
@@ -37,14 +37,14 @@ type Part =
   | { readonly kind: 'end'; readonly taskId: string; readonly error: string }
 
 /**
- * The timestamp of the marker for the end of a task's log. Messages are merged by time, so this
- * lowest value lets the marker go out at once, without delaying the logs of other tasks.
+ * The timestamp of the end-of-log marker. Logs are merged by time, so using the lowest timestamp
+ * sends the marker immediately, without holding up other tasks' logs.
  */
 const NO_TIME: Timed = { timestampMs: 0, timestampNs: 0 }
 
 export class LogPublisher {
   #options: LogPublisherOptions
-  /** The running log streams, by the id of the manager's request to which they belong. */
+  /** The active log streams, keyed by the id of the manager's request. */
   #running = new Map<string, Set<AbortController>>()
 
   constructor(options: LogPublisherOptions) {
@@ -94,8 +94,7 @@ export class LogPublisher {
       const sequences = subscription.follow ? logs : [mergeByTime(logs, timeOf)]
       await Promise.all(sequences.map((parts) => publishParts(parts, send)))
       stream.end()
-      // The stream to the manager is kept open until the manager answers. The answer confirms that
-      // it has received everything.
+      // Keeps the stream open until the manager replies to confirm that it has received everything.
       for await (const _ of stream) break
     } finally {
       channel.close()

@@ -1,6 +1,6 @@
 /**
- * Tests in which order a reader gets the lines from several agents, and that agents wait for a slow
- * reader.
+ * Tests the order in which a reader gets log lines from several agents, and that a slow reader
+ * makes the agents wait.
  */
 import { expect, test } from 'vitest'
 import { emptyLogLine } from '../../proto/gen/logs.ts'

@@ -8,22 +8,22 @@ import { mergeByTime, type Timed } from './log-merge.ts'
 import { LogPositions } from './log-positions.ts'
 
 /**
- * The high-water mark of a queue of log lines, in bytes. At this size, the sending agent has to
- * wait.
+ * The high-water mark of a log queue, in bytes. When the queue reaches this size, the sending agent
+ * must wait.
  */
 const WAITING_BYTES: number = 128 * 1024
-/** The estimated memory that a log line needs in addition to its text, in bytes. */
+/** The estimated memory overhead per log line, in bytes. */
 const LINE_BYTES = 100
 
 type LineEvent = Extract<LogEvent, { kind: 'line' }>
 
 export class LogReader {
   /**
-   * With `follow`, this queue contains the log lines of all agents. Without it, there is one queue
-   * for each agent, and this field is undefined.
+   * The queue that all agents share in `follow` mode. Undefined without `follow`, where each agent
+   * has its own queue.
    */
   readonly #common: Queue | undefined
-  /** The queues of log lines received from agents, keyed by the id of the request to the agent. */
+  /** The queue of log lines from each agent, keyed by request id. */
   readonly #queues = new Map<string, Queue>()
   readonly positions: LogPositions = new LogPositions()
   #warning = ''
@@ -58,15 +58,15 @@ export class LogReader {
   }
 
   /**
-   * Must be called when the client has disconnected. It releases the agents' streams that are
-   * blocked on full queues.
+   * Unblocks the agents' streams that are waiting on full queues. Must be called when the client
+   * disconnects.
    */
   cancel(): void {
     this.#common?.cancel()
     for (const queue of this.#queues.values()) queue.cancel()
   }
 
-  /** Yields the lines. It must be called after `open` was called for all expected streams. */
+  /** Yields the log lines. Call `open` for every expected stream before calling this method. */
   async *events(signal: AbortSignal): AsyncGenerator<LogEvent> {
     const onAbort = (): void => this.cancel()
     signal.addEventListener('abort', onAbort)

@@ -18,7 +18,7 @@ export type ConsensusStart = {
   readonly raftId: number
   readonly clusterId: string
   readonly epoch: number
-  /** The state directory. Raft's log is in its folder `raft`. */
+  /** The state directory. The Raft log is in the `raft` subdirectory. */
   readonly directory: string
   readonly listen: string
   readonly identity: TransportIdentity
@@ -47,8 +47,8 @@ export type ToThread =
   | { readonly kind: 'bar'; readonly nodes: readonly (readonly [string, number])[] }
   | { readonly kind: 'keys'; readonly keys: DataKeys }
   /**
-   * Reports that the manager `nodeId` has moved to the address `host`, while the Raft configuration
-   * still has its old address.
+   * Reports that the manager `nodeId` has moved to `host`, although the Raft configuration still
+   * lists its old address.
    */
   | { readonly kind: 'found'; readonly nodeId: string; readonly host: string }
   | { readonly kind: 'close' }
@@ -75,11 +75,11 @@ export type FromThread =
 
 export type ConsensusHandlers = {
   readonly onEvents: (events: readonly MainEvent[]) => void
-  /** Called when the consensus thread has ended with an error. The whole node must then end. */
+  /** Called when the consensus thread fails. The daemon must then exit. */
   readonly onFatal: (reason: string) => void
   /**
-   * Called when this manager's Raft group has been superseded through `force-new-cluster`. `epoch`
-   * is the generation number of the new group.
+   * Called when `force-new-cluster` has replaced this manager's Raft group with a new one. `epoch`
+   * is the new group's generation number.
    */
   readonly onShutOut: (epoch: number) => void
   readonly log: Log
@@ -109,8 +109,8 @@ export class ConsensusPort {
       })
     })
     this.listening = new Promise((resolve, reject) => {
-      // A failure of the consensus thread during startup is passed to the caller that awaits the
-      // start. A later failure has no such caller, so it ends the node.
+      // If the consensus thread fails during startup, the waiting caller gets the error. After
+      // startup nobody is waiting, so a failure terminates the daemon.
       const fail = (error: Error, reason: string): void => {
         if (isListening && !this.#isClosing) handlers.onFatal(reason)
         else reject(refusalOf(error, start.directory))
@@ -147,8 +147,8 @@ export class ConsensusPort {
   }
 
   /**
-   * Adds an input for the consensus thread to a queue. In each round of the main loop, `flush`
-   * sends the whole queue in one message.
+   * Queues an input for the consensus thread. `flush` sends the whole queue as one message, once
+   * per round of the main loop.
    */
   push(input: ConsensusInput): void {
     this.#notifier.add(input)
@@ -196,9 +196,8 @@ export class ConsensusPort {
 }
 
 /**
- * Converts an error of the consensus thread back to a SwarmError, because errors lose their class
- * between threads. If the error reports a damaged log, the new error contains the full path of the
- * damaged file.
+ * Rebuilds a SwarmError that the consensus thread threw, because errors lose their class when they
+ * cross threads. If the Raft log is damaged, the new error includes the damaged file's full path.
  */
 function refusalOf(error: Error, directory: string): Error {
   const fields = new Map<string, unknown>(Object.entries(error))

@@ -31,13 +31,13 @@ import { systemRandom } from '../io/random.ts'
 import type { ConsensusStart, FromThread, ToThread } from './consensus-port.ts'
 
 /**
- * The maximum number of consecutive batches of Raft output (writes, messages and events) that the
- * thread processes before it yields to the event loop.
+ * How many batches of Raft output (writes, messages and events) the thread may process before it
+ * yields to the event loop.
  */
 const ROUNDS_MAX = 64
 /**
- * On a full disk, writing the Raft log is retried every half second, and a warning is logged once a
- * minute. Both intervals are in Raft ticks.
+ * While the disk is full, the Raft log write is retried every half second, and a warning is logged
+ * once a minute. Both intervals are measured in Raft ticks.
  */
 const RETRY_TICKS = 10
 const WARN_TICKS = 1_200
@@ -93,7 +93,7 @@ let ticks = 0
 let isScheduled = false
 let isClosing = false
 let snapshotsInstalled = 0
-/** New encryption keys for the log on disk that are not in use yet. */
+/** New encryption keys that the Raft log has not switched to yet. */
 let newKeys: DataKeys | undefined
 
 /**
@@ -114,8 +114,8 @@ function carryOut(): void {
   for (let round = 0; round < ROUNDS_MAX; round++) {
     const ready = consensus.ready()
     if (ready === undefined) return
-    // The main thread gets the committed entries before messages go to the other managers, because
-    // users wait for these entries.
+    // Delivers committed entries to the main thread before sending messages to other managers,
+    // because users are waiting on those entries.
     tellMain(ready.events)
     send(ready.send)
     if (ready.fatal !== undefined) endProcess(ready.fatal)
@@ -129,8 +129,8 @@ function carryOut(): void {
 }
 
 /**
- * Writes pending data to the log. On a full disk, nothing is acknowledged, and the write is
- * repeated until there is space.
+ * Writes pending data to the Raft log. If the disk is full, nothing is acknowledged, and the write
+ * is retried until it succeeds.
  */
 function writeLog(): void {
   const wasFull = persister.isFull
@@ -143,8 +143,8 @@ function writeLog(): void {
 }
 
 /**
- * Creates the log's next segment file before it is needed. A full disk is therefore detected while
- * the current segment still has room.
+ * Creates the Raft log's next segment file ahead of time, so that a full disk is detected while the
+ * current segment still has room.
  */
 function prepareSegment(): void {
   try {
@@ -170,8 +170,8 @@ function useNewKeys(): void {
 }
 
 /**
- * Kills the process from the consensus thread, for when the main thread is blocked and cannot exit.
- * It must work even if everything else has failed.
+ * Kills the process from the consensus thread. This is the last resort when the main thread is
+ * blocked, so it must work even if everything else has failed.
  */
 function endProcess(reason: string): never {
   try {
@@ -205,8 +205,8 @@ function transmit(messages: readonly Message[]): void {
 }
 
 /**
- * Sends events to the main thread. If a user may be waiting for them, they are sent immediately. On
- * a follower, committed log entries are collected for a moment and sent together.
+ * Sends events to the main thread, immediately if a user may be waiting for them. A follower
+ * briefly buffers committed log entries and sends them as a batch.
  */
 function tellMain(events: readonly MainEvent[]): void {
   const isLeader = consensus.status().role === 'leader'
@@ -225,9 +225,8 @@ function armHold(): void {
 }
 
 /**
- * Posts events to the main thread. Their byte arrays are copied into tight buffers, which are then
- * transferred. Otherwise `postMessage` would clone the much larger buffers that these arrays are
- * views of.
+ * Posts events to the main thread. Each byte array is copied into a buffer of its exact size, which
+ * is then transferred. Otherwise `postMessage` would clone the array's much larger backing buffer.
  */
 function postEvents(events: readonly MainEvent[]): void {
   if (events.length === 0) return
@@ -296,8 +295,8 @@ function close(): void {
 }
 
 /**
- * Calls `work`, and ends the node if an assertion fails in it, because Raft, the log or the
- * cluster's state may be corrupt. Normally the main thread performs the exit. If it is blocked, the
+ * Calls `work` and terminates the daemon if an assertion fails, because Raft, the log or the
+ * cluster state may be corrupt. Normally the main thread performs the exit. If it is blocked, the
  * consensus thread kills the process.
  */
 function guarded(work: () => void): void {
@@ -312,8 +311,8 @@ function guarded(work: () => void): void {
 }
 
 /**
- * Returns a message that describes the error. For a SwarmError, this is its message. Other errors
- * are bugs, so the message also contains the stack.
+ * Formats an error for display. A SwarmError needs only its message. Any other error is a bug, so
+ * its stack trace is included.
  */
 function reasonOf(error: unknown): string {
   if (error instanceof SwarmError) return error.message
@@ -360,8 +359,8 @@ post({ kind: 'listening', port: listenPort })
 feed(() => undefined)
 
 /**
- * Opens the log on disk. This creates a new file, which needs space. If the disk is full, this
- * function waits for free space.
+ * Opens the Raft log. Opening creates a new file, so if the disk is full, this function waits for
+ * free space.
  */
 async function openWithSpace(): Promise<OpenedWal> {
   for (let look = 0; ; look++) {

@@ -1,6 +1,6 @@
 /**
- * Tests the manager's port for nodes (2377/tcp) over real TLS on loopback: which connections are
- * accepted, the limits for clients without a certificate, and when connections of nodes are closed.
+ * Tests the manager's cluster port (2377/tcp) over real TLS on loopback: which connections it
+ * accepts, how it limits clients without a certificate, and when it disconnects nodes.
  */
 import { once } from 'node:events'
 import { connect as connectTcp } from 'node:net'
@@ -36,8 +36,8 @@ async function identityOf(
 }
 
 /**
- * Starts the listener. `roles` contains the role of each node. A node without a role was removed
- * from the cluster.
+ * Starts the listener. `roles` maps each node to its role. Nodes missing from the map count as
+ * removed from the cluster.
  */
 async function listening(
   roles: Map<string, NodeRole>,
@@ -66,8 +66,7 @@ async function dial(port: number, identity?: TransportIdentity): Promise<TLSSock
   socket.on('error', () => undefined)
   socket.resume()
   ends.push(() => socket.destroy())
-  // The listener sends its HTTP/2 settings only to accepted connections, so the test waits for
-  // them.
+  // Waits for the listener's HTTP/2 SETTINGS frame, which shows that the connection was accepted.
   await new Promise<void>((resolve) => {
     socket.once('data', () => resolve())
     socket.once('close', () => resolve())
@@ -142,7 +141,7 @@ test('silent connections do not keep members out', async () => {
   for (const socket of silent) socket.on('error', () => undefined)
   await Promise.all(silent.map((socket) => once(socket, 'connect')))
 
-  // On a busy machine, a TLS handshake may time out. Nodes then reconnect.
+  // A TLS handshake may time out on a busy machine, so the test retries, as a real node would.
   const identity = await identityOf('n1', 'worker')
   await vi.waitFor(async () => expect((await dial(port, identity)).destroyed).toBe(false))
   for (const socket of silent) socket.destroy()

@@ -1,10 +1,10 @@
 /**
- * The manager's port for nodes, 2377/tcp. It uses TLS 1.3 and asks for a client certificate. Nodes
- * with a valid certificate may use all gRPC services. Clients without one may only call the methods
- * for joining the cluster. They are limited to 64 in total and 4 per address, and each gets 5 s and
- * 64 KiB.
+ * Listens on the manager's cluster port, 2377/tcp. It uses TLS 1.3 and asks for a client
+ * certificate. Nodes with a valid certificate may use all gRPC services. Clients without one may
+ * only call the methods for joining the cluster. These clients are limited to 64 connections in
+ * total and 4 per address, and each connection gets 5 s and 64 KiB.
  *
- * When a manager is lost, thousands of agents reconnect at once. If all their TLS handshakes ran
+ * When a manager fails, thousands of agents reconnect at once. If all their TLS handshakes ran
  * concurrently, every one would time out. So only a few run at a time (`io/tls-gate.ts`).
  */
 import type { X509Certificate } from 'node:crypto'
@@ -21,14 +21,14 @@ const STRANGERS_MAX = 64
 const STRANGERS_PER_ADDRESS_MAX = 4
 const STRANGER_MS = 5_000
 /**
- * A client without a certificate may use its connection for at least this long. After that, the
- * connection may be closed to make room for other clients.
+ * The grace period for a client without a certificate. After this time, its connection may be
+ * closed to make room for other clients.
  */
 const STRANGER_CALL_MS = 1_000
 const STRANGER_BYTES_MAX = 64 * 1024
 /**
- * How long one connection may take for its TLS handshake before the handshake of the next
- * connection begins. Thousands of agents on slow hosts may connect at once.
+ * How long one TLS handshake may hold up the next one in the queue. Thousands of agents on slow
+ * hosts may connect at once.
  */
 const TURN_MS = 1_000
 /**
@@ -52,15 +52,15 @@ export type ListenerOptions = {
   readonly log: Log
 }
 
-/** A node that is connected, and the role that it had when it connected. */
+/** A connected node, and its role at the time it connected. */
 type Member = { readonly claims: CertificateClaims; readonly role: NodeRole }
 
 type Stranger = { readonly socket: TLSSocket; readonly addr: string; readonly sinceMs: number }
 
 export class Listener {
-  /** The gRPC server with the calls that need a node's certificate. */
+  /** The gRPC server for calls that require a node certificate. */
   readonly members: RpcServer
-  /** The gRPC server with the calls for joining the cluster, which need no certificate. */
+  /** The gRPC server for the calls that join a node to the cluster. They require no certificate. */
   readonly strangers: RpcServer
   #options: ListenerOptions
   #injectMember: (socket: TLSSocket) => void
@@ -70,7 +70,7 @@ export class Listener {
   #sockets = new Set<TLSSocket>()
   #membersOf = new Map<string, Map<TLSSocket, Member>>()
   /**
-   * The connections of clients that have no certificate of a current cluster member, oldest first.
+   * Connections from clients that have not authenticated as current cluster members, oldest first.
    */
   #strangers = new Set<Stranger>()
 
@@ -88,14 +88,14 @@ export class Listener {
     this.#injectStranger = strangers.inject
   }
 
-  /** Starts to listen for connections. Resolves with the port number. */
+  /** Starts listening for connections. Resolves with the port number. */
   async listen(): Promise<number> {
     const server = createServer(
       {
         ...this.#context(),
         requestCert: true,
-        // TLS does not refuse clients without a certificate. Joining nodes have none, and get
-        // access only to the calls for joining.
+        // The TLS handshake must accept clients without a certificate, because joining nodes have
+        // none yet. These clients can call only the join methods.
         rejectUnauthorized: false,
         ALPNProtocols: ['h2'],
         sessionTimeout: 1,
@@ -110,14 +110,13 @@ export class Listener {
     return this.#gate.listen(parseAddress(this.#options.listen))
   }
 
-  /** Uses the node's renewed certificate for new connections. */
+  /** Switches to the node's renewed certificate for new connections. */
   renewed(): void {
     this.#server?.setSecureContext(this.#context())
   }
 
   /**
-   * Checks the current roles of these nodes. Closes the connections of nodes that were removed or
-   * that are no longer managers.
+   * Rechecks the roles of the given nodes, and disconnects any node that was removed or demoted.
    */
   recheck(nodeIds: Iterable<string> = this.#membersOf.keys()): void {
     for (const nodeId of nodeIds)
@@ -163,8 +162,8 @@ export class Listener {
     }
     const role = this.#options.findRole(claims)
     if (role === undefined) {
-      // A node that was removed from the cluster may still connect briefly, so that its calls can
-      // be refused with a reason that it shows to its operator.
+      // A removed node may still connect briefly, so that its calls fail with an explanation that
+      // it can show to the operator.
       this.#acceptBriefly(socket, this.#injectMember)
       return
     }
@@ -201,8 +200,8 @@ export class Listener {
   }
 
   /**
-   * Accepts a connection of a client that is not a current node of the cluster. The connection is
-   * closed after a few seconds, or earlier if the client sends too much data.
+   * Accepts a connection from a client that is not a cluster member. The connection is closed after
+   * a few seconds, or sooner if the client sends too much data.
    */
   #acceptBriefly(socket: TLSSocket, inject: (socket: TLSSocket) => void): void {
     const stranger: Stranger = {
@@ -228,9 +227,9 @@ export class Listener {
   }
 
   /**
-   * Makes room for a new client without a certificate. If such clients are at their limit, the
-   * oldest is disconnected, unless it is still in its grace period. Returns false if there is no
-   * room.
+   * Makes room for another client without a certificate. If the connection limit is reached, the
+   * oldest of these clients is disconnected, unless it is still in its grace period. Returns false
+   * if there is no room.
    */
   #makeRoomFor({ addr, sinceMs }: Stranger): boolean {
     const all = [...this.#strangers]

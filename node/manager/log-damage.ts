@@ -1,7 +1,7 @@
 /**
- * Adds the full file path to errors about a damaged Raft log, because the code that reads the log
- * knows only relative paths. Such errors are recognised by their fields, since an error loses its
- * class when it is passed between threads.
+ * Adds the full file path to errors about a damaged Raft log, because the log reader knows only
+ * relative paths. These errors are identified by their fields, since an error loses its class when
+ * it crosses threads.
  */
 import { join } from 'node:path'
 import type { SwarmError } from '../../lib/errors.ts'

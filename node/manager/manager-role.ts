@@ -1,7 +1,7 @@
 /**
- * ManagerRole starts and stops everything that a node runs only while it is a manager: the
- * consensus thread, the manager's state machine, and the gRPC port for other nodes. It also runs
- * the brokers that collect logs and resource usage, and that connect users to containers.
+ * ManagerRole starts and stops the components that run only on managers: the consensus thread, the
+ * manager's state machine, and the gRPC listener for other nodes. It also runs the brokers that
+ * collect logs, collect resource usage, and connect users to containers.
  */
 import type { Log } from '../../lib/log.ts'
 import {
@@ -48,7 +48,7 @@ export type ManagerRoleOptions = {
   readonly stateDirectory: string
   readonly listen: string
   readonly raftListen: string
-  /** Returns the address at which agents currently reach this manager. */
+  /** Returns the address that this manager currently advertises to agents. */
   readonly advertise: () => string
   readonly keys: DataKeys
   readonly identity: () => TransportIdentity
@@ -60,7 +60,7 @@ export type ManagerRoleOptions = {
   readonly onFatal: (error: unknown) => void
   readonly onMembers: (members: readonly MemberState[]) => void
   readonly onShutOut: (epoch: number) => void
-  /** Sends images of this node to other nodes. Undefined if the exchange of images is disabled. */
+  /** Serves this node's images to other nodes. Undefined if image sharing is disabled. */
   readonly images: ImageServer | undefined
 }
 
@@ -154,8 +154,8 @@ export class ManagerRole {
     shell.attach(port)
     shell.watch((changes, view) => {
       this.logs.applied(changes, view)
-      // The cluster object lists the removed nodes. So when it changes, the connections from other
-      // nodes are authorised again.
+      // The cluster object holds the list of removed nodes, so any change to it triggers a recheck
+      // of the nodes' connections.
       if (changes === undefined || changes.some(({ table }) => table === 'clusters')) {
         this.#listener.recheck()
         const [cluster] = view.clusters.list()
@@ -190,8 +190,8 @@ export class ManagerRole {
   }
 
   /**
-   * Resolves when this manager has caught up with the cluster's state, or leads a new cluster that
-   * has no state yet.
+   * Resolves once this manager has caught up with the cluster state or has become the leader, as it
+   * does in a new, empty cluster.
    */
   async untilCaughtUp(): Promise<void> {
     await this.#until(() => {
@@ -209,35 +209,35 @@ export class ManagerRole {
   }
 
   /**
-   * Renews this node's certificate through the local manager, without using the network. The old
-   * certificate may no longer be accepted for connections to managers.
+   * Renews this node's certificate through the local manager. This bypasses the network, where
+   * managers might reject the old certificate.
    */
   renewOwn(csrPem: string): Promise<CertificateReply> {
     return renewCertificateOf(this.#host, csrPem, { nodeId: this.#options.nodeId, role: 'manager' })
   }
 
-  /** Uses this node's renewed certificate for new connections. */
+  /** Switches to this node's renewed certificate for new connections. */
   renewed(): void {
     this.#listener.renewed()
     this.shell.renewed()
   }
 
   /**
-   * Records that the manager on the node `nodeId` was found at the address `host`. This address is
-   * used until the Raft group's configuration contains a new one.
+   * Records that the manager `nodeId` was found at `host`. This address is used until the Raft
+   * configuration is updated.
    */
   found(nodeId: string, host: string): void {
     this.#port?.found(nodeId, host)
   }
 
-  /** Encrypts new data in the Raft log with the newest of these keys. */
+  /** Sets the Raft log's encryption keys. New data is encrypted with the newest key. */
   setDataKeys(keys: DataKeys): void {
     this.#port?.setDataKeys(keys)
   }
 
   /**
-   * Transfers the leadership to another manager if one is able to take it. Does nothing if this
-   * manager is not the leader.
+   * Transfers Raft leadership to another manager, if one can take over. Does nothing unless this
+   * manager is the leader.
    */
   async handOver(): Promise<void> {
     await this.shell.handOver()

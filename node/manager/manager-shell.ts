@@ -35,8 +35,8 @@ import type { ConsensusPort } from './consensus-port.ts'
 import { ForwardCall } from './write-forwarding.ts'
 
 /**
- * The timeout of two calls to another manager: forwarding a command for an agent, and fetching the
- * hash of that manager's state.
+ * The timeout for two kinds of calls to another manager: forwarding an agent command, and fetching
+ * the manager's state hash.
  */
 const PEER_DEADLINE_MS = 10_000
 /**
@@ -52,7 +52,7 @@ const RELAY_DEADLINE_MS = 3_000
 const KEEPALIVE_MS = 2_000
 const KEEPALIVE_TIMEOUT_MS = 5_000
 const CONNECT_INTERVAL_MS = 1_000
-/** The maximum time that a stopping leader waits until another manager has taken over. */
+/** How long a leader that is shutting down waits for another manager to take over. */
 const HAND_OVER_MS = 2_000
 const POLL_MS = 20
 
@@ -63,7 +63,7 @@ export type ManagerShellOptions = {
   readonly log: Log
   readonly identity: () => TransportIdentity
   readonly onFatal: (error: unknown) => void
-  /** Called when the members of the Raft group or its leader have changed. */
+  /** Called when the Raft group's membership or leader changes. */
   readonly onMembers: (members: readonly MemberState[], leaderId: number) => void
 }
 
@@ -75,7 +75,7 @@ export class ManagerShell implements LoopPart {
   #options: ManagerShellOptions
   #manager: Manager
   #port: ConsensusPort | undefined
-  /** Events from the consensus thread that were not processed yet. */
+  /** Pending events from the consensus thread. */
   #events: MainEvent[] = []
   #sequence = 0
   #writes = new Map<number, Waiter<WriteReply>>()
@@ -87,14 +87,14 @@ export class ManagerShell implements LoopPart {
   /** The connections to other managers, by address. */
   #channels = new Map<string, Link>()
   /**
-   * The open gRPC calls that forward writes to the leader. This includes retired calls, which take
-   * no new writes but still wait for answers.
+   * The open gRPC calls that forward writes to the leader, including calls that accept no new
+   * writes and are only waiting for their remaining replies.
    */
   #forwards = new Set<ForwardCall>()
   #watchers = new Set<(changes: readonly Change[] | undefined, view: View) => void>()
   /**
-   * The time at which the connections to the other managers are checked next, in milliseconds of
-   * the monotonic clock.
+   * When to next check the connections to the other managers, in milliseconds on the monotonic
+   * clock.
    */
   #connectMs = 0
   #isClosed = false
@@ -112,7 +112,7 @@ export class ManagerShell implements LoopPart {
     })
   }
 
-  /** Connects this object to the consensus thread, whose events may arrive immediately. */
+  /** Attaches the consensus thread. Its events may start arriving immediately. */
   attach(port: ConsensusPort): void {
     this.#port = port
     this.#options.loop.add(this)
@@ -120,8 +120,8 @@ export class ManagerShell implements LoopPart {
   }
 
   /**
-   * Queues events from the consensus thread. The main loop processes them in the same order, if
-   * necessary in several rounds.
+   * Queues events from the consensus thread. The main loop processes them in order, over several
+   * rounds if necessary.
    */
   events(events: readonly MainEvent[]): void {
     for (const event of events) this.#events.push(...sliceEvent(event))
@@ -144,8 +144,9 @@ export class ManagerShell implements LoopPart {
 
   /**
    * Keeps a connection open to every other manager, because any of them may become the leader.
-   * After a failover, thousands of agents reconnect to the new leader at once. A connection opened
-   * only then would queue behind them and delay the heartbeats that this manager forwards.
+   * After a failover, thousands of agents reconnect to the new leader at once. Connecting at that
+   * point would mean queuing behind them, which would delay the heartbeats that this manager
+   * forwards.
    */
   #connectMembers(nowMs: number): void {
     if (nowMs < this.#connectMs) return
@@ -182,8 +183,8 @@ export class ManagerShell implements LoopPart {
   #membersChanged(): void {
     const { members, leaderId } = this.#manager.status()
     this.#options.onMembers(members, leaderId)
-    // When the leader changes, requests that were forwarded to the old leader are cancelled. It may
-    // be partitioned, and the requests would hang until their timeout.
+    // When the leader changes, requests forwarded to the old leader are cancelled. If it is
+    // partitioned, they would otherwise hang until they time out.
     for (const call of this.#forwards)
       if (leaderId !== 0 && call.to !== leaderId) call.cancel(LEADER_GONE)
   }
@@ -219,8 +220,8 @@ export class ManagerShell implements LoopPart {
   }
 
   /**
-   * Returns the hash of this manager's state after the log entry `index`. Managers compare these
-   * hashes to detect different states. The result is empty if the hash is not known.
+   * Returns the hash of this manager's state as of log entry `index`, or an empty array if it is
+   * unknown. Managers compare these hashes to detect divergence.
    */
   digest(index: number): Promise<Uint8Array> {
     return this.#ask(this.#digests, (id) => this.#manager.step({ kind: 'digest-asked', id, index }))
@@ -230,7 +231,7 @@ export class ManagerShell implements LoopPart {
     this.#manager.step({ kind: 'probed', raftId })
   }
 
-  /** Sends a command to the agent of a node. Returns whether the agent has received it. */
+  /** Sends a command to a node's agent. Returns whether the agent received it. */
   command(nodeId: string, command: AgentCommand, hops = 0): Promise<boolean> {
     return this.#ask(this.#commands, (id) =>
       this.#manager.step({ kind: 'command', id, nodeId, command, hops }),
@@ -242,15 +243,12 @@ export class ManagerShell implements LoopPart {
     return () => this.#watchers.delete(onChanges)
   }
 
-  /**
-   * Subscribes to all changes of the cluster's state from now on. There is one event for each log
-   * entry.
-   */
+  /** Subscribes to future changes to the cluster state. Each log entry produces one event. */
   subscribe(options: SubscribeOptions): Subscription {
     return this.#manager.feed.subscribe(options)
   }
 
-  /** Serves the stream of an agent until either side ends it. */
+  /** Serves an agent's session stream until either side closes it. */
   async session(nodeId: string, peerAddr: string, stream: Stream): Promise<void> {
     const session = ++this.#sequence
     const end = new SessionEnd(stream)
@@ -279,10 +277,7 @@ export class ManagerShell implements LoopPart {
     await this.#untilNotLeading()
   }
 
-  /**
-   * Transfers the leadership, ends the sessions of agents, and answers all callers that are still
-   * waiting.
-   */
+  /** Transfers Raft leadership, closes the agents' sessions, and answers all pending requests. */
   async close(): Promise<void> {
     await this.handOver()
     this.#isClosed = true
@@ -302,7 +297,7 @@ export class ManagerShell implements LoopPart {
     await this.#port?.close()
   }
 
-  /** Uses the node's renewed certificate for new connections to managers. */
+  /** Switches to the node's renewed certificate for new connections to managers. */
   renewed(): void {
     this.#port?.setIdentity(this.#options.identity())
     for (const call of this.#forwards) call.end()
@@ -484,7 +479,7 @@ export class ManagerShell implements LoopPart {
 }
 
 /**
- * The manager's end of the stream with an agent. It sends messages in order, and reports when the
+ * The manager's end of an agent's session stream. It sends messages in order, and reports when the
  * agent reads too slowly.
  */
 class SessionEnd {
@@ -507,7 +502,7 @@ class SessionEnd {
     this.#sender.send(message)
   }
 
-  /** Ends the stream with the agent. If there is a reason, the agent gets it as an error. */
+  /** Closes the agent's stream. If `reason` is given, the agent receives it as an error. */
   close(reason: SwarmError | undefined): void {
     if (reason === undefined) this.#end?.resolve()
     else this.#end?.reject(reason)

@@ -1,6 +1,6 @@
 /**
- * Tests how a manager gets a connection to a container on another node: which node may connect, and
- * the error if none does.
+ * Tests how a manager connects to a container on another node: only the requested node may call
+ * back, and the request fails if it never does.
  */
 import { expect, test } from 'vitest'
 import type { FromContainer, ToContainer } from '../../proto/gen/container-streams.ts'
@@ -25,8 +25,8 @@ function newBroker(comingMs = 5_000, isReached = true) {
 }
 
 /**
- * Connects to the manager as the agent of a node does. `agent` is the agent's end of the stream.
- * `served` is the promise that the manager's method `accept` returns for this stream.
+ * Connects to the manager as a node's agent would. Returns the agent's end of the stream (`agent`)
+ * and the promise from the manager's `accept` call (`served`).
  */
 function call(broker: StreamBroker, nodeId: string, streamId: string) {
   const { near, far } = newStreamPair<FromContainer, ToContainer>()
@@ -70,7 +70,7 @@ test('another node with the right id and the right node with another id are refu
   await expect(call(broker, 'n2', id).served).rejects.toThrow('this stream is unknown')
   await expect(call(broker, 'n1', 'guessed').served).rejects.toThrow('this stream is unknown')
 
-  // After the refused attempts, the node that was asked to connect can still use the stream id, but
+  // The rejected attempts did not consume the stream id. The intended node can still use it, but
   // only once.
   call(broker, 'n1', id)
   await opening

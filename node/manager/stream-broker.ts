@@ -1,8 +1,8 @@
 /**
- * StreamBroker connects the manager that serves a user's request to a container on another node. It
- * sends a random stream id to that node's agent, which connects back to this manager and presents
- * the id. The data therefore bypasses the leader and the agent's usual manager. Only the node that
- * was asked may use the id.
+ * StreamBroker connects a manager to a container on another node, on behalf of a user. It sends a
+ * random stream id to that node's agent, which connects back to this manager and presents the id.
+ * The data therefore bypasses both the leader and the manager that holds the agent's session. No
+ * other node may use the id.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../lib/errors.ts'
@@ -15,14 +15,14 @@ import { systemRandom } from '../io/random.ts'
 import { FOLLOWED_NODES_MAX } from '../usage/usage-collector.ts'
 
 /**
- * After a manager has asked an agent to open a stream, it waits this long for the agent's
- * connection, in milliseconds. The time is long enough for the election of a new leader.
+ * How long a manager waits for an agent to connect back after asking it to open a stream, in
+ * milliseconds. This leaves time for a leader election.
  */
 const COMING_MS = 10_000
 const RETRY_MS = 200
 /**
- * The maximum number of open streams to agents: 1,000 for users, plus those on which nodes report
- * their resource usage.
+ * The maximum number of open streams to agents: 1,000 for users, plus the streams that carry
+ * resource usage reports.
  */
 const STREAMS_MAX = 1_000 + FOLLOWED_NODES_MAX
 
@@ -38,8 +38,8 @@ type Waiting = { readonly nodeId: string; readonly come: (stream: ContainerStrea
 export class StreamBroker {
   readonly #options: StreamBrokerOptions
   /**
-   * Requests for a stream whose agent has not connected yet. The key is the id that the agent must
-   * send when it connects.
+   * Stream requests that are waiting for the agent to connect, keyed by the id that the agent must
+   * present.
    */
   readonly #waiting = new Map<string, Waiting>()
   readonly #open = new Set<ContainerStream>()
@@ -49,8 +49,8 @@ export class StreamBroker {
   }
 
   /**
-   * Asks the agent of a node to connect, and returns the stream. Throws a SwarmError `unavailable`
-   * if the agent does not connect in time.
+   * Asks a node's agent to connect to this manager, and returns the stream. Throws an `unavailable`
+   * SwarmError if the agent does not connect in time.
    */
   async open(nodeId: string): Promise<ContainerStream> {
     if (this.#open.size + this.#waiting.size >= STREAMS_MAX)
@@ -83,8 +83,8 @@ export class StreamBroker {
   }
 
   /**
-   * Accepts the connection of an agent that was asked to connect. Resolves when the manager closes
-   * the stream.
+   * Accepts the connection that an agent opens at this manager's request. Resolves when the manager
+   * closes the stream.
    */
   async accept(nodeId: string, stream: Stream): Promise<void> {
     const messages = stream[Symbol.asyncIterator]()
@@ -111,14 +111,14 @@ export class StreamBroker {
     this.#open.delete(opened)
   }
 
-  /** Closes all streams, because this node is no longer a manager. */
+  /** Closes all streams. Called when this node stops being a manager. */
   close(): void {
     for (const stream of this.#open) stream.close()
   }
 
   /**
-   * Sends the agent the command to connect to this manager, and repeats this until the agent has
-   * received the command. Returns false if `signal` is aborted before that.
+   * Tells the agent to connect to this manager, retrying until the command is delivered. Returns
+   * false if `signal` is aborted first.
    */
   async #tell(nodeId: string, id: string, signal: AbortSignal): Promise<boolean> {
     const { addr, command } = this.#options

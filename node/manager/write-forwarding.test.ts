@@ -1,7 +1,7 @@
 /**
  * Tests how a manager forwards requests to the leader over a real connection. Every request must
- * have exactly one outcome, even if the connection or the leader fails or the time is up. Neither
- * side may use too much memory.
+ * have exactly one outcome, even after a broken connection, a leader failure or a timeout. Memory
+ * use must stay bounded on both sides.
  */
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -31,7 +31,7 @@ type Stream = ReturnType<Client<typeof service>['forward']>
 type World = {
   readonly stream: Stream
   readonly call: ForwardCall
-  /** The outcome of each request, in the order in which the outcomes arrived. */
+  /** Each request's outcome, in order of arrival. */
   readonly outcomes: [number, Outcome][]
   readonly bugs: unknown[]
   readonly stopServer: () => void
@@ -82,7 +82,7 @@ async function passOnTo(write: (request: WriteRequest) => Promise<WriteReply>): 
   return { stream, call, outcomes, bugs, stopServer, isEnded: () => isEnded }
 }
 
-/** Returns a request to remove the object `id`. The tests recognise a request by this id. */
+/** Returns a request to remove the object `id`. The tests use the id to tell requests apart. */
 const removalOf = (id: string): WriteRequest => ({
   ...emptyWriteRequest,
   body: { kind: 'serviceRemove', serviceRemove: { id } },

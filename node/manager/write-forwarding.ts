@@ -18,20 +18,20 @@ import { StreamSender } from '../stream-sender.ts'
 /** If a request is not answered within this time, its outcome counts as unknown. */
 const DEADLINE_MS = 10_000
 /**
- * The maximum number of unanswered requests in one call. When it is reached, the leader reads the
- * next request only after it has answered one.
+ * The maximum number of in-flight requests per gRPC call. At this limit, the leader stops reading
+ * requests until it has answered one.
  */
 const UNANSWERED_MAX = 1_024
 
 type Outcome = WriteReply | SwarmError
 
 export type ForwardCallOptions = {
-  /** The Raft id of the leader to which the requests are sent. */
+  /** The Raft id of the leader that receives the requests. */
   readonly to: number
   readonly stream: ClientStream<ForwardOutcome, ForwardedWrite>
   /** Called exactly once for each request, with its outcome. */
   readonly onDone: (id: number, outcome: Outcome) => void
-  /** Called when the gRPC call to the leader has ended and each of its requests has an outcome. */
+  /** Called once the gRPC call to the leader has ended and every request has an outcome. */
   readonly onEnd: () => void
 }
 
@@ -61,24 +61,21 @@ export class ForwardCall {
     return this.#options.to
   }
 
-  /**
-   * Whether further requests can be sent in this gRPC call. This is no longer possible after `end`
-   * or `cancel`, or when the call has failed.
-   */
+  /** Whether this gRPC call accepts more requests. False after `end`, `cancel` or a failure. */
   get isOpen(): boolean {
     return this.#isOpen
   }
 
   /**
-   * Sends a request. `id` must differ from those of all unanswered requests. `nowMs` is the time of
-   * the monotonic clock.
+   * Sends a request. `id` must be unique among the unanswered requests. `nowMs` is the current
+   * monotonic time.
    */
   send(id: number, request: WriteRequest, nowMs: number): void {
     this.#waiting.set(id, nowMs + DEADLINE_MS)
     this.#sender.send({ id, request })
   }
 
-  /** Reports an unknown outcome for all requests that were not answered in time. */
+  /** Expires requests that have passed their deadline, and reports their outcome as unknown. */
   tick(nowMs: number): void {
     for (const [id, untilMs] of this.#waiting) {
       if (untilMs > nowMs) return
@@ -145,8 +142,8 @@ export async function serveForwards(
     unanswered++
     answer(request, served)
       .then((outcome) => stream.send({ id, outcome }))
-      // The answer cannot be sent if the call has ended. This does no harm, because the forwarding
-      // manager no longer needs it.
+      // Sending the reply fails if the call has ended. This is harmless, because the forwarding
+      // manager is no longer waiting for it.
       .catch(() => undefined)
       .finally(() => {
         unanswered--

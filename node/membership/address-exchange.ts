@@ -1,8 +1,8 @@
 /**
  * AddressExchange keeps managers in contact when their addresses change. A manager with a new
- * address announces it to the others. If a manager finds no leader, it also tries the addresses in
- * the settings, because all other managers may have new addresses. `relocation.ts` detects a new
- * address of this node.
+ * address announces it to the others. A manager that finds no leader also tries the addresses in
+ * the daemon's settings, in case all the other managers have moved. `relocation.ts` detects when
+ * this node's own address changes.
  */
 import type { Log } from '../../lib/log.ts'
 import { parseAddress } from '../address.ts'
@@ -13,7 +13,7 @@ import { type GroupMember, raftAddrOf } from './group-member.ts'
 
 export type AddressExchangeOptions = {
   readonly member: Pick<GroupMember, 'ask'>
-  /** The addresses of managers in the daemon's settings. */
+  /** The manager addresses listed in the daemon's settings. */
   readonly managerAddrs: readonly string[]
   readonly log: Log
 }
@@ -28,8 +28,8 @@ export class AddressExchange {
   }
 
   /**
-   * Announces a new address of this manager, and searches for other managers if there is no leader.
-   * Both happen in the background. This method must be called about once a second.
+   * Announces this manager's address if it has changed, and looks for other managers if there is no
+   * leader. Both run in the background. Call this method about once a second.
    */
   look(role: ManagerRole, identity: Identity): void {
     this.#announce(role, identity)
@@ -37,8 +37,8 @@ export class AddressExchange {
   }
 
   /**
-   * Tells the other managers the new address of this manager. It uses the same call as a manager
-   * that joins the Raft group.
+   * Sends this manager's new address to the other managers, using the same gRPC call as for joining
+   * the Raft group.
    */
   #announce(role: ManagerRole, identity: Identity): void {
     const { raftId, advertiseAddr } = identity.record

@@ -1,7 +1,7 @@
 /**
- * Determines the address under which other nodes reach this node. The user may name an address or a
- * network interface. Otherwise this machine must have only one address. The rules and error
- * messages are the same as in Docker.
+ * Determines the address that this node advertises to other nodes. The user may specify an address
+ * or a network interface. If neither is given, the machine must have exactly one address. The rules
+ * and error messages match Docker's.
  */
 import { isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
@@ -11,10 +11,9 @@ import { type Address, formatAddress, isUnspecified, parseAddress } from '../add
 type Interfaces = ReturnType<typeof networkInterfaces>
 
 /**
- * Returns the address that other nodes use for this node. `text` is the user's choice: an IP
- * address or the name of an interface, with or without `:port`. If it is empty, this machine's only
- * address is used. If `text` has no port, the result contains the port on which the node listens.
- * `interfaces` are the network interfaces of this machine.
+ * Returns this node's advertised address. `text` is the user's choice: an IP address or an
+ * interface name, with an optional `:port`. If `text` is empty, the machine's only address is used.
+ * The port defaults to the node's listen port. `interfaces` lists the machine's network interfaces.
  */
 export function resolveAdvertise(
   text: string,
@@ -33,8 +32,8 @@ export function resolveAdvertise(
 }
 
 /**
- * Returns the data path address, to which other nodes send overlay traffic for this node. `text` is
- * an IP address or the name of an interface. If `text` is empty, so is the result.
+ * Returns the data path address, where this node receives overlay traffic. `text` is an IP address
+ * or an interface name. If `text` is empty, so is the result.
  */
 export function resolveDataPath(
   text: string,
@@ -77,8 +76,8 @@ function onlyAddress(interfaces: Interfaces): string {
 }
 
 /**
- * Whether a network interface is one that tsswarm or Docker created for containers. The addresses
- * of such interfaces are never chosen as this machine's address.
+ * Whether tsswarm or Docker created this network interface for containers. Its addresses are then
+ * never chosen as the machine's address.
  */
 function isOwnLink(name: string): boolean {
   return /^(?:ts[a-z0-9]|docker|veth|br-|cni)/.test(name)

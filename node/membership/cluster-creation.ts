@@ -1,7 +1,6 @@
 /**
- * Creates the first objects of a new cluster: the root certificate, the object that describes the
- * cluster, and the node that becomes the first manager. It only returns them. `node.ts` saves them
- * and starts the manager.
+ * Builds the initial objects of a new cluster: the root certificate, the cluster object, and the
+ * first manager's node object. `node.ts` saves them and starts the manager.
  */
 import { newId } from '../../lib/id.ts'
 import type { InitRequest } from '../../manager/api/backend.ts'

@@ -1,6 +1,4 @@
-/**
- * Tests `force-new-cluster` on a real disk, and the next start after a crash in the middle of it.
- */
+/** Tests `force-new-cluster` on a real disk, including recovery from a crash partway through. */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, truncateSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -33,8 +31,8 @@ beforeEach(() => {
 afterEach(() => rmSync(old.stateDirectory, { recursive: true }))
 
 /**
- * Writes the Raft log of a manager with Raft id 7, starting with a cluster's first snapshot. Unless
- * `isYoung` is set, an uncommitted entry follows that creates the cluster object.
+ * Writes a Raft log for the manager with Raft id 7. The log starts with the bootstrap snapshot.
+ * Unless `isYoung` is set, it also has an uncommitted entry that creates the cluster object.
  */
 function writeLog(isYoung = false): void {
   using disk = new NodeDisk(old.stateDirectory)

@@ -37,8 +37,8 @@ export type OldMember = {
 export type ForcedGroup = { readonly raftId: number; readonly epoch: number }
 
 /**
- * Replaces the manager's log by the log of a new Raft group that contains only this manager, at
- * these addresses. The old log must not be open.
+ * Replaces the manager's Raft log with the log of a new single-member group, using the given
+ * addresses. The old log must be closed.
  */
 export function forceNewGroup(
   old: OldMember,
@@ -71,8 +71,8 @@ export function forceNewGroup(
 }
 
 /**
- * Returns the Raft id in the new log if a crash interrupted `force-new-cluster` after it had
- * replaced the log. Otherwise returns undefined.
+ * Detects a `force-new-cluster` that crashed after replacing the Raft log. Returns the new log's
+ * Raft id, or undefined if there was no such crash.
  */
 export function findForcedGroup(old: OldMember): number | undefined {
   const { stateDirectory, keys, raftId } = old

@@ -30,13 +30,13 @@ export type GroupMemberOptions = {
   readonly loop: Pick<MainLoop, 'now'>
   readonly log: Log
   /**
-   * Whether the log must be replaced at this start with a copy from the other managers, because the
-   * user started the daemon with `--rebuild`.
+   * Whether the daemon was started with `--rebuild`, which replaces the Raft log with a copy from
+   * the other managers.
    */
   readonly isRebuildWanted: boolean
   /**
-   * Returns the addresses of the managers that this node can ask for membership in the Raft group,
-   * in the order in which they are tried.
+   * Returns the addresses of the managers to contact when joining the Raft group, in the order to
+   * try them.
    */
   readonly listManagers: (identity: Identity) => readonly string[]
 }
@@ -51,8 +51,8 @@ export class GroupMember {
   }
 
   /**
-   * Whether the user has started the daemon with `--rebuild`, and the Raft log has not yet been
-   * replaced with a copy from the other managers.
+   * Whether a `--rebuild` is pending. A rebuild replaces the Raft log with a copy from the other
+   * managers.
    */
   get isRebuildWanted(): boolean {
     return this.#isRebuildWanted
@@ -73,7 +73,7 @@ export class GroupMember {
    */
   bootstrap(clusterId: string, member: Parameters<typeof newBootstrapSnapshot>[0]): void {
     const { stateDirectory, vault } = this.#options
-    // Removes any Raft log that an interrupted `swarm init` has left behind.
+    // Removes any Raft log left behind by an interrupted `swarm init`.
     this.removeLog()
     using disk = new NodeDisk(stateDirectory)
     const { wal } = openWal(disk, LOG_FOLDER, {
@@ -122,9 +122,9 @@ export class GroupMember {
   }
 
   /**
-   * Asks the managers whether this node is a member of their Raft group, and reports its current
-   * address to them. Returns the Raft id under which the leader knows this node, and the group's
-   * epoch (generation number).
+   * Asks the managers whether this node is a Raft member, and sends them its current address.
+   * Returns the Raft id that the leader has on record for this node, and the group's epoch
+   * (generation number).
    */
   async ask(identity: Identity): Promise<{ raftId: number | undefined; epoch: number }> {
     const { raftId, advertiseAddr } = identity.record

@@ -37,8 +37,8 @@ afterEach(async () => {
 })
 
 /**
- * Returns the data in a node's certificate. The clock of the manager that signed the certificate is
- * `aheadDays` days ahead.
+ * Returns the claims for a node certificate signed by a manager whose clock is `aheadDays` days
+ * fast.
  */
 function claimsAt(
   aheadDays: number,
@@ -56,8 +56,8 @@ async function identityOf(claims: CertificateClaims): Promise<TransportIdentity>
 }
 
 /**
- * Starts a manager that signs every request and whose clock is `aheadDays` days ahead. Returns its
- * address.
+ * Starts a manager whose clock is `aheadDays` days fast and that signs every certificate request.
+ * Returns its address.
  */
 async function managerAt(aheadDays: number): Promise<string> {
   const listener = new Listener({

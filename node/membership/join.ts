@@ -1,9 +1,9 @@
 /**
- * Requests certificates and membership from managers. A joining node does not know the cluster's
- * root certificate. It first gets the root certificate over a connection that it cannot verify, and
- * compares its hash with the one in the join token. Only then does it send the token, over a
- * verified connection. Nothing is written to disk here. `askManagers` can also be used for other
- * calls that any manager can answer.
+ * Requests certificates and Raft membership from managers. A joining node does not have the
+ * cluster's root certificate yet. It fetches the certificate over an unverified connection, and
+ * checks it against the hash in the join token. Only then does it send the token, over a verified
+ * connection. This file writes nothing to disk. `askManagers` also works for other calls that any
+ * manager can answer.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { isValidAt, newClockRefusal, Offers } from '../../manager/ca/certificate-life.ts'
@@ -23,8 +23,8 @@ import type { TransportIdentity } from '../io/raft-transport.ts'
 
 const CALL_MS = 5_000
 /**
- * The time limit for a request to sign a certificate, in milliseconds. It is long enough for the
- * cluster to elect a new leader first.
+ * The timeout for a certificate signing request, in milliseconds. It leaves time for a leader
+ * election.
  */
 const ISSUE_MS = 15_000
 const MEMBERS_MS = 20_000
@@ -36,10 +36,7 @@ const SERVER_NAME = 'swarm-manager'
 
 export type Certified = { readonly keyPem: string; readonly reply: CertificateReply }
 
-/**
- * Requests the first certificate of a new node. The managers are asked one after another until one
- * answers.
- */
+/** Requests a new node's first certificate, trying each manager in turn until one answers. */
 export async function requestCertificate(options: {
   readonly remoteAddrs: readonly string[]
   readonly token: string
@@ -75,13 +72,13 @@ export async function requestCertificate(options: {
 }
 
 /**
- * Requests a new certificate for this node, with the node's desired role. A manager's clock may be
- * wrong, so managers are tried in turn until one signs a certificate that is valid and not yet due
- * for renewal.
+ * Requests a new certificate that carries this node's desired role. A manager's clock may be wrong,
+ * so managers are tried in turn until one signs a certificate that is valid and not yet due for
+ * renewal.
  *
- * Failing that, the result is the valid certificate that expires last, if it has a different role
- * or a later expiry than the current one, `held`. Otherwise the function throws. A manager that can
- * reach no other manager signs its own certificate.
+ * If none does, the function falls back to the valid certificate that expires last. That
+ * certificate must have a different role or a later expiry than the current one (`held`), or the
+ * function throws. A manager that cannot reach any other manager signs its own certificate.
  */
 export async function renewCertificate(options: {
   readonly managers: readonly string[]
@@ -89,7 +86,7 @@ export async function renewCertificate(options: {
   readonly held: CertificateClaims
   readonly signer: Signer
   readonly wallMs: () => number
-  /** Lets the manager on this node sign the certificate. Undefined if this node is a worker. */
+  /** Asks the local manager to sign the certificate. Undefined if this node is a worker. */
   readonly renewOwn?: ((csrPem: string) => Promise<CertificateReply>) | undefined
 }): Promise<Certified> {
   const { managers, identity, held, signer, wallMs, renewOwn } = options
@@ -128,8 +125,8 @@ function refuseForeignKey(keyPem: string, certificatePem: string): void {
 }
 
 /**
- * Asks the managers to accept this node as a member of the Raft group. `raftId` is the id to which
- * the node's log belongs, or 0 if it has no log.
+ * Asks the managers to add this node to the Raft group. `raftId` is the Raft id of the node's
+ * existing log, or 0 if it has no log.
  */
 export function joinMembers(options: {
   readonly managers: readonly string[]
@@ -185,8 +182,7 @@ function withCa<T>(
 }
 
 /**
- * Calls the managers one after another until a call succeeds, and returns the answer. Throws an
- * error if no call succeeds.
+ * Calls each manager in turn and returns the first successful response. Throws if no call succeeds.
  */
 export function askManagers<T>(
   managers: readonly string[],
@@ -231,8 +227,8 @@ function isRefusal(error: unknown): boolean {
 }
 
 /**
- * Asks the managers one after another and returns the first successful answer. If a manager causes
- * an error, `isFinal` decides whether this error is thrown at once or the next manager is asked.
+ * Calls each manager in turn and returns the first successful response. After an error, `isFinal`
+ * decides whether to throw it or to try the next manager.
  */
 async function firstOf<T>(
   addrs: readonly string[],
@@ -245,8 +241,8 @@ async function firstOf<T>(
       return await ask(addr)
     } catch (error) {
       if (isFinal(error)) throw error
-      // If no manager accepts the request, the caller gets only one of the errors. The refusal of a
-      // manager is preferred to a failed connection, because it is more useful.
+      // If every manager fails, only one error is thrown. A manager's explicit refusal is more
+      // informative than a connection error, so it takes precedence.
       if (last === undefined || isRefusal(error)) last = error
     }
   }

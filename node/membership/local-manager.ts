@@ -1,8 +1,8 @@
 /**
- * LocalManager starts and stops the manager on this node, possibly several times while the daemon
- * runs. Before a start, it makes the node a member of the Raft group. Watchers of the cluster's
- * state stay registered across stops. `role-changes.ts` decides when this node is a manager.
- * `manager/manager-role.ts` contains the running manager.
+ * LocalManager starts and stops the manager on this node, possibly several times during the
+ * daemon's lifetime. Before starting the manager, it makes sure that the node is a Raft member.
+ * State watchers stay registered while the manager is stopped. `role-changes.ts` decides when this
+ * node is a manager. `manager/manager-role.ts` implements the running manager.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
@@ -30,10 +30,7 @@ import type { GroupMember } from './group-member.ts'
  * this limit.
  */
 const WATCHED_EVENTS_MAX = 20_000
-/**
- * This message tells watchers of the cluster's state that the whole state was replaced, so that
- * they must read it again.
- */
+/** Tells watchers that the whole cluster state was replaced and must be reloaded. */
 const RESET: readonly Delivery[] = [{ kind: 'reset', index: 0 }]
 /** How long a starting manager waits to catch up with the cluster's state. */
 const CAUGHT_UP_MS = 20_000
@@ -52,7 +49,10 @@ export type LocalManagerOptions = {
   readonly progress: SharedArrayBuffer
   readonly onFatal: (error: unknown) => void
   readonly onMembers: (members: readonly MemberState[]) => void
-  /** Returns the object that shares images with other nodes. Undefined if this is disabled. */
+  /**
+   * Returns the component that shares images with other nodes, or undefined if image sharing is
+   * disabled.
+   */
   readonly exchangeImages: () => ImageExchange | undefined
 }
 
@@ -74,8 +74,8 @@ export class LocalManager {
   }
 
   /**
-   * Whether this manager's Raft group has been superseded through `force-new-cluster`. If so, its
-   * Raft log must not be used any more.
+   * Whether `force-new-cluster` has replaced this manager's Raft group with a new one. If so, the
+   * manager must not use its Raft log again.
    */
   get isShutOut(): boolean {
     return (this.#options.identity.present?.record.shutOutBy ?? 0) > 0
@@ -91,9 +91,9 @@ export class LocalManager {
   }
 
   /**
-   * Starts the manager. If this node is not a member of the Raft group, it joins the group first.
-   * Throws if the manager does not receive the cluster's state in time. The manager then keeps
-   * waiting for it in the background.
+   * Starts the manager, joining the Raft group first if necessary. Throws if the manager does not
+   * catch up with the cluster state in time, but leaves it running so that it can catch up in the
+   * background.
    */
   async start(identity: Identity): Promise<void> {
     const images = this.#options.exchangeImages()
@@ -134,8 +134,8 @@ export class LocalManager {
       images: images?.server,
     })
     this.#role = role
-    // The manager's state is empty at its start, and is then filled from the log on disk. Watchers
-    // must therefore read the whole state again.
+    // The manager starts with an empty state and then loads it from the Raft log, so watchers must
+    // reload everything.
     this.#tellWatchers(role, RESET)
     const feed = role.shell.subscribe({ eventsMax: WATCHED_EVENTS_MAX })
     role.shell.watch((changes, view) => {
@@ -166,8 +166,8 @@ export class LocalManager {
   }
 
   /**
-   * Creates a new Raft group that contains only this manager. The data in the manager's log is
-   * kept. The manager gets the address `advertiseAddr`.
+   * Creates a new Raft group with this manager as its only member, at `advertiseAddr`. The data in
+   * the manager's log is preserved.
    */
   async force(identity: Identity, advertiseAddr: string): Promise<void> {
     const { identity: own, member } = this.#options
@@ -178,16 +178,16 @@ export class LocalManager {
   }
 
   /**
-   * Encrypts this manager's keys on disk if the cluster has enabled autolock, and decrypts them if
-   * it has disabled autolock. Throws if there is no leader.
+   * Applies the cluster's autolock setting by encrypting or decrypting this manager's keys on disk.
+   * Throws if there is no leader.
    */
   async followLock(): Promise<void> {
     if (this.#role !== undefined) await this.#lock.begin(this.#role)
   }
 
   /**
-   * Records that this manager's Raft group has been superseded through `force-new-cluster`, so the
-   * manager must stop. `epoch` is the generation number of the new group.
+   * Records that this manager must stop because `force-new-cluster` has replaced its Raft group.
+   * `epoch` is the new group's generation number.
    */
   shutOut(epoch: number): void {
     if (this.isShutOut) return
@@ -197,8 +197,8 @@ export class LocalManager {
   }
 
   /**
-   * Returns a message for the user if this manager's Raft group has been superseded through
-   * `force-new-cluster`. Otherwise returns undefined.
+   * Returns an explanation for the user if `force-new-cluster` has replaced this manager's Raft
+   * group, and undefined otherwise.
    */
   findShutOutReason(): string | undefined {
     const { epoch = 0, shutOutBy = 0 } = this.#options.identity.present?.record ?? {}
@@ -209,7 +209,7 @@ export class LocalManager {
     )
   }
 
-  /** Removes the Raft log, because this node is not a member of the Raft group any more. */
+  /** Deletes the Raft log after this node has left the Raft group. */
   forgetMember(): void {
     const { vault, identity, member } = this.#options
     // Autolock applies only to managers. The node is now a worker, so its keys are decrypted.

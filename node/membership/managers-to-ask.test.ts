@@ -1,6 +1,5 @@
 /**
- * Tests in which order a node asks managers for a certificate or for its membership in the Raft
- * group.
+ * Tests the order in which a node tries managers when it requests a certificate or Raft membership.
  */
 import { expect, test } from 'vitest'
 import { listManagersToAsk } from './managers-to-ask.ts'

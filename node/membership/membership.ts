@@ -8,11 +8,11 @@
 
 export type MembershipVerdict =
   /**
-   * The manager keeps running. Either it is still a member of its Raft group, or no other manager
-   * has answered that it is not.
+   * The manager keeps running, because no other manager has reported that it is no longer a Raft
+   * member.
    */
   | 'stays'
-  /** The manager's own Raft group has removed it. It joins again with an empty log. */
+  /** The manager was removed from its Raft group, and must rejoin with an empty log. */
   | 'removed'
   /**
    * `force-new-cluster` has replaced the manager's Raft group with a new one that does not include
@@ -21,9 +21,9 @@ export type MembershipVerdict =
   | 'shut-out'
 
 /**
- * Decides from another manager's answer whether this manager still belongs to the Raft group.
- * `answer.raftId` is the Raft id that this node has in the other manager's group. It is undefined
- * if this node is not a member there.
+ * Uses another manager's answer to decide whether this manager is still a Raft member.
+ * `answer.raftId` is this node's Raft id in the responder's group, or undefined if this node is not
+ * in that group.
  */
 export function judgeMembership(
   own: { readonly raftId: number; readonly epoch: number },

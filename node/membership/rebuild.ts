@@ -1,9 +1,9 @@
 /**
  * Replaces a manager's damaged or outdated Raft log with a copy from the other managers (`tsswarm
- * daemon --rebuild`, docs/disasters.md). First the Raft group replaces the old member by a new one
- * with a new Raft id, so nothing changes without a leader. Only then is the old log renamed. It is
- * never deleted. After a crash, the user can run the same command again. `manager/member-join.ts`
- * decides whether the group accepts the new member.
+ * daemon --rebuild`, docs/disasters.md). First the Raft group gives the manager a new Raft id. This
+ * step needs a leader, and if it fails, nothing changes. Only then is the old log renamed. It is
+ * never deleted. After a crash, the user can rerun the command. `manager/member-join.ts` decides
+ * whether the group accepts the new member.
  */
 import { closeSync, existsSync, fsyncSync, openSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
@@ -14,8 +14,8 @@ import { type Identity, SET_ASIDE_PREFIX } from '../identity/identity.ts'
 const LOG_FOLDER = 'raft'
 
 /**
- * Returns the addresses of the managers that are asked for a copy of the log. Throws if this node
- * is not a manager, or if it knows no other manager.
+ * Returns the addresses of the managers to copy the Raft log from. Throws if this node is not a
+ * manager or knows of no other manager.
  */
 export function listRebuildSources(identity: Identity | undefined): readonly string[] {
   if (identity === undefined)
@@ -39,10 +39,7 @@ export function listRebuildSources(identity: Identity | undefined): readonly str
   return others
 }
 
-/**
- * Returns the error that explains to the operator why the Raft group did not accept this manager
- * again.
- */
+/** Returns an error that tells the operator why this manager could not rejoin the Raft group. */
 export function newRebuildRefusal(sources: readonly string[], cause: unknown): SwarmError {
   const said = cause instanceof Error ? cause.message : String(cause)
   return new SwarmError(
@@ -84,7 +81,7 @@ function findFreePath(stateDirectory: string, time: string): string {
   }
 }
 
-/** Formats a time for the name of a folder, such as 20261121T150405Z. */
+/** Formats a timestamp for use in a directory name, such as 20261121T150405Z. */
 function formatTime(wallMs: number): string {
   return new Date(wallMs).toISOString().replace(/[-:]|\.\d+/g, '')
 }

@@ -18,10 +18,7 @@ const RELEASED: NodeRecord = {
 }
 const RECORD: NodeRecord = { ...RELEASED, overriddenSetting: '' }
 
-/**
- * Returns the network interfaces of a fake machine. The keys are their names, and the values their
- * addresses.
- */
+/** Builds fake network interfaces from a map of interface names to addresses. */
 function links(
   found: Readonly<Record<string, readonly string[]>>,
 ): ReturnType<typeof networkInterfaces> {

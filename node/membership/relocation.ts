@@ -1,9 +1,9 @@
 /**
- * Detects that this node's address has changed, for example through a new DHCP lease, a moved
- * machine or changed settings. The daemon checks this at startup and while it runs, and informs the
- * managers (`role-changes.ts`). The setting `--advertise-addr` has priority, unless `init` or
- * `join` has overridden it. Without the setting, the node follows the network interface that had
- * its old address. If no interface ever had that address, the node is behind NAT and keeps it.
+ * Detects changes to this node's address, such as after a new DHCP lease, a move to another network
+ * or a change in the settings. The daemon checks at startup and while it runs, and notifies the
+ * managers (`role-changes.ts`). `--advertise-addr` takes precedence, unless `init` or `join`
+ * overrode it. Without that setting, the node uses the current address of the interface that had
+ * its old address. If no interface ever had the old address, the node is behind NAT and keeps it.
  */
 import { isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
@@ -14,9 +14,8 @@ import { resolveAdvertise } from './advertise.ts'
 type Interfaces = ReturnType<typeof networkInterfaces>
 
 /**
- * Returns the fields of the node's saved data that must change because of a new address. Returns
- * undefined if no field must change. `setting` is the value of `--advertise-addr`, or an empty
- * string.
+ * Returns the updates to the node's saved record after an address change, or undefined if none are
+ * needed. `setting` is the value of `--advertise-addr`, or an empty string.
  */
 export function findRelocation(
   record: NodeRecord,
@@ -53,7 +52,7 @@ function findMove(
   const advertiseLink = linkOf(host, interfaces) ?? record.advertiseLink
   if (advertiseAddr === record.advertiseAddr)
     return advertiseLink === record.advertiseLink ? undefined : { advertiseLink }
-  // Listen addresses that are bound to the node's old IP address move to the new one.
+  // Rewrites a listen address that uses the node's old IP address to use the new one.
   const move = (text: string): string => {
     if (text === '') return text
     const address = parseAddress(text, 0)

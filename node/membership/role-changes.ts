@@ -1,8 +1,7 @@
 /**
- * RoleChanges turns a worker into a manager, or a manager into a worker, while the node runs. It
- * also renews the node's certificate, detects a new address of the node, and finds out whether a
- * manager without a leader was removed from the Raft group. It does one step at a time, and
- * `role-follower.ts` decides which step is next.
+ * RoleChanges promotes or demotes this node while the daemon runs. It also renews the node's
+ * certificate, detects address changes, and checks whether a leaderless manager was removed from
+ * the Raft group. It performs one step at a time. `role-follower.ts` chooses the next step.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
@@ -27,10 +26,7 @@ export type RoleChangesOptions = {
   readonly member: GroupMember
   readonly loop: Pick<MainLoop, 'now'>
   readonly log: Log
-  /**
-   * Returns the addresses of the managers that are asked for a certificate, in the order in which
-   * they are tried.
-   */
+  /** Returns the addresses of the managers to ask for a certificate, in the order to try them. */
   readonly listManagers: (identity: Identity) => readonly string[]
 }
 
@@ -46,7 +42,7 @@ export class RoleChanges {
     this.#addresses = new AddressExchange({ member, managerAddrs: config.managerAddrs, log })
   }
 
-  /** Whether this node's role is being changed. No other change of the role may begin then. */
+  /** Whether a promotion or demotion of this node is in progress. Only one may run at a time. */
   get isChanging(): boolean {
     return this.#isChanging
   }
@@ -59,12 +55,12 @@ export class RoleChanges {
     this.#follower.told(change)
   }
 
-  /** Clears the node's desired role, because the node has left the cluster that set it. */
+  /** Clears the node's desired role after the node has left its cluster. */
   reset(): void {
     this.#follower = new RoleFollower()
   }
 
-  /** Calls `change`, and prevents all other changes of the node's role until it has finished. */
+  /** Runs `change`, and blocks all other role changes until it finishes. */
   async exclusively<T>(change: () => Promise<T>): Promise<T> {
     this.#isChanging = true
     try {
@@ -75,9 +71,9 @@ export class RoleChanges {
   }
 
   /**
-   * Performs all maintenance steps that are due, such as a change of the node's role. Call it about
-   * once a second. `isActive` says whether the node has finished starting. Throws if a step fails,
-   * and the next call retries that step.
+   * Performs any maintenance that is due, such as a role change. Call it about once a second.
+   * `isActive` is true once the node has finished starting. If a step fails, this method throws,
+   * and the next call retries the step.
    */
   async look(isActive: boolean): Promise<void> {
     const { identity, manager, loop } = this.#options
@@ -104,8 +100,8 @@ export class RoleChanges {
   }
 
   /**
-   * Checks whether this node has a new address, because its network interfaces or its settings have
-   * changed. If so, the new address is stored.
+   * Checks whether the node's address has changed because of new network interfaces or settings. If
+   * so, saves the new address.
    */
   relocate(): void {
     const { config, identity, log } = this.#options

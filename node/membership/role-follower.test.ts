@@ -1,6 +1,6 @@
 /**
- * Tests which step a node takes next to reach its desired role, including cases where a crash has
- * lost the result of an earlier step.
+ * Tests which step a node takes next to reach its desired role, including after a crash that lost
+ * the result of an earlier step.
  */
 import { expect, test } from 'vitest'
 import { type RoleFacts, RoleFollower, type RoleStep } from './role-follower.ts'

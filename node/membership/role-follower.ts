@@ -13,12 +13,11 @@ import { type Life, renewalMs } from '../../manager/ca/certificate-life.ts'
 import type { CertificateClaims } from '../../manager/ca/signer.ts'
 import type { NodeChange } from '../../proto/gen/dispatcher.ts'
 
-/** The delay before the next attempt if renewing the certificate has failed. */
+/** How long to wait before retrying a failed certificate renewal. */
 const RENEW_RETRY_MS = 5_000
 /**
- * The minimum interval between two renewals of an ageing certificate. With a large clock skew
- * between this node and a manager, even a new certificate may look expired, which would cause a
- * renewal loop.
+ * The minimum interval between routine certificate renewals. If this node's clock is far off from a
+ * manager's, even a new certificate may look expired, which would cause a renewal loop.
  */
 const RENEW_AGAIN_MS = 600_000
 /**
@@ -27,7 +26,7 @@ const RENEW_AGAIN_MS = 600_000
  */
 const ALONE_MS = 10_000
 
-/** The inputs from which RoleFollower chooses the node's next step towards its desired role. */
+/** The inputs that RoleFollower uses to choose the next step toward the node's desired role. */
 export type RoleFacts = {
   readonly claims: Pick<CertificateClaims, 'role'>
   /** The Raft id that is saved on disk, or 0 if there is none. */
@@ -36,23 +35,20 @@ export type RoleFacts = {
   readonly hasLog: boolean
   /** Whether a manager runs in this process. */
   readonly isManager: boolean
-  /**
-   * Whether a newer Raft group (after `force-new-cluster`) has replaced the group to which the log
-   * belongs.
-   */
+  /** Whether `force-new-cluster` has replaced this node's Raft group with a newer one. */
   readonly isShutOut?: boolean
 }
 
 export type RoleStep =
-  /** Request a new certificate, which contains the role that the cluster wants for this node. */
+  /** Request a new certificate, which will carry the node's desired role. */
   | 'renew'
   /** Join the Raft group with a new Raft id and an empty log, and start the manager. */
   | 'join-and-start'
   | 'start'
   | 'stop'
   /**
-   * The step that deletes the saved Raft id and then the Raft log. The id goes first, because it
-   * must never be used without its log.
+   * Delete the saved Raft id and then the Raft log. The id goes first, because it must never be
+   * used without its log.
    */
   | 'forget-member'
 
@@ -66,36 +62,35 @@ export class RoleFollower {
    */
   #wanted: Wanted | undefined
   /**
-   * The desired role (`#wanted`) as it was when the running certificate renewal began. Undefined
-   * while no renewal is in progress.
+   * A copy of the node's desired role from when the current certificate renewal began. Undefined if
+   * no renewal is in progress.
    */
   #renewing: Wanted | undefined
   /**
-   * Whether the Raft group has removed this manager. It is reset when the node has deleted its
-   * saved Raft id.
+   * Whether this manager was removed from the Raft group. The flag is cleared once the node deletes
+   * its saved Raft id.
    */
   #isRemoved = false
   /**
-   * Whether, as of the last call of `next`, this manager's Raft group had been superseded through
-   * `force-new-cluster`.
+   * Whether `force-new-cluster` has replaced this manager's Raft group. Each call to `next` updates
+   * it.
    */
   #isShutOut = false
   /**
-   * Whether this manager may delete its Raft log after its group was superseded through
-   * `force-new-cluster`. The operator allows this by demoting the node, and a later promotion does
-   * not undo it.
+   * Whether this manager may delete the log of a Raft group that `force-new-cluster` has replaced.
+   * Demoting the node grants this permission, and promoting it again does not revoke it.
    */
   #isLogGivenUp = false
   /**
-   * The wall-clock time at which this manager lost its leader, or at which it last asked about its
-   * membership in the Raft group. Undefined while it has a leader.
+   * When this manager lost its leader or last asked whether it is still a Raft member, in
+   * wall-clock time. Undefined while it has a leader.
    */
   #aloneSinceMs: number | undefined
-  /** The wall-clock time at which the certificate will be renewed because of its age. */
+  /** When the certificate is due for routine renewal, in wall-clock time. */
   #renewAtMs = Number.POSITIVE_INFINITY
   /**
-   * The wall-clock time at which this node first saw a request to renew its certificate without a
-   * change of role.
+   * When this node first saw a request to renew its certificate with the same role, in wall-clock
+   * time.
    */
   #toRenewSinceMs: number | undefined
   /**
@@ -103,7 +98,7 @@ export class RoleFollower {
    * time.
    */
   #fraction = 0
-  /** The wall-clock time at which a role change or certificate renewal last failed. */
+  /** When a role change or certificate renewal last failed, in wall-clock time. */
   #failedMs = Number.NEGATIVE_INFINITY
   #renewedMs = Number.NEGATIVE_INFINITY
 
@@ -117,8 +112,8 @@ export class RoleFollower {
   }
 
   /**
-   * Records the role that the cluster wants for this node, and whether the node must renew its
-   * certificate. The agent gets this information from a manager.
+   * Records the node's desired role and whether it must renew its certificate. The agent receives
+   * both from a manager.
    */
   told(wanted: Wanted): void {
     this.#wanted = wanted
@@ -126,8 +121,8 @@ export class RoleFollower {
   }
 
   /**
-   * Returns the next step towards the wanted role, or undefined if nothing has to be done. The
-   * caller must finish one step before it asks for the next.
+   * Returns the next step toward the node's desired role, or undefined if there is nothing to do.
+   * The caller must finish each step before asking for the next.
    */
   next(facts: RoleFacts, wallMs: number): RoleStep | undefined {
     const { claims, raftId, hasLog, isManager, isShutOut = false } = facts
@@ -143,16 +138,16 @@ export class RoleFollower {
       this.#renewing = this.#wanted
       return 'renew'
     }
-    // A manager whose Raft group was superseded through `force-new-cluster` takes no further step.
-    // Its log may be the only copy of some data, so it stays until an operator decides
-    // (docs/disasters.md).
+    // If `force-new-cluster` has replaced this manager's Raft group, the manager does nothing
+    // further. Its log may be the only copy of some data, so the log is kept until an operator
+    // intervenes (docs/disasters.md).
     if (claims.role === 'worker' || isManager || isShutOut) return undefined
     return raftId === 0 || !hasLog ? 'join-and-start' : 'start'
   }
 
   /**
-   * Whether it is time to ask other managers if this one is still a member of the Raft group. It
-   * has to ask, because a removed member is not notified. The questions are rate-limited.
+   * Whether it is time to ask the other managers if this one is still a Raft member. Polling is
+   * necessary because a removed member gets no notification. The checks are rate-limited.
    */
   isQuestionDue(
     facts: { readonly isManager: boolean; readonly isAlone: boolean },
@@ -168,23 +163,23 @@ export class RoleFollower {
     return true
   }
 
-  /** Records the answer that the Raft group has removed this manager. */
+  /** Records that this manager was removed from the Raft group. */
   removed(): void {
     this.#isRemoved = true
   }
 
   /**
-   * Records that another manager refused this node's question about its Raft membership. Only
-   * managers may ask, so `permission-denied` means that this node was demoted. It then requests a
-   * new certificate, which carries its current role.
+   * Records that another manager refused this node's Raft membership check. Only managers may make
+   * that call, so `permission-denied` means that this node was demoted. The node then requests a
+   * new certificate with its current role.
    */
   refused(code: Code): void {
     if (code === 'permission-denied') this.#wanted ??= { role: 'worker', renewCertificate: true }
   }
 
   /**
-   * Records that the certificate was renewed. If the cluster has asked for another role during the
-   * renewal, the certificate will be renewed once more.
+   * Records that the certificate was renewed. If the node's desired role changed during the
+   * renewal, another renewal will follow.
    */
   renewed(wallMs: number): void {
     this.#renewedMs = wallMs
@@ -194,8 +189,8 @@ export class RoleFollower {
   }
 
   /**
-   * Records that a step towards the node's desired role has failed. A routine renewal of an ageing
-   * certificate then backs off for a few seconds.
+   * Records that a role change or certificate renewal failed. Routine renewals then back off for a
+   * few seconds.
    */
   failed(wallMs: number): void {
     this.#failedMs = wallMs
@@ -210,9 +205,9 @@ export class RoleFollower {
   }
 
   /**
-   * Whether the node must now replace its certificate at the cluster's request. A role change is
-   * due at once. Renewals for a root rotation are spread over time, so that they do not overload
-   * the managers.
+   * Whether a certificate renewal requested by the cluster is due. For a role change, it is due
+   * immediately. For a root rotation, renewals are staggered so that they do not overload the
+   * managers.
    */
   #isAnotherWanted(role: CertificateClaims['role'], wallMs: number): boolean {
     const wanted = this.#wanted
@@ -226,8 +221,8 @@ export class RoleFollower {
 }
 
 /**
- * Whether less time than `durationMs` has passed since `sinceMs`. Returns false if the clock was
- * set back, because the passed time is then unknown.
+ * Whether less than `durationMs` has elapsed since `sinceMs`. Returns false if the clock was set
+ * back, because the elapsed time is then unknown.
  */
 function isWithin(durationMs: number, sinceMs: number, wallMs: number): boolean {
   return wallMs >= sinceMs && wallMs - sinceMs < durationMs

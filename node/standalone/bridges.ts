@@ -1,7 +1,7 @@
 /**
- * Manages the networks that users created on this node with `docker network create`. They have the
- * driver `bridge` or `macvlan`, and only containers of `docker run` can join them.
- * `agent/bridges.ts` has the rules for their addresses and names.
+ * Manages the node-local networks that users create with `docker network create`. They use the
+ * `bridge` or `macvlan` driver, and only `docker run` containers can join them. `agent/bridges.ts`
+ * defines the rules for their addresses and names.
  */
 import { newBridgeIpams, planBridgeTables } from '../../agent/bridges.ts'
 import type { StandaloneRuntime } from '../../agent/runtime/runtime.ts'
@@ -48,9 +48,9 @@ export class Bridges {
   }
 
   /**
-   * Creates a node-local network. The caller must have checked that its name is free. `containers`
-   * are all containers of this node. Their addresses reveal the subnets of networks whose files are
-   * damaged, so that the new network avoids those subnets too.
+   * Creates a node-local network. The caller must ensure that the name is unused. `containers`
+   * lists all containers on this node. If another network's file is damaged, its subnet is inferred
+   * from their addresses, so that the new network does not overlap with it.
    */
   create(spec: NetworkSpec, containers: readonly StandaloneContainer[]): Network {
     const { runtime, files } = this.#options
@@ -83,8 +83,8 @@ export class Bridges {
   }
 
   /**
-   * Configures the networks of these containers on the host, and updates the names under which the
-   * containers reach each other.
+   * Sets up these containers' networks on the host, and updates the DNS names that the containers
+   * use to reach each other.
    */
   async tell(containers: readonly StandaloneContainer[]): Promise<void> {
     const tables = planBridgeTables(this.list(), containers)

@@ -23,11 +23,11 @@ export type HealthChecksOptions = {
   /** The wall-clock time at which the container started. */
   readonly startedMs: number
   readonly probe: (probe: Probe, signal: AbortSignal) => Promise<ProbeOutcome>
-  /** Called when the container's health has changed or a check has failed. */
+  /** Called when the container's health changes or a check fails. */
   readonly onHealth: (health: Health) => void
 }
 
-/** The longest time for which Node.js can set a timer. */
+/** The longest delay that a Node.js timer supports. */
 const TIMER_MS_MAX = 2 ** 31 - 1
 
 export class HealthChecks {

@@ -16,7 +16,7 @@ export class HeldContainer {
   /** Whether `docker restart` has stopped the container and will start it again. */
   isRestarting = false
   /**
-   * The delay before the last restart by the restart policy. 0 if the policy has not restarted the
+   * The most recent restart backoff delay, or 0 if the restart policy has not restarted the
    * container yet.
    */
   delayMs = 0
@@ -34,7 +34,7 @@ export class HeldContainer {
     return statusOf(this.container)
   }
 
-  /** Wakes all callers of `until`, because the container has changed. */
+  /** Wakes everyone waiting in `until` after the container has changed. */
   changed(): void {
     const wakers = [...this.#wakers]
     this.#wakers.clear()
@@ -42,8 +42,9 @@ export class HeldContainer {
   }
 
   /**
-   * Waits for a certain state of the container. `find` is called now and after each change, until
-   * it returns a value, which is the result. If `signal` is aborted, it throws the signal's reason.
+   * Waits for the container to reach a given state. Calls `find` immediately and after each change,
+   * and resolves with the first value that it returns. If `signal` is aborted, rejects with the
+   * signal's reason.
    */
   async until<T>(find: () => T | undefined, signal?: AbortSignal): Promise<T> {
     for (;;) {

@@ -1,4 +1,4 @@
-/** Tests the host names that `docker run --link` gives a container for its linked containers. */
+/** Tests the host names that `docker run --link` makes resolvable inside a container. */
 import { expect, test } from 'vitest'
 import { emptyTask } from '../../proto/gen/objects.ts'
 import { emptyContainerSpec, emptyTaskSpec } from '../../proto/gen/specs.ts'

@@ -12,8 +12,8 @@ import type { StandaloneContainer, StandaloneLink } from '../../proto/gen/standa
 const SHORT_ID_LENGTH = 12
 
 /**
- * Adds the names and addresses of the linked containers to the container's task. `containers` are
- * all containers of this node.
+ * Adds the names and addresses of linked containers to this container's task. `containers` lists
+ * all containers on this node.
  */
 export function withLinks(
   container: StandaloneContainer,
@@ -33,8 +33,8 @@ export function withLinks(
 }
 
 /**
- * Adds the names and addresses of linked containers to the task of a container that is already
- * running. Unlike `withLinks`, it skips linked containers that have ended.
+ * Like `withLinks`, but for a container that is already running: linked containers that have exited
+ * are skipped.
  */
 export function withLiveLinks(
   container: StandaloneContainer,
@@ -62,8 +62,8 @@ function formatLink(
 }
 
 /**
- * Returns the environment variables that describe a linked container: its ports, and its own
- * variables. As in Docker, only links on the default network have them.
+ * Returns the environment variables that expose a linked container's ports and environment. As in
+ * Docker, they are set only for links on the default network.
  */
 function listVariables(
   { containerId, alias }: StandaloneLink,
@@ -99,8 +99,8 @@ function listVariables(
 }
 
 /**
- * Returns the address at which `container` reaches `other`. This is the address of `other` on a
- * network that both containers use, or else its address on the default network.
+ * Returns the address that `container` uses to reach `other`. An address on a shared network is
+ * preferred, and the default network is the fallback.
  */
 function findAddress(container: StandaloneContainer, other: StandaloneContainer): string {
   const own = new Set((container.task?.networks ?? []).map(({ networkId }) => networkId))
@@ -109,8 +109,8 @@ function findAddress(container: StandaloneContainer, other: StandaloneContainer)
 }
 
 /**
- * Sorts containers into start order. A container comes after those that it links to, and after the
- * one whose network namespace it shares.
+ * Sorts containers into start order. A container starts after any container that it links to or
+ * whose network namespace it joins.
  */
 export function inStartOrder(
   containers: readonly StandaloneContainer[],

@@ -1,7 +1,4 @@
-/**
- * Loads the containers of `docker run` from the disk of this node. They need the runtime
- * `containerd`.
- */
+/** Loads this node's `docker run` containers from disk. They require the containerd runtime. */
 import type { Runtime } from '../../agent/runtime/runtime.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Config } from '../config.ts'
@@ -11,8 +8,8 @@ import { NodeStandalone } from './standalone-containers.ts'
 import { SwarmPlaces } from './swarm-places.ts'
 
 /**
- * Loads the containers and networks of this node, and returns the object that manages them. Returns
- * undefined if the node's runtime does not support containers of `docker run`.
+ * Loads this node's containers and networks, and returns the object that manages them. Returns
+ * undefined if the runtime does not support `docker run` containers.
  */
 export async function openStandalone({
   runtime,

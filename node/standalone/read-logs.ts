@@ -1,6 +1,6 @@
 /**
- * Reads the log of a container of `docker run` on this node. Logs of a service's tasks are not read
- * here, but through the managers.
+ * Reads the log of a `docker run` container on this node. Service task logs go through the managers
+ * instead.
  */
 import type { Runtime } from '../../agent/runtime/runtime.ts'
 import { SwarmError } from '../../lib/errors.ts'

@@ -1,4 +1,4 @@
-/** Tests that a damaged file of a container or network does not affect the others. */
+/** Tests that one damaged container or network file does not affect the other files. */
 import { mkdirSync, mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

@@ -22,10 +22,7 @@ export type Loaded<T> = {
 }
 
 export interface RecordFiles<T> {
-  /**
-   * Reads all files. If a file cannot be read, the error is written to the daemon's log, and the
-   * file stays unchanged.
-   */
+  /** Loads all records. An unreadable file is reported in the daemon's log and left untouched. */
   load(): Loaded<T>
   /**
    * Saves the container or network durably. Throws the system's error, such as ENOSPC on a full

@@ -1,6 +1,6 @@
 /**
- * Tests how containers of `docker run` start, end, restart and are removed, also after a restart of
- * the daemon.
+ * Tests starting, stopping, restarting and removing `docker run` containers, including across
+ * daemon restarts.
  */
 import { beforeEach, expect, test, vi } from 'vitest'
 import { SwarmError } from '../../lib/errors.ts'
@@ -438,7 +438,7 @@ test('no other container or network gets the addresses of a container whose file
   expect(other.task?.networks[0]?.networkId).toBe(networkId)
   expect(other.task?.networks[0]).not.toEqual(task?.networks[0])
 
-  // Although the old network's file is damaged too, a new network must not get its subnet.
+  // The old network's file is damaged too, but a new network still must not reuse its subnet.
   const last = newTestStandalone(runtime, files)
   await last.open()
   expect(last.createNetwork(emptyNetworkSpec).ipam[0]?.subnet).not.toBe(ipam[0]?.subnet)

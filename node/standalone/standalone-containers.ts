@@ -1,8 +1,8 @@
 /**
- * Runs the containers of `docker run` on this node, with the same runtime as tasks of services. It
- * stores the containers on disk, carries out the requests of users, and restarts containers
- * according to their restart policy. `agent/standalone.ts` contains the rules. While the daemon is
- * stopped, the containers continue to run, and the next daemon finds them in the runtime.
+ * Runs this node's `docker run` containers, using the same runtime as service tasks. It stores the
+ * containers on disk, carries out user requests, and applies restart policies.
+ * `agent/standalone.ts` defines the rules. Containers keep running while the daemon is down, and
+ * the daemon adopts them when it restarts.
  */
 import { withAddresses, withJoined, withoutAddresses } from '../../agent/attachments.ts'
 import {
@@ -88,13 +88,13 @@ export type StandaloneContainersOptions = {
   readonly log: Log
 }
 
-/** The id of the network that a container uses if the user names no other. */
+/** The id of the network that containers join by default. */
 const DEFAULT_NETWORK = 'bridge'
 const SHORT_ID_LENGTH = 12
 const NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]+$/
 /**
- * If a container was created with `--rm`, it is removed when it ends. If clients are still reading
- * its output, the removal waits for at most this time.
+ * How long the removal of an exited `--rm` container waits for clients to finish reading its
+ * output.
  */
 const READ_MS = 10_000
 
@@ -102,14 +102,12 @@ export class NodeStandalone implements StandaloneContainers {
   readonly #options: StandaloneContainersOptions
   readonly #held = new Map<string, HeldContainer>()
   /**
-   * Reserves the names and addresses of containers that are being created or connected to networks,
-   * so that no other container takes them. It also holds running containers with damaged files,
-   * whose addresses are still in use.
+   * Containers that are being created or connected to a network. Keeping them here reserves their
+   * names and addresses. Running containers with damaged record files are kept here too, because
+   * their addresses are still in use.
    */
   readonly #planned = new Map<string, StandaloneContainer>()
-  /**
-   * Ensures that starts, stops, updates and removals of the same container run one after another.
-   */
+  /** Serializes the start, stop, update and remove operations on each container. */
   readonly #lock = new KeyedLock()
   readonly #watchers = new Set<(event: StandaloneEvent) => void>()
   #isClosed = false
@@ -123,8 +121,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Loads the containers from disk and asks the runtime which of them are running. Then it starts
-   * those that their restart policy requires, without waiting for these starts.
+   * Loads the containers from disk and asks the runtime which ones are running. Then applies their
+   * restart policies, starting containers in the background.
    */
   async open(): Promise<void> {
     const { runtime, files, log } = this.#options
@@ -162,9 +160,9 @@ export class NodeStandalone implements StandaloneContainers {
       this.#planned.set(id, container)
       this.#options.places.hold(container)
     }
-    // Sets up the local networks, unless the node has no `docker run` containers and no local
-    // networks. Containers that use only swarm networks need this too, because it passes their name
-    // servers to the DNS resolver.
+    // Sets up networking if the node has any `docker run` containers or local networks. Even
+    // containers that use only swarm networks need this step, because it passes their name servers
+    // to the DNS resolver.
     const all = this.#listPlanned()
     if (this.listNetworks().length + all.length > 0)
       await this.#options.bridges.tell(all).catch((error: unknown) => {
@@ -173,15 +171,15 @@ export class NodeStandalone implements StandaloneContainers {
     void this.#startAll()
   }
 
-  /** Stops all timers and health checks, because the daemon ends. The containers keep running. */
+  /** Stops all timers and health checks when the daemon shuts down. The containers keep running. */
   close(): void {
     this.#isClosed = true
     for (const held of this.#held.values()) held.stopTimers()
   }
 
   /**
-   * Returns the running containers, each in the form of a task. The daemon uses this list to stop
-   * the containers when the host shuts down.
+   * Returns the running containers as tasks, so that the daemon can stop them when the host shuts
+   * down.
    */
   listRunning(): readonly Task[] {
     return [...this.#held.values()].flatMap(({ container, status }) =>
@@ -190,8 +188,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Returns the containers that use networks of the swarm. The node's description lists them, so
-   * that managers assign addresses to them.
+   * Returns the containers that use swarm networks. The node reports them to the managers, which
+   * assign their addresses.
    */
   listAttachments(): readonly Attachment[] {
     return this.#options.places.list()
@@ -202,13 +200,13 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Disconnects the containers from the networks of a swarm that this node has left. The containers
-   * continue to run, and join the networks again at their next start.
+   * Disconnects the containers from swarm networks after this node has left the swarm. The
+   * containers keep running, and rejoin those networks the next time they start.
    */
   async leaveSwarm(): Promise<void> {
     for (const held of [...this.#held.values()]) {
       const { id } = held.container
-      // Aborts any wait of the container for an address from the managers.
+      // If the container is waiting for an address from the managers, this cancels the wait.
       this.#options.places.leave(id)
       await this.#lock.run(id, async () => {
         if (isAlive(held.status)) await this.#unlink(held)
@@ -308,7 +306,7 @@ export class NodeStandalone implements StandaloneContainers {
       if (state === 'paused') throw conflict(`container ${id} is already paused`)
       if (state !== 'running') throw conflict(`container ${id} is not running`)
       await this.#options.runtime.standalone.pause(id)
-      // A health check cannot run in a paused container, so the checks are stopped.
+      // Health checks are stopped, because they cannot run in a paused container.
       held.checks?.stop()
       this.#setStatus(held, { ...held.status, state: 'paused' })
       this.#tell(held, 'pause')
@@ -318,8 +316,8 @@ export class NodeStandalone implements StandaloneContainers {
   resume(id: string): Promise<void> {
     return this.#lock.run(id, async () => {
       const held = this.#get(id)
-      // Docker has no specific error code for an attempt to resume a container that is not paused.
-      // So this error has the code `unknown`.
+      // Docker has no specific error code for resuming a container that is not paused, so the code
+      // is `unknown`.
       if (held.status.state !== 'paused')
         throw new SwarmError('unknown', `container ${id} is not paused`)
       await this.#options.runtime.standalone.resume(id)
@@ -376,8 +374,8 @@ export class NodeStandalone implements StandaloneContainers {
       await this.#cancelRestart(held)
       if (isAlive(held.status)) await this.#end(held, { signal: SIGKILL, graceMs: 0 })
       await this.#lock.run(id, async () => {
-        // The container may have been starting when its removal was requested. The start has ended
-        // now, so the container's state is checked again.
+        // Checks the container's state again, because it may have finished starting since the
+        // removal was requested.
         if (!isForced) refuseRemoval(held)
         await this.#remove(held, hasVolumes)
       })
@@ -509,9 +507,9 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Frees the static IP addresses that a user has requested for a container, by taking them from
-   * stopped containers. As in Docker, only a running container blocks an address. The caller must
-   * not hold any container's lock.
+   * Reclaims the requested static IP addresses from any stopped containers that hold them. As in
+   * Docker, only running containers keep an address reserved. The caller must not hold any
+   * container's lock.
    */
   async #reclaim(id: string, endpoints: readonly WantedEndpoint[]): Promise<void> {
     for (const endpoint of endpoints.filter(({ ofSwarm }) => !ofSwarm))
@@ -569,8 +567,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Changes the set of networks to which a container is connected. On failure, the container keeps
-   * its former networks.
+   * Changes which networks a container is connected to. On failure, the container keeps its
+   * previous networks.
    */
   async #reconnect(held: HeldContainer, wanted: StandaloneContainer): Promise<void> {
     const { runtime, bridges, places } = this.#options
@@ -592,17 +590,15 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Gets an address from the managers for each of the container's networks that belongs to the
-   * swarm. Returns the container with these addresses.
+   * Gets an address from the managers for each of the container's swarm networks. Returns the
+   * container with those addresses filled in.
    */
   async #join(container: StandaloneContainer): Promise<StandaloneContainer> {
     if (!isOnSwarm(container)) return container
     return withAddresses(container, await this.#options.places.join(container))
   }
 
-  /**
-   * Informs the managers that the container no longer needs its addresses on networks of the swarm.
-   */
+  /** Tells the managers to release the container's addresses on swarm networks. */
   #leave(held: HeldContainer): void {
     const { container } = held
     if (!isOnSwarm(container)) return
@@ -627,7 +623,7 @@ export class NodeStandalone implements StandaloneContainers {
     this.#options.places.leave(id)
   }
 
-  /** Updates the DNS names on the container's networks after the container has started or ended. */
+  /** Updates the DNS names on the container's networks after it starts or exits. */
   async #tellNames({ container }: HeldContainer): Promise<void> {
     if ((container.task?.networks.length ?? 0) === 0) return
     await this.#options.bridges.tell(this.#listPlanned()).catch((error: unknown) => {
@@ -636,8 +632,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Updates the status of a container at the start of the daemon. `found` is the container's state
-   * in the runtime, which may have changed while no daemon ran.
+   * Brings a container's status up to date at daemon startup. `found` is its state in the runtime,
+   * which may have changed while the daemon was down.
    */
   #adopt(held: HeldContainer, found: Container | undefined): void {
     const { status } = held
@@ -681,8 +677,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Starts a container because of its restart policy, unless a user has stopped or removed it in
-   * the meantime.
+   * Restarts a container under its restart policy, unless a user has stopped or removed it in the
+   * meantime.
    */
   #startAgain(held: HeldContainer): Promise<void> {
     return this.#lock.run(held.container.id, async () => {
@@ -717,8 +713,8 @@ export class NodeStandalone implements StandaloneContainers {
       this.#tell(held, 'start')
     } catch (cause) {
       const failure = newStartFailure(cause, held.container, this.list())
-      // If a user has stopped or removed the container while it was waiting for an address, this is
-      // not recorded as a failed start.
+      // It does not count as a failed start if a user stopped or removed the container while it was
+      // waiting for an address.
       if (!held.isEnding) this.#setStatus(held, afterFailure(held.status, failure))
       await this.#unlink(held)
       if (held.isEnding) return
@@ -727,7 +723,7 @@ export class NodeStandalone implements StandaloneContainers {
     }
   }
 
-  /** Stops the container for a user. Resolves when the container has ended. */
+  /** Stops the container at a user's request. Resolves once it has exited. */
   async #end(held: HeldContainer, { signal, graceMs }: StandaloneStop): Promise<void> {
     const { id, task } = held.container
     held.isEnding = true
@@ -741,8 +737,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Cancels the planned restart of a container. Returns false if there is none, or if the restart
-   * has already begun and the container runs.
+   * Cancels a container's scheduled restart. Returns false if none is scheduled, or if it is too
+   * late and the container is running again.
    */
   async #cancelRestart(held: HeldContainer): Promise<boolean> {
     if (held.status.state !== 'restarting') return false
@@ -755,8 +751,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Reacts to the end of a container. If the container is still being started, this method first
-   * waits until the start is complete.
+   * Handles a container's exit. If the container is still starting, waits for the start to complete
+   * first.
    */
   async #ended(exit: Exit): Promise<void> {
     const held = this.#held.get(exit.taskId)
@@ -788,8 +784,8 @@ export class NodeStandalone implements StandaloneContainers {
    */
   #retry(held: HeldContainer): void {
     this.#setStatus(held, { ...held.status, state: 'restarting', stopped: false })
-    // A failed start counts as a run of zero length for the restart backoff, which depends on how
-    // long the container ran.
+    // The restart backoff depends on how long the container ran. A failed start counts as zero run
+    // time.
     this.#planRestart(held, { startedMs: 0, finishedMs: 0 })
   }
 
@@ -805,9 +801,7 @@ export class NodeStandalone implements StandaloneContainers {
     }, held.delayMs)
   }
 
-  /**
-   * Removes a container that was created with `--rm`, after it has ended and its output was read.
-   */
+  /** Removes a `--rm` container once it has exited and clients have read its output. */
   async #autoRemove(held: HeldContainer): Promise<void> {
     if (held.isBeingRemoved) return
     held.isBeingRemoved = true
@@ -861,8 +855,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   async #findImageCheck(held: HeldContainer): Promise<Healthcheck | undefined> {
-    // Asks the runtime for the health check that the container's image defines. If the runtime does
-    // not answer, only the check in the container's own settings is used.
+    // Asks the runtime for the health check defined in the container's image. If the runtime does
+    // not respond, only the container's own health check settings apply.
     const list = await this.#options.runtime.list().catch(() => [])
     return list.find(({ taskId }) => taskId === held.container.id)?.imageCheck
   }
@@ -903,8 +897,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Returns all containers. Containers that are being created or connected to networks are listed
-   * with their future names and addresses.
+   * Returns all containers. A container that is being created or connected to a network is returned
+   * with the name and addresses reserved for it.
    */
   #listPlanned(): readonly StandaloneContainer[] {
     const current = this.list().map((container) => [container.id, container] as const)
@@ -934,7 +928,7 @@ export class NodeStandalone implements StandaloneContainers {
   }
 }
 
-/** Calls `check`. If it throws a SwarmError, `prefix` is written before the error's message. */
+/** Calls `check`. If it throws a SwarmError, prepends `prefix` to the error message. */
 function withPrefix(prefix: string, check: () => void): void {
   try {
     check()
@@ -945,8 +939,8 @@ function withPrefix(prefix: string, check: () => void): void {
 }
 
 /**
- * Returns a placeholder for a container whose file is damaged, built from its id and addresses.
- * Swarm networks are told from local ones by the format of their ids.
+ * Builds a placeholder for a container whose record file is damaged, using its id and addresses.
+ * The format of each network id shows whether it is a swarm network or a local one.
  */
 function newUnreadable(id: string, networks: readonly NetworkAddress[]): StandaloneContainer {
   const endpoints = networks.map(({ networkId }) => {
@@ -991,7 +985,7 @@ function newMissing(id: string): SwarmError {
   return new SwarmError('not-found', `No such container: ${id}`)
 }
 
-/** Returns an error that the API answers with HTTP status 409, as Docker does. */
+/** Returns an error that the API maps to HTTP status 409, as Docker does. */
 function conflict(message: string): SwarmError {
   return new SwarmError('already-exists', message)
 }

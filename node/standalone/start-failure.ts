@@ -10,8 +10,8 @@ import type { StandaloneContainer } from '../../proto/gen/standalone.ts'
 const MISSING = /executable file not found|no such file or directory/i
 const FORBIDDEN = /permission denied|is a directory/i
 /**
- * Matches the error message for a published port that is in use. The end of the message may name
- * the program that uses the port.
+ * Matches the error message for a published port that is already in use. The message may end with
+ * the name of the program that holds the port.
  */
 const TAKEN = /^port (\d+)\/(\w+) is in use on this node(.*)/
 /**
@@ -26,9 +26,9 @@ export type StartFailure = {
 }
 
 /**
- * Returns Docker's exit code and message for a container that could not be started. `containers`
- * are all containers of `docker run` on this node. If one of them uses the port that the new
- * container needs, the message names it.
+ * Returns Docker's exit code and message for a container that failed to start. `containers` lists
+ * all `docker run` containers on this node. If one of them holds a port that the new container
+ * needs, the message names that container.
  */
 export function newStartFailure(
   cause: unknown,

@@ -1,8 +1,7 @@
 /**
  * SwarmPlaces obtains IP addresses from the managers for `docker run` containers on swarm networks.
- * It requests them by listing the container in the description that this node sends to the
- * managers. The container waits until the addresses are assigned, and keeps them until it leaves
- * the network.
+ * To request addresses, it adds the container to the node description that is sent to the managers.
+ * The container waits until the addresses are assigned, and keeps them until it leaves the network.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { listAttachments } from '../../agent/attachments.ts'
@@ -34,9 +33,8 @@ export class SwarmPlaces {
   }
 
   /**
-   * Returns the standalone containers that use networks of the swarm, each with its networks. The
-   * node must report them to the managers in its description, because the managers assign their
-   * addresses.
+   * Returns the standalone containers that use swarm networks, along with those networks. The node
+   * must report them to the managers, which assign their addresses.
    */
   list(): readonly Attachment[] {
     return [...this.#wanted.values()].flat()
@@ -47,8 +45,9 @@ export class SwarmPlaces {
   }
 
   /**
-   * Throws a SwarmError if listing this container would make the node's description invalid. The
-   * managers would reject the whole description, and the node could no longer run tasks.
+   * Throws a SwarmError if adding this container to the node's description would make the
+   * description invalid. The managers would reject all of it, and the node could no longer run
+   * tasks.
    */
   check(container: StandaloneContainer): void {
     const others = [...this.#wanted].flatMap(([id, own]) => (id === container.id ? [] : own))
@@ -63,8 +62,8 @@ export class SwarmPlaces {
   }
 
   /**
-   * Lists the container and its swarm networks in the description that this node sends to the
-   * managers. Its addresses stay reserved as long as it is listed.
+   * Adds the container and its swarm networks to the node description that is sent to the managers.
+   * Its addresses stay reserved until it is removed from the description.
    */
   hold(container: StandaloneContainer): void {
     const wanted = listAttachments(container)
@@ -76,10 +75,9 @@ export class SwarmPlaces {
   }
 
   /**
-   * Waits until the managers have assigned an address to the container on each of its networks of
-   * the swarm. Returns the addresses in the order in which the container lists these networks.
-   * Throws a SwarmError if the managers assign no address, or if the container is removed from its
-   * networks while this function waits.
+   * Waits for the managers to assign the container an address on each of its swarm networks.
+   * Returns the addresses in the same order as the container's networks. Throws a SwarmError if no
+   * address is assigned, or if the container leaves its networks during the wait.
    */
   async join(container: StandaloneContainer): Promise<readonly NetworkAddress[]> {
     this.check(container)

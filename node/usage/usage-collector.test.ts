@@ -1,7 +1,4 @@
-/**
- * Tests to which nodes a manager opens streams for resource usage reports, and when it reconnects
- * them.
- */
+/** Tests which nodes a manager collects resource usage from, and when it reconnects to them. */
 import { setImmediate as settle } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { silentLog } from '../../lib/log.ts'

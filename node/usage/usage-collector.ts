@@ -12,15 +12,15 @@ import type { View } from '../../manager/store/view.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 
 /**
- * The maximum number of nodes from which a manager collects resource usage, because each one costs
- * a connection.
+ * The maximum number of nodes that a manager collects resource usage from. Each node costs one
+ * connection.
  */
 export const FOLLOWED_NODES_MAX = 1_000
 /** The collector opens at most this many streams at once, because each needs a TLS handshake. */
 export const OPENING_MAX = 8
 /**
- * The lowest cluster version (the feature level of a node's software) at which a node reports its
- * resource usage.
+ * Nodes report their resource usage only if their software supports at least this cluster version
+ * (feature level).
  */
 const USAGE_VERSION = 3
 const CHECK_MS = 1_000
@@ -38,8 +38,8 @@ type Follower = {
   state: 'waiting' | 'opening' | 'open'
   stream: ContainerStream | undefined
   /**
-   * The next deadline for a node's usage stream: the time of the next connection attempt in the
-   * state `waiting`, or the timeout for the next report in the state `open`.
+   * The next deadline for a node's usage stream. In the `waiting` state, this is when to try
+   * connecting again. In the `open` state, it is when the next report times out.
    */
   dueMs: number
   failures: number

@@ -12,7 +12,7 @@ import type { NodeUsage, ServiceUsage } from '../../proto/gen/container-streams.
 import type { Task } from '../../proto/gen/objects.ts'
 import { systemClock } from '../io/clock.ts'
 
-/** The interval at which a node sends its usage to each manager. */
+/** How often a node reports its resource usage to each manager. */
 export const REPORT_MS = 10_000
 /** How long a usage measurement is cached, so that all managers get the same one. */
 const REUSE_MS = REPORT_MS - 1_000
@@ -40,7 +40,7 @@ type TaskReading = {
 
 export type Reading = {
   readonly atMs: number
-  /** The processor time that all programs of the host have used since its boot. */
+  /** The total CPU time that the host has used since boot. */
   readonly busyUs: number
   readonly tasks: ReadonlyMap<string, TaskReading>
 }
@@ -97,12 +97,12 @@ export class UsageMeter {
   }
 }
 
-/** Computes the usage between two readings of the kernel's counters. */
+/** Computes resource usage from two readings of the kernel's counters. */
 export function compareReadings(
   before: Reading,
   after: Reading,
 ): Pick<NodeUsage, 'millicores' | 'services'> {
-  // One microsecond of processor time per millisecond is a thousandth of a core.
+  // One microsecond of CPU time per millisecond equals one millicore.
   const toMillicores = (us: number): number =>
     Math.round(Math.max(0, us) / Math.max(1, after.atMs - before.atMs))
   const services = new Map<string, ServiceUsage>()
