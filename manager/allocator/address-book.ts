@@ -16,15 +16,13 @@ const NONE: readonly NetworkAddress[] = []
 
 export class AddressBook {
   readonly #spaces: Map<string, AddressSpace> = new Map()
-  /** The IP addresses of each service, node and task, by the id of that object. */
+  /** The IP addresses of each service, node and task, keyed by its ID. */
   readonly #held: Readonly<Record<HolderTable, Map<string, readonly NetworkAddress[]>>> = {
     services: new Map(),
     nodes: new Map(),
     tasks: new Map(),
   }
-  /**
-   * Whether a service, node or task is waiting for an address, because its network had none free.
-   */
+  /** Whether a service, node or task is waiting for an address because its network ran out. */
   #hasRefused = false
   #hasFreed = false
 
@@ -46,8 +44,8 @@ export class AddressBook {
   }
 
   /**
-   * Records the current addresses of a service, node or task. `object` is undefined if it was
-   * removed. Its addresses are then free again.
+   * Records the current addresses of a service, node or task. Pass undefined as `object` after a
+   * removal to free its addresses.
    */
   note(table: HolderTable, id: string, object: Service | Node | Task | undefined): void {
     this.#hold({ table, id }, object === undefined ? NONE : listHeld(object))
@@ -65,9 +63,9 @@ export class AddressBook {
   }
 
   /**
-   * Assigns a free address on the network to a service, node or task, and returns the address. If
-   * `wanted` is not empty, only the addresses in it are considered. Returns undefined if no address
-   * is free, or if the network has no subnet yet.
+   * Assigns a free address on the network to a service, node or task, and returns it. If `wanted`
+   * is not empty, the address is chosen from that list. Returns undefined if no address is free or
+   * the network has no subnet yet.
    */
   take(
     holder: Holder,
@@ -86,8 +84,8 @@ export class AddressBook {
   }
 
   /**
-   * Rolls back a partial allocation: frees the addresses of a task that got one on only some of its
-   * networks, because such a task cannot start.
+   * Rolls back a partial allocation. A task needs an address on every one of its networks to start,
+   * so this frees the addresses that it did get.
    */
   giveBack(holder: Holder): void {
     this.#hold(holder, NONE)

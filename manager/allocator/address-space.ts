@@ -1,8 +1,8 @@
 /**
- * AddressSpace records the used addresses of one network. It stores an address as an offset, which
- * is the distance from the start of the subnet. If a network has an IPv4 and an IPv6 subnet, an
- * object has the same offset in both, so one number stands for both addresses. Offsets are assigned
- * in ascending order, so that a freed address is not used again immediately (see docs/overlay.md).
+ * AddressSpace tracks which addresses of a network are in use. It stores each address as an offset
+ * from the start of the subnet. On a dual-stack network, an object has the same offset in the IPv4
+ * and IPv6 subnets, so one number represents both addresses. Offsets are assigned in ascending
+ * order so that a freed address is not reused right away (see docs/overlay.md).
  */
 import { defined } from '../../lib/assert.ts'
 import { addressAt, findAddress, findSubnet, formatAddress, type Subnet } from '../../lib/cidr.ts'
@@ -11,15 +11,12 @@ import type { IpamConfig } from '../../proto/gen/specs.ts'
 export class AddressSpace {
   /** The subnets of the network. The IPv4 subnet comes first. */
   readonly #subnets: readonly Subnet[]
-  /**
-   * The lowest address that can be assigned to an object, as an offset from the start of the
-   * subnet.
-   */
+  /** The lowest assignable address, as an offset from the start of the subnet. */
   readonly #first: number
   readonly #last: number
   /**
-   * Reserved addresses, such as the gateway's address, which are never assigned. Each one is stored
-   * as its offset from the start of the subnet.
+   * Reserved addresses that are never assigned, such as the gateway, as offsets from the start of
+   * the subnet.
    */
   readonly #kept: ReadonlySet<number>
   /**
@@ -56,8 +53,8 @@ export class AddressSpace {
   }
 
   /**
-   * Moves the start of the search for free addresses past the highest used address. This keeps a
-   * new leader from immediately reusing a recently freed address.
+   * Makes the search for free addresses start after the highest address in use. This keeps a new
+   * leader from immediately reusing a recently freed address.
    */
   skipTaken(): void {
     for (const place of this.#taken.keys()) this.#lastGiven = Math.max(this.#lastGiven, place)
@@ -88,9 +85,8 @@ export class AddressSpace {
   }
 
   /**
-   * Returns the first address in `wanted` that is free. If the network also has an IPv6 subnet, the
-   * result includes the matching address there. Returns undefined if none of the wanted addresses
-   * is free.
+   * Returns the first free address in `wanted`, or undefined if all are taken. On a dual-stack
+   * network, the result also includes the corresponding IPv6 address.
    */
   findFreeOf(wanted: readonly string[]): readonly string[] | undefined {
     for (const address of wanted) {

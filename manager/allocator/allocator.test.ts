@@ -37,8 +37,8 @@ const asked = (part: Part<Network> = {}): Network =>
   network({ vni: 0, ipam: [], mtu: 0, ...part } as Part<Network>)
 
 /**
- * Simulates a leader's allocator together with the replicated state. The allocator is informed of
- * all changes to this state, including its own changes.
+ * Simulates a leader's allocator and the replicated state. The allocator sees every state change,
+ * including its own.
  */
 class Desk {
   readonly store: Store
@@ -70,9 +70,7 @@ class Desk {
     }
   }
 
-  /**
-   * Runs the allocator until it makes no more changes. Returns the number of changes that it made.
-   */
+  /** Runs the allocator until it has nothing left to change, and returns the number of changes. */
   settle(): number {
     let count = 0
     for (let round = 0; round < 100; round++) {
@@ -90,7 +88,10 @@ class Desk {
     throw new Error('the allocator comes to no end')
   }
 
-  /** Replaces the allocator with that of a new leader, which knows only the replicated state. */
+  /**
+   * Simulates an election: replaces the allocator with a new one that knows only the replicated
+   * state.
+   */
   elect(): void {
     this.#reconcile = newAllocator()
     this.#changed = { ...changedTasks([]), all: true }
@@ -444,8 +445,8 @@ test('no address is assigned twice, and no task waits while one is free', () => 
         const waiting = [...desk.view.tasks.by('unallocated', 'new')]
         if (waiting.length > 0) expect(used).toBe(5)
       }
-      // After an election, the new leader's allocator must find everything assigned already and
-      // change nothing.
+      // An election must not change any assignment, so the new leader's allocator must have nothing
+      // to do.
       desk.elect()
       expect(desk.settle()).toBe(0)
     }),

@@ -36,8 +36,8 @@ import { PortBook } from './port-book.ts'
 import { allocateNetwork } from './subnets.ts'
 
 /**
- * The maximum number of tasks that get their addresses in one run of the allocator. The limit keeps
- * each run at a few milliseconds.
+ * The maximum number of tasks that get addresses in one allocator run. This keeps each run down to
+ * a few milliseconds.
  */
 const TASKS_PER_ROUND = 500
 
@@ -47,15 +47,15 @@ type Work = State & {
   readonly round: Round
   readonly ingress: Network | undefined
   /**
-   * Whether this run checks all objects and not only the changed ones. This is necessary on a new
-   * leader, and after a resource such as an address has become free.
+   * Whether this run checks all objects rather than just the changed ones. A full check is needed
+   * after an election, and after an address or other resource is freed.
    */
   readonly isAll: boolean
 }
 
 /**
- * Creates the allocator for a newly elected leader. It keeps its own record of the used addresses
- * and ports, and is discarded at the next election.
+ * Creates the allocator for a newly elected leader. The allocator tracks the addresses and ports in
+ * use, and is discarded at the next election.
  */
 export function newAllocator(): Reconcile {
   let state: State | undefined
@@ -88,11 +88,11 @@ function listIds(tasks: Iterable<Task>): readonly string[] {
 
 type Observed = {
   /**
-   * Whether an address or port may have become free, so that the allocator must retry all objects
-   * that are waiting for one.
+   * Whether an address or port may have been freed. If so, the allocator retries all objects that
+   * are waiting for one.
    */
   readonly isFreed: boolean
-  /** The ids of changed tasks that still need addresses. Most changed tasks already have theirs. */
+  /** The IDs of changed tasks that have no addresses yet. Most changed tasks already have them. */
   readonly newTasks: readonly string[]
 }
 
@@ -131,8 +131,8 @@ function allocateNetworks({ round: { view, random, now }, isAll }: Work): readon
   for (const network of networks) {
     if (isAllocated(network)) continue
     const others = networks.filter(({ id }) => id !== network.id)
-    // If several networks are new, each of them must avoid the subnets and VXLAN ids that this run
-    // has already assigned to the others.
+    // When one run allocates several networks, each must avoid the subnets and VXLAN IDs just
+    // assigned to the earlier ones.
     const taken = others.map(
       (other) => changes.find(({ object }) => object.id === other.id)?.object ?? other,
     )
@@ -172,7 +172,7 @@ function allocateService(
   return isEqual(object, service) ? [] : [{ kind: 'update', table: 'services', object }]
 }
 
-/** Returns the ids of the networks on which the service needs a virtual IP. */
+/** Returns the IDs of the networks where the service needs a virtual IP. */
 function listServiceNetworks(
   view: View,
   service: Service,
@@ -188,8 +188,8 @@ function listServiceNetworks(
 }
 
 /**
- * Returns whether each node assigns the addresses on this network itself, as it does on macvlan
- * networks. On all other networks, the managers assign them.
+ * Returns whether addresses on this network are assigned locally by each node, as with macvlan,
+ * rather than by the managers.
  */
 function isOnSite(view: View, networkId: string): boolean {
   const network = view.networks.get(networkId)
@@ -220,8 +220,8 @@ function allocateNodes(work: Work): readonly Change[] {
 }
 
 /**
- * Assigns addresses on swarm networks to a node's standalone containers (those of `docker run`),
- * and returns them. A container is left out if no address is available for it.
+ * Assigns swarm network addresses to a node's standalone (`docker run`) containers, and returns the
+ * assignments. Skips a container if no address is available.
  */
 function allocateAttachments(
   { round: { view }, addresses }: Work,
@@ -264,8 +264,8 @@ function putTask({ now, wallMs }: Round, task: Task, state: 'new' | 'pending', e
 }
 
 /**
- * Returns the addresses of the task, one for each of its networks. If an address is not available,
- * returns the reason as a message for users instead.
+ * Returns an address for each of the task's networks, or a user-facing error message if an address
+ * is unavailable.
  */
 function takeAddresses(
   { round: { view }, addresses, ports, ingress }: Work,

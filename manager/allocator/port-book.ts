@@ -12,16 +12,13 @@ const CHOSEN_MIN = 30_000
 const CHOSEN_MAX = 32_767
 
 export class PortBook {
-  /**
-   * The id of the service that publishes each port. A key consists of protocol and port number, as
-   * in `tcp/80`.
-   */
+  /** Maps each published port, such as `tcp/80`, to the ID of the service that publishes it. */
   readonly #owners: Map<string, string> = new Map()
-  /**
-   * The published ports of each service, in the form `tcp/80`. The key is the id of the service.
-   */
+  /** Maps each service ID to the service's published ports, such as `tcp/80`. */
   readonly #ports: Map<string, readonly string[]> = new Map()
-  /** The ids of services that wait for a published port, because no port number was free. */
+  /**
+   * The IDs of services that are waiting for a published port because all port numbers were taken.
+   */
   readonly #refused: Set<string> = new Set()
   #hasFreed = false
 
@@ -29,7 +26,10 @@ export class PortBook {
     for (const service of view.services.list()) this.note(service.id, service)
   }
 
-  /** Returns whether a published port of the service still has no number, because none was free. */
+  /**
+   * Returns whether the service is waiting for a published port because all port numbers were
+   * taken.
+   */
   isRefused(id: string): boolean {
     return this.#refused.has(id)
   }
@@ -45,8 +45,8 @@ export class PortBook {
   }
 
   /**
-   * Records the published ports of a service. `service` is undefined if the service was removed.
-   * Its ports are then free again.
+   * Records the published ports of a service. Pass undefined as `service` after a removal to free
+   * its ports.
    */
   note(id: string, service: Service | undefined): void {
     const before = this.#ports.get(id) ?? []
@@ -61,8 +61,8 @@ export class PortBook {
   }
 
   /**
-   * Chooses a number for each published port for which the user has given none. Returns these ports
-   * with their numbers. A port is left out if no number is free.
+   * Picks numbers for the published ports that the user left unspecified, and returns those ports.
+   * Skips a port if no number is free.
    */
   choose({ id, spec, ports }: Service): readonly PortConfig[] {
     this.#refused.delete(id)

@@ -1,9 +1,9 @@
 /**
- * Assigns subnets, a VXLAN id (VNI) and an MTU to a new network (see docs/overlay.md). These values
- * never change. If the user has not chosen a subnet, it comes from the swarm's address pools.
- * Subnets of different networks never overlap. VNIs are assigned in ascending order, so that the
- * VNI of a removed network is not used again. Otherwise, a host that was disconnected could confuse
- * the new network with the removed one.
+ * Assigns subnets, a VXLAN ID (VNI) and an MTU to a new network (see docs/overlay.md). These values
+ * never change. Unless the user specifies a subnet, it comes from the swarm's address pools.
+ * Subnets of different networks never overlap. VNIs are assigned in ascending order to avoid
+ * reusing the VNI of a removed network, because a host that was disconnected could mistake the new
+ * network for the removed one.
  */
 import {
   addressAt,
@@ -25,7 +25,9 @@ import {
 } from '../model/networks.ts'
 import { getNetworkMtu, hasNetworkDriver } from '../model/node.ts'
 
-/** The lowest VXLAN id that tsswarm assigns. Docker's own networks use lower ids, from 4,096 on. */
+/**
+ * The lowest VXLAN ID that tsswarm assigns. Docker's own networks use lower IDs, starting at 4,096.
+ */
 const VNI_MIN: number = 2 ** 20
 const VNI_MAX = 2 ** 24 - 1
 
@@ -42,8 +44,8 @@ export type Surroundings = {
 }
 
 /**
- * Assigns subnets, a VXLAN id and an MTU to the network, and returns the changed network. If this
- * is not possible, returns the network with the reason in its field `error`.
+ * Assigns subnets, a VXLAN ID and an MTU to the network, and returns the updated network. On
+ * failure, its `error` field holds the reason.
  */
 export function allocateNetwork(network: Network, around: Surroundings): Network {
   const vni = findVni(around.networks)
@@ -79,8 +81,9 @@ export function allocateNetwork(network: Network, around: Surroundings): Network
 }
 
 /**
- * Returns the key generation and its start time for a new encrypted network. All encrypted networks
- * rotate their keys together, so both values are copied from an existing one.
+ * Returns which generation of keys a new encrypted network uses, and when that generation began.
+ * Both are copied from an existing encrypted network, because all of them rotate their keys
+ * together.
  */
 function joinKeys({ networks, now }: Surroundings): Pick<Network, 'keyGeneration' | 'keySinceMs'> {
   const other = networks.find(({ keyGeneration }) => keyGeneration > 0)
@@ -88,8 +91,8 @@ function joinKeys({ networks, now }: Surroundings): Pick<Network, 'keyGeneration
 }
 
 /**
- * Returns the VXLAN id (VNI) that follows the highest used one. If the highest possible VNI is
- * used, returns the lowest free one.
+ * Returns the next VXLAN ID (VNI) after the highest one in use. At the end of the range, wraps
+ * around to the lowest free VNI.
  */
 function findVni(networks: readonly Network[]): number | undefined {
   const used = new Set(networks.map(({ vni }) => vni))
@@ -105,10 +108,9 @@ function listPools(cluster: Cluster | undefined): readonly string[] {
 }
 
 /**
- * Returns the next subnet from the address pools that overlaps neither another network nor a route
- * of a node. An overlap with a route would cut tasks off from the route's destinations. If the
- * routes leave no subnet free, as a route to 10.0.0.0/8 can, they are ignored one by one, the
- * widest first.
+ * Returns the next subnet in the address pools that does not overlap another network or any node's
+ * routes. Overlapping a route would cut tasks off from its destinations. If the routes cover all
+ * free subnets, as a route to 10.0.0.0/8 can, they are ignored one by one, widest first.
  */
 function chooseSubnet(
   { cluster, nodes }: Surroundings,
@@ -166,8 +168,8 @@ function fillIn(subnet: Subnet, config: IpamConfig = emptyIpamConfig): IpamConfi
 }
 
 /**
- * Returns the largest MTU for this network that all ready nodes support. It is capped at the value
- * that fits into a 1,500-byte underlying link.
+ * Returns the largest MTU for this network that all ready nodes support. The result never exceeds
+ * what a 1,500-byte underlying link can carry.
  */
 function findMtu(network: Network, nodes: Iterable<Node>): number {
   const isSecret = isEncrypted(network)

@@ -1,12 +1,12 @@
 /**
- * AuditLog records who has changed what through the API of this node (docs/access.md).
+ * AuditLog records who changed what through this node's API (docs/access.md).
  * `node/audit/audit-files.ts` implements the interface, and `http/server/auditor.ts` decides what
- * is recorded. Users see the entries with exactly the field names that are defined here.
+ * to record. The field names defined here are shown to users as is.
  */
 
 export type AuditEntry = {
   readonly Time: string
-  /** The host name of the node that has received the request. */
+  /** The hostname of the node that received the request. */
   readonly Node: string
   /** The name of the caller. Empty if the request had no valid credentials. */
   readonly User: string
@@ -25,16 +25,13 @@ export type AuditEntry = {
   readonly Status: number
   /** The permission that the caller lacked. Only set for denied requests. */
   readonly Reason?: string
-  /**
-   * The number of earlier denied requests of this caller that were left out to keep the audit log
-   * small.
-   */
+  /** How many of this caller's earlier denied requests were omitted to keep the audit log small. */
   readonly Skipped?: number
 }
 
 export type AuditQuery = {
   readonly sinceMs: number
-  /** The number of past entries to return, counted from the newest one. -1 means all. */
+  /** How many of the most recent entries to return. -1 means all. */
   readonly tail: number
   readonly follow: boolean
   readonly signal: AbortSignal
@@ -46,6 +43,6 @@ export interface AuditLog {
    * is not affected.
    */
   append(entry: AuditEntry): void
-  /** Returns the entries as lines of JSON, the oldest first. */
+  /** Returns the entries as JSON lines, oldest first. */
   read(query: AuditQuery): AsyncIterable<Uint8Array>
 }

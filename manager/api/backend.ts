@@ -1,9 +1,9 @@
 /**
  * Backend is the interface between the HTTP API and the daemon. It is the same for managers,
- * workers and nodes outside a swarm. `node/backend.ts` implements it. Writes to the cluster's state
+ * workers and nodes outside a swarm. `node/backend.ts` implements it. Writes to the cluster state
  * are forwarded to the leader. Reads are linearizable by default: a manager first catches up with
- * all acknowledged writes. Workers and nodes outside a swarm refuse both with the same messages as
- * Docker.
+ * all acknowledged writes. Workers and nodes outside a swarm reject these reads and writes with
+ * Docker's error messages.
  */
 import type { ConfigNetwork, WantedConfigNetwork } from '../../proto/config-network.ts'
 import type { FromContainer, ToContainer } from '../../proto/gen/container-streams.ts'
@@ -36,28 +36,26 @@ export interface Backend {
   readonly standalone: StandaloneContainers
   readonly builds: LocalBuilds
   /**
-   * Returns the current state of this node. The answer needs no other node, so it is available even
-   * if the cluster has no leader.
+   * Returns this node's current state. It uses only local data, so it works even if the cluster has
+   * no leader.
    */
   local(): LocalNode
   /**
-   * Returns the cluster's state for reading. With `linearizable`, the state contains all changes
-   * that were confirmed to clients. With `stale`, it is the state that this manager has received so
-   * far. Throws `unavailable` on a worker, outside a swarm, or if `linearizable` is requested and
-   * there is no leader.
+   * Returns a read-only view of the cluster state. A `linearizable` read includes all acknowledged
+   * writes. A `stale` read returns whatever this manager has received so far. Throws `unavailable`
+   * on a worker, outside a swarm, or for a `linearizable` read without a leader.
    */
   read(consistency: 'linearizable' | 'stale'): Promise<View>
   /**
-   * Changes the cluster's state. Throws an error if the request is refused by the rules in
-   * `manager/api/*.ts`.
+   * Writes to the cluster state. Throws if the request fails the validation in `manager/api/*.ts`.
    */
   write(body: NonNullable<WriteRequest['body']>): Promise<WriteReply>
   /** Creates a cluster with this node as its only manager. Returns the node's ID. */
   init(request: InitRequest): Promise<string>
   join(request: JoinRequest): Promise<void>
   /**
-   * Returns the new root certificate for a root rotation: the one that the user has given, or a
-   * generated one if `given` is undefined.
+   * Returns the new root certificate for a root rotation. Uses the user-supplied `given` if set,
+   * and generates a certificate otherwise.
    */
   newNextRoot(
     root: RootCa,
@@ -79,9 +77,9 @@ export interface Backend {
    */
   logs(request: LogsRequest): AsyncIterable<LogEvent>
   /**
-   * Subscribes to the cluster's state. `onDeliveries` gets the new log entries and the new state
-   * after each change. If this manager has caught up from a snapshot, the callback gets a reset
-   * instead of entries. Returns a function that unsubscribes.
+   * Subscribes to the cluster state, and returns a function that unsubscribes. After each change,
+   * `onDeliveries` receives the new log entries and the new state. If this manager caught up from a
+   * snapshot, the callback receives a reset instead of entries.
    */
   watch(onDeliveries: (deliveries: readonly Delivery[], view: View) => void): () => void
   /**
@@ -95,42 +93,43 @@ export interface Backend {
    */
   listContainers(): readonly Task[]
   /**
-   * Returns a local container's address on its link to the host, and the host paths of its
-   * /etc/hosts, /etc/hostname and /etc/resolv.conf. Undefined if tasks run as plain processes.
+   * Returns the IP address of a local container's interface to the host, and the host paths of its
+   * /etc/hosts, /etc/hostname and /etc/resolv.conf. Returns undefined if tasks run as plain
+   * processes.
    */
   findPlace(containerId: string): ContainerPlace | undefined
-  /** Returns the swarm's networks that tasks on this node use. This also works without a leader. */
+  /** Returns the swarm networks used by tasks on this node. Works even without a leader. */
   listNetworks(): readonly Network[]
   /**
-   * Opens a stream of messages to and from the containers of a node. The caller's first message
-   * must be the request. Throws SwarmError 'unavailable' if the node cannot be reached. Outside a
-   * swarm, `nodeId` must be empty, which stands for this node.
+   * Opens a bidirectional message stream to a node for container operations. The caller's first
+   * message must be the request. Outside a swarm, `nodeId` must be empty, meaning this node. Throws
+   * SwarmError 'unavailable' if the node is unreachable.
    */
   openContainer(nodeId: string): Promise<ContainerStream>
   /**
-   * Returns a function that computes the complete network tables of a node. A network table lists
-   * the tasks and services on a network with their addresses. `tsswarm doctor` compares the result
-   * with the tables that the node really has.
+   * Returns a function that computes a node's expected network tables, which list the addresses of
+   * the tasks and services on each network. `tsswarm doctor` compares them with the node's actual
+   * tables.
    */
   tellNetworks(view: View): (nodeId: string) => readonly NetworkChange[]
   /**
-   * Predicts on which nodes the tasks of the given services would run, and returns the resulting
-   * state. `view` must contain the new specs of these services. Nothing is stored.
+   * Predicts where the tasks of the given services would be scheduled, and returns the resulting
+   * state without storing it. `view` must contain the services' new specs.
    */
   forecastTasks(view: View, serviceIds: ReadonlySet<string>): View
   /**
-   * Returns the history of CPU and memory usage that this manager has collected for nodes and
-   * services, and the current time on the clock of that history. Throws `unavailable` if this node
-   * is not a manager.
+   * Returns the CPU and memory usage history that this manager collected for nodes and services,
+   * and the current time on the same clock as its samples. Throws `unavailable` if this node is not
+   * a manager.
    */
   usage(): { readonly history: UsageHistory; readonly nowMs: number }
-  /** Returns this node's metrics in the text format of Prometheus. */
+  /** Returns this node's metrics in the Prometheus text format. */
   metrics(): string
 }
 
 /**
- * StandaloneContainers manages the containers of this node that belong to no service, such as those
- * of `docker run`. Error messages are the same as Docker's. All container IDs must be complete.
+ * StandaloneContainers manages this node's containers that are not part of a service, such as those
+ * created by `docker run`. Error messages match Docker's. All methods require full container IDs.
  */
 export interface StandaloneContainers {
   /**
@@ -149,8 +148,8 @@ export interface StandaloneContainers {
   stop(id: string, stop: StandaloneStop): Promise<boolean>
   restart(id: string, stop: StandaloneStop): Promise<void>
   /**
-   * Sends a signal to the main process of a container. After SIGKILL, waits until the container has
-   * ended.
+   * Sends a signal to a container's main process. For SIGKILL, also waits for the container to
+   * exit.
    */
   signal(id: string, number: number): Promise<void>
   pause(id: string): Promise<void>
@@ -162,14 +161,14 @@ export interface StandaloneContainers {
     options: { readonly isForced: boolean; readonly hasVolumes: boolean },
   ): Promise<void>
   /**
-   * Waits until the container has ended or was removed. `condition` determines which of these
-   * events counts. Returns the container's exit code.
+   * Waits for the container to exit or be removed, depending on `condition`, and returns its exit
+   * code.
    */
   wait(id: string, condition: StandaloneWait, signal: AbortSignal): Promise<StandaloneEnd>
   /**
-   * Waits for the next start of the container, so that an attached client gets the output from the
-   * beginning. `runs` is the number of earlier starts. Even if the container is removed, its files
-   * are kept until the caller calls `end` on the result.
+   * Waits for the container's next start, so that an attached client sees all of its output. `runs`
+   * is the number of previous starts. The container's files are kept until the caller calls `end`
+   * on the result, even if the container is removed.
    */
   visit(id: string, runs: number, signal: AbortSignal): Promise<StandaloneVisit>
   /** Returns the networks that users have created on this node for standalone containers. */
@@ -180,8 +179,8 @@ export interface StandaloneContainers {
   connect(id: string, endpoint: WantedEndpoint): Promise<void>
   disconnect(id: string, networkId: string): Promise<void>
   /**
-   * Subscribes to the events of standalone containers, which are the same as in Docker. Returns a
-   * function that unsubscribes.
+   * Subscribes to the Docker-compatible events of standalone containers. Returns a function that
+   * unsubscribes.
    */
   watch(onEvent: (event: StandaloneEvent) => void): () => void
 }
@@ -201,19 +200,18 @@ export type WantedEndpoint = {
   /** The ID of the network. The default network has the ID `bridge`. */
   readonly networkId: string
   readonly aliases: readonly string[]
-  /** The IP address that the container should get. If empty, any free address is assigned. */
+  /** The requested IP address for the container. If empty, any free address is assigned. */
   readonly address: string
-  /** The IPv6 address that the container should get. If empty, any free address is assigned. */
+  /** The requested IPv6 address for the container. If empty, any free address is assigned. */
   readonly address6: string
   /**
-   * Docker's links: additional names under which this container can reach other containers, each in
-   * the form `container:alias`.
+   * Docker links, each in the form `container:alias`. They let this container reach other
+   * containers by an alias.
    */
   readonly links: readonly string[]
   /**
-   * True for a swarm-scoped network, false for a network of this node only. On a worker,
-   * `networkId` may be the name of a swarm network, because a worker does not know the IDs of all
-   * of them.
+   * True for a swarm-scoped network, false for a local one. On a worker, `networkId` may hold a
+   * swarm network's name instead, because workers do not know every network's ID.
    */
   readonly ofSwarm: boolean
 }
@@ -229,8 +227,8 @@ export type StandaloneStop = {
    */
   readonly signal: number | undefined
   /**
-   * The time in milliseconds that the container gets to stop before it is killed. If undefined, the
-   * time in the container's settings is used.
+   * The grace period before the container is killed, in milliseconds. Defaults to the container's
+   * own stop timeout.
    */
   readonly graceMs: number | undefined
 }
@@ -239,12 +237,12 @@ export type StandaloneWait = 'not-running' | 'next-exit' | 'removed'
 
 export type StandaloneEnd = {
   readonly exitCode: number
-  /** The reason why the exit code is unknown. Empty if it is known. */
+  /** Explains why the exit code is unknown. Empty if it is known. */
   readonly error: string
 }
 
 export type StandaloneVisit = {
-  /** The time at which the container was started, as wall-clock time in milliseconds. */
+  /** When the container started, in wall-clock milliseconds. */
   readonly startedMs: number
   readonly end: () => void
 }
@@ -264,8 +262,8 @@ export interface LocalNetworks {
   list(): readonly ConfigNetwork[]
   create(wanted: WantedConfigNetwork): ConfigNetwork
   /**
-   * Removes a config-only network. Throws an error if a task of this node uses a network that was
-   * created with its settings.
+   * Removes a config-only network. Throws if a task on this node uses a network that takes its
+   * settings from it.
    */
   remove(id: string): void
 }
@@ -280,8 +278,8 @@ export interface ContainerStream extends AsyncIterable<FromContainer> {
   /** This signal is aborted when either side has closed the stream. */
   readonly signal: AbortSignal
   /**
-   * Closes the stream. This also ends the operation for which it was opened, such as an exec,
-   * unless the client has detached.
+   * Closes the stream. Unless the client has detached, this also ends the stream's operation, such
+   * as an exec.
    */
   close(): void
 }
@@ -290,12 +288,12 @@ export type LocalNode = {
   /** The ID of this node in the swarm. Empty if the node is not in a swarm. */
   readonly nodeId: string
   readonly clusterId: string
-  /** The node's state in the swarm. The values are those of Docker's type LocalNodeState. */
+  /** The node's state in the swarm. The values match Docker's LocalNodeState type. */
   readonly state: 'inactive' | 'pending' | 'active' | 'error' | 'locked'
   readonly error: string
   /** Whether this node is a manager that is ready to answer requests. */
   readonly isManager: boolean
-  /** The IP address at which other nodes reach this node. */
+  /** The IP address that other nodes use to reach this node. */
   readonly addr: string
   readonly hostname: string
   readonly version: string
@@ -314,15 +312,15 @@ export type LocalNode = {
   readonly stateDirectory: string
   readonly warnings: readonly string[]
   /**
-   * The managers that this node knows. Only a manager also knows which of them is the leader and
-   * which ones can be reached.
+   * The managers known to this node. Their leader and reachability status is available only if this
+   * node is a manager itself.
    */
   readonly managers: readonly KnownManager[]
 }
 
 export type KnownManager = {
   readonly nodeId: string
-  /** The address (host:port) at which this manager accepts connections from nodes. */
+  /** The address (host:port) where this manager accepts connections from nodes. */
   readonly addr: string
   readonly isLeader: boolean
   readonly isReachable: boolean
@@ -330,14 +328,14 @@ export type KnownManager = {
 
 export type InitRequest = {
   /**
-   * The address (host:port) at which this node accepts connections from other nodes. If empty, the
-   * daemon's default is used.
+   * The listen address (host:port) for connections from other nodes. If empty, the daemon's default
+   * is used.
    */
   readonly listenAddr: string
   readonly advertiseAddr: string
   /**
-   * The IP address or network interface that carries the packets of overlay networks. If empty, the
-   * address at which other nodes reach this node is used.
+   * The IP address or network interface for overlay traffic. Defaults to the node's advertised
+   * address.
    */
   readonly dataPathAddr: string
   readonly availability: Availability
@@ -347,16 +345,16 @@ export type InitRequest = {
    */
   readonly spec: ClusterSpec
   /**
-   * The address pools from which networks get their subnets. An empty list selects the default
-   * pools. Likewise, 0 in `subnetSize` or `dataPathPort` selects the default.
+   * The address pools for allocating subnets. An empty list selects the default pools, just as 0
+   * selects the default for `subnetSize` and `dataPathPort`.
    */
   readonly addressPools: readonly string[]
   readonly subnetSize: number
   readonly dataPathPort: number
   /**
-   * Whether to continue an existing cluster with this node as its only manager, for example after
-   * the other managers were lost. The cluster's state is kept, so the other fields of this request
-   * are ignored, except for the addresses.
+   * Whether to recover an existing cluster with this node as its only manager, for example after
+   * losing the other managers. The cluster state is kept, so all other fields of this request
+   * except the addresses are ignored.
    */
   readonly forceNewCluster: boolean
 }
@@ -373,8 +371,8 @@ export type JoinRequest = {
 export type LogsRequest = {
   readonly taskIds: readonly string[]
   /**
-   * The ID of the service whose logs are read, including those of tasks that are created while the
-   * request runs. If empty, only the given tasks are read.
+   * The service to read logs from, including tasks created during the request. If empty, only the
+   * logs of the given tasks are read.
    */
   readonly serviceId: string
   readonly follow: boolean
@@ -382,11 +380,11 @@ export type LogsRequest = {
   readonly stderr: boolean
   /** The number of lines to return from the end of each task's log. -1 means all lines. */
   readonly tail: number
-  /** Only lines from this time on are returned. The value is wall-clock time in milliseconds. */
+  /** Returns only lines written at or after this time, in wall-clock milliseconds. */
   readonly sinceMs: number
   /**
-   * Only lines before this time are returned. The value is wall-clock time in milliseconds, and 0
-   * means no limit. It cannot be combined with `follow`.
+   * Returns only lines written before this time, in wall-clock milliseconds. 0 means no limit.
+   * Cannot be combined with `follow`.
    */
   readonly untilMs: number
   readonly signal: AbortSignal

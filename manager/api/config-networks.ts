@@ -10,16 +10,16 @@ import { checkNetworkName } from '../model/naming.ts'
 import { checkIpamConfig } from './networks.ts'
 
 /**
- * The drivers that a config-only network may have. Docker's command sends "bridge" by default, and
- * shows "null" for existing networks of this kind.
+ * The drivers allowed for a config-only network. The Docker CLI sends "bridge" by default, and
+ * shows "null" for existing config-only networks.
  */
 const DRIVERS = ['', 'null', 'bridge', 'macvlan']
 const PREFIX_MIN = 8
 const PREFIX_MAX = 30
 
 /**
- * Checks the settings in `spec` and returns the config-only network. Throws SwarmError
- * `invalid-argument` that names the wrong field.
+ * Validates `spec` and returns the config-only network. Throws SwarmError `invalid-argument` with
+ * the name of the invalid field.
  */
 export function newConfigNetwork(spec: NetworkSpec): WantedConfigNetwork {
   const { annotations, driver, options, ipam, configFrom } = spec

@@ -49,10 +49,10 @@ export function checkNoCycle(view: View, services: Iterable<Service>): void {
 }
 
 /**
- * Returns the changes that restart a service when the tasks of one of its dependencies are
- * replaced, if that dependency has the option `restart`. `before` and `after` are the states before
- * and after the user's changes. Services whose tasks are replaced anyway are skipped. So are jobs,
- * because a job runs again only when the job itself changes.
+ * Returns the changes that restart a service when a dependency marked `restart` has its tasks
+ * replaced. `before` and `after` are the states before and after the user's changes. Skips services
+ * whose tasks are being replaced anyway. Also skips jobs, because a job reruns only when the job
+ * itself changes.
  */
 export function restartDependents(before: View, after: View): readonly Put<'services'>[] {
   const users = [...after.services.list()].filter(
@@ -66,8 +66,8 @@ export function restartDependents(before: View, after: View): readonly Put<'serv
     if (service === undefined || old === undefined) return false
     return restarted.has(service.id) || (old !== service && replacesTasks(old, service))
   }
-  // A service that restarts can itself be a dependency of other services. So the search is repeated
-  // until it finds no more services to restart.
+  // Restarts can cascade, because other services may depend on a restarted one. Repeat until a pass
+  // finds no more services to restart.
   for (let count = -1; count < restarted.size; ) {
     count = restarted.size
     for (const user of users) {
@@ -101,9 +101,9 @@ function restart(old: Service, service: Service): Service {
 }
 
 /**
- * Returns the changes that stop services from waiting for a dependency that was satisfied earlier
- * and has since been removed. Otherwise their updates would wait forever. `before` and `after` are
- * the states before and after the user's changes.
+ * Returns the changes that make services stop waiting for a dependency that was satisfied and later
+ * removed. Without this, their updates would wait forever. `before` and `after` are the states
+ * before and after the user's changes.
  */
 export function forgetRemoved(before: View, after: View): readonly Put<'services'>[] {
   return [...after.services.list()].filter(isWaiting).flatMap((service) => {

@@ -14,8 +14,8 @@ import { Store } from '../store/store.ts'
 import { compareEventIds, type EventId, EventLog, type LoggedEvent } from './event-log.ts'
 
 /**
- * A simulated manager that only has the cluster's state and an event log. Changes reach the event
- * log when `tell` is called.
+ * A simulated manager with just the cluster state and an event log. Calling `tell` passes pending
+ * changes to the event log.
  */
 class Follower {
   readonly store: Store = new Store()
@@ -42,8 +42,8 @@ class Follower {
   }
 
   /**
-   * Informs the event log about the changes since the last call. In a real manager, the main loop
-   * does this.
+   * Passes the changes since the last call to the event log, as the main loop does in a real
+   * manager.
    */
   tell(): void {
     this.#tell()
@@ -119,8 +119,8 @@ test('a reader that asks for older events gets a gap and all later events', () =
     const { gap, events } = follower.log.read(from, 10)
     expect([gap, events.length]).toEqual([missing, 4])
   }
-  // A client that resumes from the ID in the gap report gets the oldest event in memory next, and
-  // no second gap.
+  // After missing events, a client can resume from the ID in the gap report. It then gets the
+  // oldest event in memory, not another gap.
   expect(follower.log.read(follower.log.find(missing), 10).gap).toBeUndefined()
 })
 
@@ -160,8 +160,8 @@ test('a config that is created again with another name frees its old name', () =
   const follower = new Follower()
   const named = (id: string, name: string) => config({ id, spec: { annotations: { name } } })
   follower.change({ kind: 'create', table: 'configs', object: named('a', 'app') })
-  // The config gets another name. This happens if one log entry removes a config and creates
-  // another one with the same ID.
+  // Simulates a config whose name changes. This happens when one log entry removes a config and
+  // creates another with the same ID.
   follower.change({ kind: 'update', table: 'configs', object: named('a', 'page') })
   follower.change({ kind: 'create', table: 'configs', object: named('b', 'app') })
 
@@ -228,8 +228,8 @@ describe('of a task', () => {
 const NOWHERE: EventId = { epoch: 0, index: 0, position: 0 }
 
 /**
- * Formats an event as text, such as `running: create, start`. The string contains the new state of
- * the task, followed by the events of its container.
+ * Formats an event as the task's new state followed by its container's events, such as `running:
+ * create, start`.
  */
 function summaryOf({ action, attributes, container }: LoggedEvent): string {
   const { exitCode, error } = attributes
@@ -251,8 +251,8 @@ function idsBehind({ log }: Follower, eventId: EventId | undefined): readonly st
 }
 
 /**
- * Returns random changes for one log entry. Each change is possible in the state that the previous
- * ones create.
+ * Returns random changes for one log entry. Each change is valid after the previous ones are
+ * applied.
  */
 function fittingChanges(
   store: Store,

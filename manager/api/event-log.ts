@@ -1,11 +1,11 @@
 /**
- * EventLog keeps the latest events of the swarm in memory, for clients of `GET /events`. All
- * managers derive the events from the same Raft log, so they report the same events with the same
- * IDs in the same order. A client that loses its manager can therefore resume at another one, after
- * the last event that it received.
+ * EventLog keeps the swarm's latest events in memory for clients of `GET /events`. All managers
+ * derive the events from the same Raft log, so they report the same events with the same IDs in the
+ * same order. A client that loses its manager can therefore resume on another one where it left
+ * off.
  *
- * All events after `#missing`, the last discarded event, are in memory. Clients have no queues of
- * their own, so a client that reads too slowly gets a report that events are missing.
+ * All events after `#missing`, the last discarded event, are in memory. There are no per-client
+ * queues, so a client that reads too slowly misses events and is notified of the gap.
  */
 import { assert } from '../../lib/assert.ts'
 import { Deque } from '../../lib/deque.ts'
@@ -20,12 +20,11 @@ import { measureNews, putIntoWords, type TaskNews } from './task-news.ts'
  * The memory limit of the event log, in bytes. It holds about 13,000 task events (docs/events.md).
  */
 const EVENT_BYTES_MAX: number = 8 * 2 ** 20
-/** The memory overhead of one event without its strings, in bytes. The value was measured. */
+/** The measured memory overhead of one event, excluding its strings, in bytes. */
 const EVENT_BASE_BYTES = 450
 /**
- * The number of event IDs that are reserved for each change in a log entry. The first ID is for the
- * event of the change itself. If a task has changed, the next IDs are for the events of its
- * container.
+ * The number of event IDs reserved for each change in a log entry. The first identifies the
+ * change's own event. For a task, the rest identify its container's events.
  */
 const IDS_PER_CHANGE = 8
 
@@ -44,12 +43,12 @@ export type LoggedEvent = SwarmEvent & { readonly eventId: EventId; readonly wal
 
 export type Read = {
   /**
-   * The ID of the newest event that the client has missed because it is no longer in memory.
-   * Undefined if the client has missed nothing.
+   * The ID of the newest event that was discarded before the client could read it. Undefined if the
+   * client missed nothing.
    */
   readonly gap: EventId | undefined
   readonly events: readonly LoggedEvent[]
-  /** The sequence number at which the client must begin its next read. */
+  /** The sequence number for the client's next read. */
   readonly next: number
 }
 
@@ -61,8 +60,8 @@ export class EventLog {
   readonly #events: Deque<Kept>
   #bytes = 0
   /**
-   * The sequence number of the oldest event in memory. Events are numbered from 0. If a snapshot
-   * has replaced log entries, all events of these entries together count as one event.
+   * The sequence number of the oldest event in memory, counting from 0. All events skipped by one
+   * Raft snapshot count as a single event.
    */
   #first = 0
   #missing: EventId = { epoch: 0, index: 0, position: 0 }
@@ -75,8 +74,7 @@ export class EventLog {
   }
 
   /**
-   * The sequence number that the next new event will get. A client that starts to read at this
-   * number gets only new events.
+   * The sequence number of the next event. A client that starts reading here gets only new events.
    */
   get end(): number {
     return this.#first + this.#events.size
@@ -97,9 +95,8 @@ export class EventLog {
   }
 
   /**
-   * Returns the sequence number at which a client must resume after the event `after`. The client
-   * may get some earlier events again, and must skip them. Returns -1 if some events after `after`
-   * are no longer in memory.
+   * Returns the sequence number for resuming after the event `after`. The client may receive some
+   * earlier events again and must skip them. Returns -1 if any later event was already discarded.
    */
   find(after: EventId): number {
     const isKnown = after.epoch >= this.#epoch && compareEventIds(after, this.#missing) >= 0
@@ -170,9 +167,8 @@ export class EventLog {
   }
 
   /**
-   * Discards all stored events after this manager has received a Raft snapshot. The events of the
-   * log entries that the snapshot replaces are unknown, so clients get a report that events are
-   * missing.
+   * Discards all stored events when this manager receives a Raft snapshot. The events of the log
+   * entries covered by the snapshot are unknown, so clients are notified of a gap.
    */
   #reset(view: View): void {
     const [cluster] = view.clusters.list()
@@ -195,7 +191,7 @@ type Moment = { readonly epoch: number; readonly index: number; readonly wallMs:
  * An event in memory. Its text is created only when a client reads the event, which saves memory.
  */
 class Kept {
-  /** The memory that the event needs together with its text, in bytes. */
+  /** The size of the event in memory, including its text, in bytes. */
   readonly bytes: number
   readonly #moment: Moment
   readonly #position: number

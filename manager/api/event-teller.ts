@@ -1,9 +1,8 @@
 /**
- * EventTeller converts changes of the cluster's state into events for users. These are the events
- * of Docker Swarm, and also events of tasks. An event depends only on the changed object before and
- * after the change, so all managers report the same events. Changes that do not matter to users
- * create no event. If a task's container has changed too, the task's event also contains the
- * container's events, with Docker's names.
+ * EventTeller converts cluster state changes into user-facing events: Docker Swarm's events, plus
+ * task events. An event depends only on the object's old and new versions, so all managers report
+ * the same events. Changes that do not matter to users produce no event. If a task's container
+ * changed too, the task event includes the corresponding Docker container events.
  */
 import { isEqual } from '../../lib/equal.ts'
 import type { Config, Network, Node, Secret, Service } from '../../proto/gen/objects.ts'
@@ -15,7 +14,7 @@ import type { StoreEvent } from '../store/watch.ts'
 import { type Attributes, listChanged, NO_FACTS, NO_LABELS, type SwarmEvent } from './event.ts'
 import { type TaskNews, TaskNoter } from './task-news.ts'
 
-/** An object before and after a change, with the name of the change: create, update or remove. */
+/** An object before and after a change, and the kind of change: create, update or remove. */
 type Step<T> = Pick<SwarmEvent, 'action' | 'id'> & {
   readonly was: T | undefined
   readonly is: T | undefined
@@ -30,8 +29,8 @@ type Telling<T> = {
   readonly type: SwarmEvent['type']
   readonly name: (object: T) => string
   /**
-   * Returns the attributes of an object that events track. If one of them changes, the event
-   * contains its old and its new value. An empty string means that the object lacks the attribute.
+   * Returns the object's tracked attributes. When one changes, the event reports its old and new
+   * values. An empty string means that the attribute is not set.
    */
   readonly facts: (object: T) => Attributes
 }
@@ -68,7 +67,7 @@ export class EventTeller {
    */
   #newest = new Map<string, string>()
 
-  /** Sets the baseline state with which later changes are compared. This creates no events. */
+  /** Sets the baseline state for detecting later changes. Emits no events. */
   reset(view: View): void {
     this.#newest = new Map()
     for (const secret of view.secrets.list())
@@ -99,8 +98,7 @@ export class EventTeller {
       case 'tokens':
       case 'roles':
       case 'apiCas':
-      // If a stack changes, its services change too. These changes already create events, so the
-      // change of the stack itself creates none.
+      // Stack changes emit no event, because the resulting service changes emit their own.
       case 'stacks':
         return undefined
       default:
@@ -109,8 +107,8 @@ export class EventTeller {
   }
 
   /**
-   * Returns the event for a change of a secret or config. If a new version is created, users see
-   * this as an update. The removal of an old version creates no event.
+   * Returns the event for a change to a secret or config. Creating a new version is reported as an
+   * update. Removing an old version emits no event.
    */
   #tellOfVersion<T extends Secret | Config>(
     telling: Telling<T>,

@@ -8,8 +8,8 @@ export type SwarmEvent = {
   readonly id: string
   readonly attributes: Attributes
   /**
-   * The labels of the changed object. For a task, these are the labels of its container. Clients
-   * can filter events by label.
+   * The labels of the changed object, or of its container if the object is a task. Clients can
+   * filter events by label.
    */
   readonly labels: ReadonlyMap<string, string>
   /**
@@ -21,8 +21,8 @@ export type SwarmEvent = {
 }
 
 /**
- * The details of an event by name, such as `exitCode`. They are a plain object, because many events
- * are kept in memory and a Map needs several times as much memory.
+ * An event's attributes, such as `exitCode`. A plain object is used because many events are kept in
+ * memory and a Map is several times larger.
  */
 export type Attributes = Readonly<Record<string, string>>
 
@@ -39,8 +39,8 @@ export const NO_LABELS: ReadonlyMap<string, string> = new Map()
 export const NO_FACTS: Attributes = {}
 
 /**
- * Returns the old and the new value of each attribute that has changed. If nothing has changed, the
- * result is always the same object `NO_FACTS`, which saves memory.
+ * Returns the old and new values of each changed attribute. If nothing changed, returns the shared
+ * `NO_FACTS` object to save memory.
  */
 export function listChanged(was: Attributes, is: Attributes): Attributes {
   let changed: Record<string, string> | undefined

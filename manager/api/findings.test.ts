@@ -1,4 +1,6 @@
-/** Tests which problems `tsswarm doctor` finds in the data of a node, and which advice it gives. */
+/**
+ * Tests the problems that `tsswarm doctor` detects in a node's data, and the advice that it gives.
+ */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../../lib/errors.ts'
 import {

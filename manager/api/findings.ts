@@ -41,23 +41,23 @@ export type Finding = {
    */
   readonly advice: string
   /**
-   * The ID of another node that may have caused this problem. If that node does not answer at all,
-   * this problem is shown as a consequence of its failure, and not as a separate problem.
+   * The ID of another node that may have caused this problem. If that node is unreachable, this
+   * problem is shown as a consequence of the outage rather than on its own.
    */
   readonly causeId?: string
 }
 
 /** A manager's endpoint that the examined node must be able to reach. */
 export type Way = {
-  /** How messages to the user name this address, for example `the control port of h2`. */
+  /** The name for this address in user-facing messages, such as `the control port of h2`. */
   readonly name: string
   readonly nodeId: string
 }
 
 /**
- * The largest permitted difference between the clocks of two nodes, in milliseconds. A larger
- * difference mixes up the order of log lines from different nodes, and new certificates may not be
- * valid yet on a node whose clock is behind.
+ * The maximum clock skew between two nodes, in milliseconds. With more skew, log lines from
+ * different nodes appear out of order, and a node whose clock is behind may reject new certificates
+ * as not yet valid.
  */
 const CLOCK_MS_MAX = 1_000
 const FREE_BYTES_MIN: number = 1024 ** 3
@@ -136,19 +136,19 @@ export function judgeTables(networks: readonly HeldNetwork[]): readonly Finding[
 export type ProbedWay = {
   /** The largest MTU (maximum packet size) of all networks of the swarm, in bytes. */
   readonly mtu: number
-  /** The UDP port for packets of overlay networks. */
+  /** The UDP port for overlay traffic. */
   readonly port: number
   readonly own: ProbedNode
   /**
-   * The other nodes on the temporary test network, by their ID. `tsswarm doctor` uses this network
-   * to test whether the nodes can reach each other.
+   * The other nodes on the temporary network that `tsswarm doctor` uses to test connectivity, keyed
+   * by node ID.
    */
   readonly others: ReadonlyMap<string, ProbedNode>
 }
 
 export type ProbedNode = {
   readonly name: string
-  /** The address at which the node receives packets of overlay networks. */
+  /** The node's address for overlay traffic. */
   readonly addr: string
 }
 
@@ -180,8 +180,8 @@ export function judgePeers(peers: readonly ProbedPeer[], way: ProbedWay): readon
 }
 
 export function judgeFailure(check: Check, { code, message }: SwarmError): Finding {
-  // The node has an older version that does not know this check, or its container runtime does not
-  // support it. This does not count as a problem.
+  // The node's version is too old for this check, or its container runtime does not support it.
+  // Neither counts as a problem.
   if (code === 'unimplemented') return { check, result: 'unknown', message, advice: '' }
   const advice =
     check === 'node'
@@ -198,7 +198,7 @@ export function judgeDown(reason: string): Finding {
   )
 }
 
-/** Returns the problem to report for a manager that was restarted and waits for the unlock key. */
+/** Returns the problem to report for a restarted manager that is waiting for the unlock key. */
 export function judgeLocked(): Finding {
   return problem(
     'node',
@@ -298,10 +298,7 @@ function judgeBarrier(barrier: Barrier): Finding {
   }
 }
 
-/**
- * Returns the `firewall-cmd` command with which the user can open a port or an interface in
- * firewalld.
- */
+/** Returns the `firewall-cmd` command that opens a port or an interface in firewalld. */
 function adviseFirewalld({ traffic, links, port }: Barrier): string {
   const what =
     traffic === 'tunnel'

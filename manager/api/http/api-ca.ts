@@ -14,8 +14,8 @@ export async function getApiCa(issuer: Issuer): Promise<ApiCa> {
 }
 
 /**
- * Creates a CA for the API, and returns the CA that ends up in the store. That can be a different
- * one if another manager has won the race to create it.
+ * Creates a CA for the API, and returns the CA that ends up in the store. That may be a different
+ * one if another manager won the race to create it.
  */
 export async function putApiCa(
   { backend, signer, wallMs }: Issuer,

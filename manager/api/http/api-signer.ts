@@ -17,10 +17,10 @@ export interface ApiSigner {
 export type WantedCertificate = {
   readonly usage: 'server' | 'client'
   readonly commonName: string
-  /** The host names and IP addresses for which a server certificate is valid. */
+  /** The hostnames and IP addresses that a server certificate is valid for. */
   readonly hosts: readonly string[]
-  /** The wall-clock time at which the certificate is issued, in milliseconds. */
+  /** When the certificate is issued, in wall-clock milliseconds. */
   readonly nowMs: number
-  /** The time at which the certificate expires. If undefined, it expires together with its CA. */
+  /** When the certificate expires. Defaults to the expiry of its CA. */
   readonly notAfterMs: number | undefined
 }

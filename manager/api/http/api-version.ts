@@ -1,6 +1,6 @@
 /**
- * Parses versions of the Docker Engine API, and refuses unsupported versions with Docker's
- * messages. In the code, a version is a whole number: 141 stands for 1.41.
+ * Parses Docker Engine API versions, and rejects unsupported ones with Docker's error messages.
+ * Versions are represented as integers: 141 means 1.41.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 

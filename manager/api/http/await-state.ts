@@ -7,7 +7,7 @@ import type { Backend } from '../backend.ts'
 
 const TIMER_MAX_MS = 2 ** 31 - 1
 
-/** Waits until the cluster's state meets the condition, but at most for `maxMs` milliseconds. */
+/** Waits up to `maxMs` milliseconds for the cluster state to meet the condition. */
 export async function untilState(
   backend: Pick<Backend, 'read' | 'watch'>,
   holds: (view: View) => boolean,

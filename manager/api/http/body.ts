@@ -1,12 +1,12 @@
 /**
- * Parses the bodies of requests, which are JSON or empty. Error messages are the same as Docker's.
- * If a JSON object contains the same name twice, the last value counts, as in Docker.
+ * Parses request bodies, which are either JSON or empty. Error messages match Docker's. As in
+ * Docker, the last value wins if a JSON object has duplicate keys.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 
 /**
- * The maximum size of a request body in bytes. Objects of the swarm are smaller than 1 MiB, but
- * base64 makes the data of secrets and configs larger by a third.
+ * The maximum size of a request body, in bytes. Swarm objects are under 1 MiB, but base64 encoding
+ * adds a third to secret and config data.
  */
 export const BODY_BYTES_MAX = 4_194_304
 
@@ -39,7 +39,7 @@ export function parseBody(body: Buffer, contentType: string): unknown {
 }
 
 /**
- * Returns whether the request body is a stream of bytes, such as an uploaded archive, and not JSON.
+ * Returns whether the request body is a byte stream, such as an uploaded archive, rather than JSON.
  */
 export function isBytes(body: unknown): body is AsyncIterable<Uint8Array> {
   return typeof body === 'object' && body !== null && Symbol.asyncIterator in body

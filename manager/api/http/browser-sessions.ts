@@ -19,13 +19,13 @@ const SESSION_PREFIX = 'tsswarm-session.'
 const SECRET_BYTES = 24
 
 export type Link = {
-  /** The ID with which `end` revokes the login link. It cannot be used to sign in. */
+  /** The ID to pass to `end` to revoke the login link. It cannot be used to sign in. */
   readonly id: string
   readonly code: string
   readonly expiresMs: number
 }
 
-/** A login link, or the session for which it was exchanged. */
+/** A login link, or the session created from it. */
 type Login = {
   readonly id: string
   readonly kind: 'link' | 'session'
@@ -82,7 +82,7 @@ export class BrowserSessions {
     this.#logins.delete(keyOf(secret))
   }
 
-  /** Revokes a login link, or the session for which it was exchanged. */
+  /** Revokes a login link, or the session created from it. */
   end(linkId: string): void {
     this.#deleteIf(({ id }) => id === linkId)
   }

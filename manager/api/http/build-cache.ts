@@ -9,7 +9,7 @@ import type { LocalImages } from '../../../proto/node-stores.ts'
 
 export type CachedStep = {
   readonly image: NodeImage
-  /** The size in bytes of the files that this build step has added. */
+  /** The total size of the files added by this build step, in bytes. */
   readonly sizeBytes: number
   /** Whether a finished image also contains the files of this build step. */
   readonly isShared: boolean
@@ -33,8 +33,8 @@ export function listCache(images: readonly NodeImage[]): readonly CachedStep[] {
 }
 
 /**
- * Removes the old images of the build cache, except those that a container uses. Returns the steps
- * that were removed.
+ * Removes old images from the build cache, except those in use by a container. Returns the removed
+ * build steps.
  */
 export async function pruneCache(
   images: LocalImages,
@@ -48,8 +48,8 @@ export async function pruneCache(
     try {
       for (const id of (await images.remove(image.id, { force: true })).ids) removed.add(id)
     } catch (error) {
-      // The image was already removed together with another one, or a container uses it now. In
-      // both cases it is skipped.
+      // Skip the image: either it was already removed along with another image, or a container now
+      // uses it.
       if (!(error instanceof SwarmError)) throw error
     }
   }

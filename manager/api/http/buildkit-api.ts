@@ -1,21 +1,19 @@
 /**
- * BuildKitApi: the interface through which the HTTP API hands over the connections of the docker
- * plugin buildx. `node/builds/buildkit` implements it.
+ * BuildKitApi is the interface that the HTTP API uses to hand off connections from Docker's buildx
+ * plugin. `node/builds/buildkit` implements it.
  */
 import type { Duplex } from 'node:stream'
 
-/** The header in which buildx sends the ID of a session. */
+/** The HTTP header that carries the buildx session ID. */
 export const SESSION_HEADER = 'x-docker-expose-session-uuid'
 
 export interface BuildKitApi {
   /**
-   * Serves buildx's control connection, on which it requests builds. Resolves when the connection
-   * closes.
+   * Serves the control connection, which buildx uses to request builds. Resolves when the
+   * connection closes.
    */
   serveControl(connection: Duplex): Promise<void>
-  /**
-   * Serves buildx's session connection, on which it provides its files, secrets and credentials.
-   */
+  /** Serves the session connection, which buildx uses to provide files, secrets and credentials. */
   serveSession(id: string, connection: Duplex): Promise<void>
   getSession(id: string, signal: AbortSignal): Promise<ClientSession>
 }

@@ -1,4 +1,4 @@
-/** Tests that users of Docker's clients learn when a published port is not open on some nodes. */
+/** Tests that Docker clients can see when a published port failed to open on some nodes. */
 import { expect, test } from 'vitest'
 import { emptyEndpointSpec } from '../../../proto/gen/specs.ts'
 import { emptyPortConfig } from '../../../proto/gen/types.ts'

@@ -1,8 +1,7 @@
 /**
- * Tells users about published ports that are not open on some nodes. Docker's clients show only the
- * errors of tasks. Therefore the running tasks of the service get an error text about the port. In
- * addition, the JSON of the service contains the field `ClosedPorts`, which Docker's clients
- * ignore.
+ * Reports published ports that failed to open on some nodes. Docker clients display only task
+ * errors, so an error message about the port is added to the service's running tasks. The service's
+ * JSON also gets a `ClosedPorts` field, which Docker clients ignore.
  */
 import type { Service, Task } from '../../../proto/gen/objects.ts'
 import {
@@ -16,8 +15,8 @@ import { nameOf } from './held-networks.ts'
 import type { JsonObject } from './shape/objects.ts'
 
 /**
- * Returns a function that creates the field `ClosedPorts` for the JSON of a service. If all its
- * ports are open, the service does not get this field.
+ * Returns a function that builds the `ClosedPorts` field of a service's JSON. The field is omitted
+ * if all ports are open.
  */
 export function newClosedPortsWriter(view: View): (service: Service) => JsonObject {
   const closed = listClosedPorts(view)
@@ -37,8 +36,9 @@ export function newClosedPortsWriter(view: View): (service: Service) => JsonObje
 }
 
 /**
- * Returns a function that adds an error text to a running task if published ports of its service
- * could not be opened on some nodes. The text names these ports. All other tasks stay unchanged.
+ * Returns a function that adds an error message to a running task if any of its service's published
+ * ports failed to open on a node. The message lists those ports. Other tasks are returned
+ * unchanged.
  */
 export function newPortErrors(view: View): (task: Task) => Task {
   const closed = listClosedPorts(view)

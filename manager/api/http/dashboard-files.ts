@@ -21,7 +21,10 @@ export type DashboardFile = {
 
 const FOLDER = join(import.meta.dirname, '..', '..', '..', 'ui')
 
-/** Maps paths below `/ui/` to files in npm packages. The import map in `ui/page.html` uses them. */
+/**
+ * Maps paths under `/ui/` to files in npm packages. The import map in `ui/page.html` refers to
+ * these paths.
+ */
 const LIBRARIES: Readonly<Record<string, string>> = {
   'lib/preact.js': 'preact/dist/preact.mjs',
   'lib/hooks.js': 'preact/hooks/dist/hooks.mjs',
@@ -49,7 +52,7 @@ export function readDashboardPage(): Promise<string> {
   return readFile(join(FOLDER, 'page.html'), 'utf8')
 }
 
-/** Returns the script, style sheet or image that has this path below `/ui/`. */
+/** Returns the script, style sheet or image at this path under `/ui/`. */
 export async function findDashboardFile(path: string): Promise<DashboardFile | undefined> {
   sources ??= listSources().catch((error: unknown) => {
     sources = undefined

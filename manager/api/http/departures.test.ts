@@ -1,6 +1,6 @@
 /**
- * Tests that the removal of a network waits for tasks that are stopping, and that it is refused
- * immediately if other tasks use the network.
+ * Tests that removing a network waits for stopping tasks, but fails immediately if any other task
+ * uses the network.
  */
 import { expect, test, vi } from 'vitest'
 import type { Task } from '../../../proto/gen/objects.ts'
@@ -33,7 +33,7 @@ test.each([
   const removing = client.ask('DELETE /networks/front').finally(() => {
     isAnswered = true
   })
-  // While the removal of the network waits, the server must still answer other requests.
+  // The server must keep serving other requests while the network removal is waiting.
   await client.ask('GET /networks/front')
   const wasAnswered = isAnswered
   client.backend.commit([{ kind: 'update', table: 'tasks', object: STOPPED }])

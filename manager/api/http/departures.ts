@@ -1,7 +1,7 @@
 /**
- * Delays the removal of a network until no stopping task uses it. `docker stack rm` needs this,
- * because it removes the networks right after the services, while their containers are still
- * stopping, and does not retry. Tasks on unreachable nodes are not waited for, because those nodes
+ * Delays removing a network until the tasks that use it have finished stopping. `docker stack rm`
+ * needs this because it removes networks right after services, while their containers are still
+ * stopping, and does not retry. The removal does not wait for tasks on unreachable nodes, which
  * cannot report that a task has stopped.
  */
 import { isWanted } from '../../../proto/task-state.ts'
@@ -17,10 +17,7 @@ import { untilState } from './await-state.ts'
  */
 const MARGIN_MS = 60_000
 
-/**
- * Waits until the stopping tasks no longer use the network. A timeout ends the wait without an
- * error.
- */
+/** Waits for stopping tasks to release the network. Returns without an error on timeout. */
 export async function untilLeft(backend: Backend, view: View, networkId: string): Promise<void> {
   const leaving = [...view.tasks.list()]
     .filter((task) => isOn(view, task.id, networkId))
@@ -41,8 +38,8 @@ function isOn(view: View, taskId: string, networkId: string): boolean {
 }
 
 /**
- * Returns whether all of these tasks will probably end soon: each is being stopped or its service
- * was removed, and its node is reachable.
+ * Returns whether all of these tasks are likely to end soon. That is the case if each one is on a
+ * reachable node, and is either stopping or part of a removed service.
  */
 function isLeftSoon(view: View, taskIds: readonly string[]): boolean {
   return taskIds.every((id) => {

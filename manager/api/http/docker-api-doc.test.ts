@@ -14,7 +14,7 @@ const PAGE = readFileSync(join(import.meta.dirname, '../../../docs/docker-api.md
 const ROWS = [...PAGE.matchAll(/^\| `([A-Z]+ \/[^`]*)` \| (done|404|501) \| (.*) \|$/gm)].map(
   ([, operation = '', status = '', why = '']) => ({ operation, status, why }),
 )
-/** The table rows in docs/docker-api.md that each describe a field of the API. */
+/** The table rows in docs/docker-api.md that describe API fields. */
 const FIELDS = [...PAGE.matchAll(/^\| (`[A-Z][A-Za-z.]*`.*?) \| (.*) \|$/gm)].map(
   ([, field = '', state = '']) => ({ field, state }),
 )

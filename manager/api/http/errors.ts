@@ -1,7 +1,7 @@
 /**
- * Converts errors to HTTP statuses and to Docker's format, `{"message"}`. Only this file decides
- * which status an error has. If an error is unexpected, the client gets a general message, and the
- * details are written to the log.
+ * Converts errors to HTTP statuses and Docker's `{"message"}` format. This is the only file that
+ * maps errors to statuses. For an unexpected error, the client gets a generic message and the
+ * details are logged.
  */
 import { type Code, SwarmError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
@@ -17,8 +17,8 @@ const STATUS: Readonly<Record<Code, number>> = {
   'permission-denied': 403,
   'resource-exhausted': 503,
   'failed-precondition': 400,
-  // `aborted` means a version conflict: the object has changed since the client read it. Docker
-  // Swarm also answers that with status 500, and Docker's clients recognise it by the message.
+  // `aborted` means a version conflict: the object changed after the client read it. Docker Swarm
+  // also returns status 500 for this, and Docker clients recognise the error by its message.
   aborted: 500,
   'out-of-range': 400,
   unimplemented: 501,
@@ -37,8 +37,7 @@ export const NO_CACHE: Readonly<Record<string, string>> = {
 export type HttpError = { readonly status: number; readonly message: string }
 
 /**
- * Returns the HTTP status and the message for an error. If the error is unexpected, its details are
- * written to the log.
+ * Returns the HTTP status and message for an error. Logs the details if the error is unexpected.
  */
 export function toHttpError(error: unknown, log: Log): HttpError {
   if (error instanceof SwarmError) return { status: STATUS[error.code], message: error.message }
@@ -49,8 +48,8 @@ export function toHttpError(error: unknown, log: Log): HttpError {
 }
 
 /**
- * Converts an error of the HTTP library. If the content type of the request is not supported,
- * Docker answers with 400 instead of 415. Other statuses stay the same.
+ * Converts an error from the HTTP library. An unsupported content type gets status 400 instead of
+ * 415, to match Docker. Other statuses are unchanged.
  */
 function translate({ statusCode, message }: FrameworkError): HttpError {
   return statusCode === 415
@@ -62,10 +61,7 @@ export function errorBody(message: string): string {
   return `${JSON.stringify({ message })}\n`
 }
 
-/**
- * An error that the HTTP library reports itself, for example because a request is malformed or too
- * large.
- */
+/** An error raised by the HTTP library itself, for example for a malformed or oversized request. */
 type FrameworkError = { readonly statusCode: number; readonly message: string }
 
 function isHttpError(error: unknown): error is FrameworkError {

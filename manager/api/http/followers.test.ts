@@ -1,7 +1,7 @@
 /**
- * Tests many clients that follow events and logs, half of which never read from their connection.
- * The reading clients must still get all data, and other requests must be answered. The server's
- * memory for the stalled clients must stay bounded.
+ * Tests the server with many clients streaming events and logs, half of which never read. The other
+ * clients must still get all data, other requests must be served, and the server's memory use for
+ * the stalled clients must stay bounded.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { get } from 'node:http'
@@ -18,16 +18,13 @@ import type { LogEvent } from '../backend.ts'
 import { type ApiServer, newApi } from './server/server.ts'
 
 const CLIENTS = 500
-/**
- * The number of events that the test creates. They are enough to fill the socket buffers of a
- * client that does not read.
- */
+/** The number of test events, enough to fill the socket buffers of a stalled client. */
 const EVENTS = 1_500
 const LINE_BYTES = 16_384
 const LINES_READ = 30
 /**
- * The maximum memory for each client, in bytes. It includes the connection, the request and a part
- * of the output.
+ * The maximum server memory per client, in bytes. It covers the connection, the request and some
+ * buffered output.
  */
 const CLIENT_BYTES_MAX = 131_072
 const WAIT = { timeout: 120_000, interval: 100 }
@@ -50,7 +47,7 @@ beforeEach(async () => {
     const line = { ...emptyLogLine, text: Buffer.from(`${' '.repeat(LINE_BYTES - 1)}\n`) }
     for (; !signal.aborted; taken++) {
       yield { kind: 'line', nodeId: 'node1', taskId: 't1', line }
-      // Pauses after each log line, so that the server can do other work in the meantime.
+      // Yields to the event loop after each log line so that the server can do other work.
       await new Promise((resolve) => setImmediate(resolve))
     }
   }
@@ -128,8 +125,8 @@ function ask(path: string): Promise<number | undefined> {
 let takenBefore = -1
 
 /**
- * Returns whether the server has read no log lines since the last call of this function. The server
- * stops reading when no client accepts more data.
+ * Returns whether the server has stopped reading log lines since the last call. This happens when
+ * no client accepts more data.
  */
 function isStill(): boolean {
   const isSame = takenBefore === taken

@@ -18,7 +18,7 @@ export function acceptsGzip({ headers }: Ask): boolean {
  */
 export function gzipLive(chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
   const gzip = createGzip({ level: constants.Z_BEST_SPEED, flush: constants.Z_SYNC_FLUSH })
-  // The callback ignores errors, because `pipeline` also destroys the gzip stream with the error,
-  // which passes it on to the reader.
+  // The callback can ignore errors: `pipeline` also destroys the gzip stream with the error, so the
+  // reader sees it.
   return pipeline(chunks, gzip, () => undefined)
 }

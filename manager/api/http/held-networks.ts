@@ -1,7 +1,7 @@
 /**
  * Compares a node's network tables (the addresses of the tasks and services on its networks) with
- * the tables that the managers send to it, and returns the differences. The tables may change
- * during the comparison, so a difference counts only if two comparisons in a row find it.
+ * the managers' version, and returns the differences. The tables may change during a comparison, so
+ * a difference counts only if it appears twice in a row.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../../lib/errors.ts'
@@ -14,15 +14,15 @@ import type { Api } from './route.ts'
 import type { JsonObject } from './shape/objects.ts'
 
 /**
- * The delay in milliseconds before a node's network tables are compared with the managers' a second
- * time. Changes reach all nodes faster than this, so a difference that remains is real.
+ * The delay before a node's network tables are compared with the managers' again, in milliseconds.
+ * Changes reach all nodes faster than this, so any remaining difference is real.
  */
 const SETTLED_MS = 600
 const ANSWER_MS = 4_000
 
 /**
- * Compares the network tables that a node uses with those of the managers. Returns the node's
- * networks, each with its differences. An empty `networkId` means all networks.
+ * Compares a node's network tables with the managers' version. Returns the node's networks, each
+ * with its differences. An empty `networkId` means all networks.
  */
 export async function readHeldNetworks(
   api: Api,
@@ -52,7 +52,7 @@ function listEntries({ networkId, differences }: HeldNetwork): readonly string[]
   return differences.map(({ kernel, entry }) => [networkId, kernel, entry].join(' '))
 }
 
-/** Returns the state of a network on each node that uses it, sorted by the names of the nodes. */
+/** Returns a network's state on each node that uses it, sorted by node name. */
 export async function listHolders(api: Api, networkId: string): Promise<readonly JsonObject[]> {
   const view = await api.backend.read('stale')
   const tell = api.backend.tellNetworks(view)

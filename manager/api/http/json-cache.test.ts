@@ -1,4 +1,4 @@
-/** Tests that the JSON text of an object is created only once for each version of the object. */
+/** Tests that each version of an object is serialised to JSON only once. */
 import { expect, test } from 'vitest'
 import { JsonCache } from './json-cache.ts'
 

@@ -14,8 +14,8 @@ export class JsonCache<T extends object> {
   }
 
   /**
-   * Returns the JSON text of an object with the additional fields `members`. These fields can
-   * change at any time, so only the object's own text is cached.
+   * Returns an object's JSON text, extended with the fields in `members`. Those fields can change
+   * at any time, so they are not cached.
    */
   text(object: T, members: JsonObject = {}): string {
     let text = this.#texts.get(object)

@@ -1,14 +1,14 @@
 /**
- * Keeps the latest events of this node's standalone containers, images, volumes and networks, for `GET
- * /events`. As in Docker, clients can also request past events. Only this node knows these events,
- * unlike the events of the swarm.
+ * Keeps the latest events of this node's standalone containers, images, volumes and networks for
+ * `GET /events`. As in Docker, clients can also request past events. Unlike swarm events, these are
+ * local to this node.
  */
 import { isObject } from '../../../lib/json.ts'
 import { emptyContainerSpec } from '../../../proto/gen/specs.ts'
 import type { StandaloneContainers, StandaloneEvent } from '../backend.ts'
 import { type Filters, passes, passesLabels } from './query.ts'
 
-/** The maximum number of events that are kept in memory. It is the same as in Docker. */
+/** The maximum number of events kept in memory. Docker uses the same limit. */
 const EVENTS_MAX = 256
 const NETWORK_ACTIONS = ['connect', 'disconnect']
 const KINDS = ['container', 'network', 'daemon', 'image', 'plugin', 'volume', 'service', 'node']
@@ -23,10 +23,7 @@ export type LocalEvent = {
 
 export class LocalEvents {
   #events: readonly LocalEvent[] = []
-  /**
-   * The number of events since the daemon's start, including those that were already dropped from
-   * memory.
-   */
+  /** The total number of events since the daemon started, including those dropped from memory. */
   #end = 0
   readonly #listeners = new Set<() => void>()
   readonly #stop: () => void
@@ -50,8 +47,8 @@ export class LocalEvents {
   }
 
   /**
-   * Returns the events from number `next` on. Events that are no longer in memory are missing from
-   * the result.
+   * Returns the events starting at sequence number `next`, except those that are no longer in
+   * memory.
    */
   read(next: number): readonly LocalEvent[] {
     const count = Math.min(this.#end - next, this.#events.length)

@@ -1,6 +1,6 @@
 /**
- * Tests that name patterns match the same names as Go's path.Match, including a pattern that would
- * take a backtracking matcher extremely long.
+ * Tests that name patterns match the same names as Go's path.Match. One of the patterns would cause
+ * catastrophic backtracking in a naive matcher.
  */
 import { expect, test } from 'vitest'
 import { matchesPattern } from './name-pattern.ts'

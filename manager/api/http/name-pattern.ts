@@ -1,9 +1,8 @@
 /**
- * Matches names with the patterns that Docker uses to filter images, which are those of Go's
- * path.Match. `*` and `?` match anything except a slash. `[a-z]` matches a character in this range,
- * and `[^a-z]` a character outside it. A backslash makes the next character literal. All possible
- * matches are tracked at the same time, so even a malicious pattern cannot make the comparison
- * slow.
+ * Matches names against the glob patterns of Docker's image filters, which follow Go's path.Match.
+ * `*` and `?` match anything except a slash. `[a-z]` matches a character in the range, and `[^a-z]`
+ * one outside it. A backslash escapes the next character. The matcher tracks all possible matches
+ * at once instead of backtracking, so even a malicious pattern cannot slow it down.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 
@@ -33,12 +32,12 @@ export function matchesPattern(pattern: string, name: string): boolean {
 }
 
 /**
- * Extends `places`, the set of pattern positions at which the match may continue. A star can match
- * the empty string, so the position after each star is added.
+ * Adds the position after each star to `places`, because a star can match the empty string.
+ * `places` holds the pattern positions where matching can continue.
  */
 function skipStars(parts: readonly Part[], places: Set<number>): Set<number> {
-  // A loop over a Set also visits elements that are added during the loop. So several stars in a
-  // row are all skipped.
+  // Iterating over a Set also visits elements added along the way, so this handles consecutive
+  // stars.
   for (const place of places) if (parts[place]?.kind === 'star') places.add(place + 1)
   return places
 }

@@ -1,6 +1,5 @@
 /**
- * Tests that messages for users contain the names of nodes, services and networks instead of their
- * IDs.
+ * Tests that user-facing messages refer to nodes, services and networks by name rather than by ID.
  */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../../../lib/errors.ts'

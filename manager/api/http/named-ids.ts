@@ -1,6 +1,7 @@
 /**
- * Replaces the IDs of nodes, services and networks in messages by their names, which users know
- * better. An ID in parentheses is kept, because it follows a name, as in Docker's own messages.
+ * Replaces node, service and network IDs in messages with names, which are easier for users to
+ * recognise. IDs in parentheses are kept because they already follow a name, as in Docker's own
+ * messages.
  */
 import { ID_LENGTH } from '../../../lib/id.ts'
 import { nameOfNode } from '../../model/node.ts'

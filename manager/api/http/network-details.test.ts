@@ -1,7 +1,6 @@
 /**
- * Tests the reply to `docker network inspect --verbose` if tasks, services or nodes have no
- * address. The address must then be an empty string, because Docker's client cannot read any other
- * placeholder.
+ * Tests `docker network inspect --verbose` for tasks, services and nodes without an address. The
+ * address must be an empty string, because the Docker client cannot parse any other placeholder.
  */
 import { isIP } from 'node:net'
 import { expect, test } from 'vitest'

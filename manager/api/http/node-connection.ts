@@ -1,6 +1,6 @@
 /**
- * Opens a connection to the HTTP API of another node. The bytes are tunnelled through a connection
- * that the target node has opened to a manager, and are delivered to that node's local API socket.
+ * Opens a connection to another node's HTTP API. The data is tunnelled over the target node's
+ * existing connection to a manager, and delivered to the target's local API socket.
  */
 import { Duplex, Readable, Writable } from 'node:stream'
 import { SwarmError } from '../../../lib/errors.ts'

@@ -1,7 +1,7 @@
 /**
- * Asks the nodes for their current IP routes before a network is created. The network's subnet must
- * not overlap these routes, and cannot be changed later. On their own, nodes report changed routes
- * only after some seconds.
+ * Fetches the nodes' current IP routes before a network is created. The network's subnet must not
+ * overlap these routes, and cannot be changed later. Without this query, nodes take several seconds
+ * to report route changes.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import { SwarmError } from '../../../lib/errors.ts'
@@ -14,20 +14,20 @@ import type { Api } from './route.ts'
 const ANSWER_MS = 1_000
 const STORED_MS = 1_000
 /**
- * If the cluster has more nodes than this, no node is asked for its routes before a network is
- * created. Asking all nodes would be too much work for each new network.
+ * Clusters with more nodes than this skip fetching the nodes' IP routes before creating a network,
+ * because querying every node would be too expensive.
  */
 const NODES_MAX = 100
 
 type Known = { readonly nodeId: string; readonly routes: readonly string[] }
 
 /**
- * Requests the current routes from all nodes that are ready, and waits until these routes are
- * stored in the cluster's state. Nodes that do not answer in time are ignored.
+ * Requests the current IP routes from all ready nodes, and waits until they are stored in the
+ * cluster state. Ignores nodes that time out.
  */
 export async function untilRoutesKnown(api: Api): Promise<void> {
   const view = await api.backend.read('stale')
-  // Nodes with an older version do not report any routes, so they are not asked.
+  // Skip nodes that run an older version, because they do not report routes.
   const nodes = [...view.nodes.list()].filter(
     ({ status, description }) =>
       status?.state === 'ready' && description !== undefined && description.routes.length > 0,

@@ -1,7 +1,7 @@
 /**
- * Produces the stream of JSON lines that feeds the dashboard's overview for one client: first all
- * rows, and then only those that have changed. Only the rows of changed objects are recomputed, so
- * the work depends on the number of changes and not on the size of the cluster.
+ * Streams the dashboard's overview to one client as JSON lines: all rows first, then only changed
+ * rows. Only the rows of changed objects are recomputed, so the cost depends on the number of
+ * changes rather than the cluster size.
  */
 
 import type { FileKind } from '../../../proto/file-target.ts'
@@ -39,8 +39,8 @@ const HEARTBEAT_MS = 5_000
  */
 const EXPLAIN_MS = 5_000
 /**
- * The maximum number of changed tasks that are tracked for a client that does not read. Beyond it,
- * the client gets a full resend of all rows instead.
+ * The maximum number of changed tasks to track for a stalled client. Beyond this limit, all rows
+ * are resent instead.
  */
 const STALE_TASKS_MAX = 100_000
 
@@ -52,7 +52,7 @@ class SentRows {
   readonly stale: Set<string> = new Set()
   readonly #texts = new Map<string, string>()
 
-  /** Marks every row that was sent to the client, and the row of each given object, as outdated. */
+  /** Marks as outdated all rows sent so far, plus the rows of the given objects. */
   markAll(objects: Iterable<{ readonly id: string }>): void {
     for (const id of this.#texts.keys()) this.stale.add(id)
     for (const { id } of objects) this.stale.add(id)
@@ -81,8 +81,8 @@ export class OverviewFeed {
   readonly #history: string
   #rows = newTables()
   /**
-   * The IDs of services whose own object has changed. The rows of their tasks must be recomputed,
-   * because the tasks may no longer match the spec.
+   * The IDs of services that changed. Their task rows must be recomputed, because the tasks may no
+   * longer match the spec.
    */
   readonly #changedServices = new Set<string>()
   readonly #pendingTasks = new Set<string>()
@@ -91,8 +91,8 @@ export class OverviewFeed {
   #explainedMs = 0
 
   /**
-   * `history` names a service whose ended tasks the client wants too. If it is empty, no task
-   * history is sent.
+   * `history` selects a service whose past tasks are sent too. If it is empty, no task history is
+   * sent.
    */
   constructor(history: string) {
     this.#history = history
@@ -134,24 +134,24 @@ export class OverviewFeed {
   }
 
   /**
-   * Marks the rows that are outdated because of a change in another object, such as a service's row
-   * after a node has gone down.
+   * Marks rows as outdated when an object that they depend on changes, such as a service's row when
+   * a node goes down.
    */
   #markDependents(view: View, local: LocalNode, wallMs: number): void {
     const { nodes, services, tasks, secrets, configs } = this.#rows
-    // A changed node affects the rows of its tasks' services, because tasks on a node that is down
-    // do not count as running.
+    // A node change affects the rows of all services with tasks on that node, because tasks on a
+    // down node do not count as running.
     for (const id of nodes.stale)
       for (const { serviceId } of view.tasks.by('node', id)) services.stale.add(serviceId)
-    // The rows of managers are always rechecked, because leadership and reachability change without
-    // any change in the store.
+    // Always recheck the manager rows, because leadership and reachability can change without a
+    // store update.
     for (const { id } of view.nodes.by('manager', 'manager')) nodes.stale.add(id)
     for (const { nodeId } of local.managers) nodes.stale.add(nodeId)
     for (const id of this.#changedServices)
       for (const task of view.tasks.by('service', id)) tasks.stale.add(task.id)
     this.#changedServices.clear()
-    // If one secret or config has changed, all are rechecked, because a new version hides the row
-    // of the previous version.
+    // If any secret or config changed, recheck all of them, because a new version hides the
+    // previous version's row.
     if (secrets.stale.size > 0) secrets.markAll(view.secrets.list())
     if (configs.stale.size > 0) configs.markAll(view.configs.list())
     if (Math.abs(wallMs - this.#explainedMs) < EXPLAIN_MS) return

@@ -25,10 +25,10 @@ import type { View } from '../../store/view.ts'
 import type { KnownManager } from '../backend.ts'
 import { countTasks } from './service-status.ts'
 
-/** The inputs for building the rows of tasks and services from one state of the cluster. */
+/** The inputs for building task and service rows from one view of the cluster state. */
 export type RowContext = {
   readonly view: View
-  /** Returns a pending task with an error text that explains why the task is waiting. */
+  /** Annotates a pending task with an error message that explains why it is waiting. */
   readonly explain: (task: Task) => Task
 }
 

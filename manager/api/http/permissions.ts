@@ -44,8 +44,8 @@ const ROUTES_BY_PERMISSION: readonly (readonly [RoutePermission, ...string[]])[]
   ['container:logs', 'GET /containers/:id/logs'],
   ['container:create', 'POST /containers/create', 'POST /build'],
   ['container:create', 'POST /grpc', 'POST /session'],
-  // Connecting a container to a network and updating it need the permission `container:create`,
-  // because they change what the container can reach or use.
+  // Connecting a container to a network or updating a container requires `container:create`,
+  // because both change what the container can reach or use.
   ['container:create', 'POST /networks/:id/connect', 'POST /containers/:id/update'],
   ['container:update', 'POST /containers/:id/start', 'POST /containers/:id/restart'],
   ['container:update', 'POST /containers/:id/stop', 'POST /containers/:id/kill'],
@@ -69,7 +69,8 @@ const PERMISSIONS: ReadonlyMap<string, RoutePermission> = new Map(
 )
 
 /**
- * The fields that decide who may call a route. Routes that upgrade the connection have them too.
+ * The fields that determine who may call a route. Both regular and connection-upgrading routes have
+ * them.
  */
 export type Guarded = Pick<Route, 'method' | 'path' | 'permission'>
 

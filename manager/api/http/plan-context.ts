@@ -1,6 +1,6 @@
 /**
- * Creates the context in which request handlers run for a plan (a dry run). The handlers then work
- * on a copy of the cluster's state, so that nothing is really changed.
+ * Creates the context for running request handlers as a dry run (a plan). The handlers work on a
+ * copy of the cluster state, so nothing actually changes.
  */
 import { newSeededRandom } from '../../../lib/random.ts'
 import { emptyCaller } from '../../../proto/gen/control.ts'

@@ -1,6 +1,6 @@
 /**
- * Predicts on which nodes the new tasks of a service would run, or why they would have to wait.
- * This is part of a plan, which shows the effects of a change without making it.
+ * Predicts where a service's new tasks would run, or why they would stay pending. This is part of a
+ * plan (a dry run), which previews the effects of a change.
  */
 import { isWanted } from '../../../proto/task-state.ts'
 import type { View } from '../../store/view.ts'
@@ -9,9 +9,9 @@ import { nameOf } from './held-networks.ts'
 import type { JsonObject } from './shape/objects.ts'
 
 /**
- * Returns the members `Placement` and `Waiting` for the description of a planned change. `before`
- * is the current state. `forecast` is the predicted state after the change, in which all tasks are
- * placed on nodes.
+ * Returns the `Placement` and `Waiting` fields that describe a planned change. `before` is the
+ * current state. `forecast` is the predicted state after the change is applied and tasks are
+ * scheduled.
  */
 export function describePlacement(before: View, forecast: View, serviceId: string): JsonObject {
   const pending = new PendingTasks(forecast)

@@ -1,6 +1,6 @@
 /**
- * Reports the progress of an image pull to Docker's clients. `docker pull` draws its progress bars
- * from these reports. A layer of the image is reported only when its progress has changed.
+ * Reports image pull progress to Docker clients. `docker pull` draws its progress bars from these
+ * reports. A layer is reported only when its progress changes.
  */
 import { formatFamiliar, parseReference, referenceTarget } from '../../../lib/image-reference.ts'
 import type { LayerProgress, PullEvent } from '../../../proto/node-image.ts'
@@ -11,7 +11,7 @@ const COMPLETE = 'Pull complete'
 
 export class PullReport {
   readonly #image: string
-  /** The last reported progress of each layer of the image. */
+  /** The last reported progress of each image layer. */
   readonly #said = new Map<string, string>()
   #isBegun = false
 
@@ -20,8 +20,7 @@ export class PullReport {
   }
 
   /**
-   * Returns the lines of the progress report that the client must get after this event. Layers
-   * without new progress are left out.
+   * Returns the progress lines to send for this event. Skips layers whose progress is unchanged.
    */
   tell(event: PullEvent): readonly JsonObject[] {
     const reference = parseReference(this.#image)

@@ -1,6 +1,6 @@
 /**
- * Reports the progress of an image push to Docker's clients. `docker push` draws its progress bars
- * from these reports. A layer of the image is reported only when its progress has changed.
+ * Reports image push progress to Docker clients. `docker push` draws its progress bars from these
+ * reports. A layer is reported only when its progress changes.
  */
 import { parseReference } from '../../../lib/image-reference.ts'
 import type { LayerUpload, PushEvent } from '../../../proto/node-image.ts'
@@ -10,7 +10,7 @@ const ID_LENGTH = 12
 
 export class PushReport {
   readonly #tag: string
-  /** The last reported progress of each layer of the image. */
+  /** The last reported progress of each image layer. */
   readonly #said = new Map<string, string>()
 
   constructor(tag: string) {
@@ -18,8 +18,7 @@ export class PushReport {
   }
 
   /**
-   * Returns the lines of the progress report that the client must get after this event. Layers
-   * without new progress are left out.
+   * Returns the progress lines to send for this event. Skips layers whose progress is unchanged.
    */
   tell(event: PushEvent): readonly JsonObject[] {
     if (event.kind === 'layers') return event.layers.flatMap((layer) => this.#tellLayer(layer))

@@ -1,6 +1,6 @@
 /**
- * Reads the query parameters of requests in Docker's formats: booleans, versions of objects,
- * filters, and sizes of terminals. Also finds objects by name, by ID or by the beginning of an ID.
+ * Parses query parameters in Docker's formats: booleans, object versions, filters and terminal
+ * sizes. Also looks up objects by name, ID or ID prefix.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Ask } from './route.ts'
@@ -21,8 +21,8 @@ export function isSet(query: URLSearchParams, name: string): boolean {
 }
 
 /**
- * Returns the value of the parameter `version`, which is the version of the object that the client
- * has read before its update. Throws an error if the parameter is missing.
+ * Returns the `version` parameter: the object version that the client's update is based on. Throws
+ * if the parameter is missing.
  */
 export function getVersion(query: URLSearchParams): number {
   const value = query.get('version') ?? ''
@@ -32,9 +32,9 @@ export function getVersion(query: URLSearchParams): number {
 }
 
 /**
- * Returns the client's API version, which determines the fields of a spec that the client knows. If
- * an update omits a field that the client cannot know, the field keeps its value. tsswarm's own
- * client counts as knowing all fields.
+ * Returns the client's API version, which determines the spec fields that the client knows. If an
+ * update omits a field that is newer than the client, the field keeps its value. tsswarm's own
+ * client is assumed to know all fields.
  */
 export function getKnownVersion({ version, headers }: Pick<Ask, 'version' | 'headers'>): number {
   const isOwn = headers['user-agent'] === 'tsswarm' || headers['host'] === 'tsswarm'
@@ -57,7 +57,7 @@ export function getSize(query: URLSearchParams): {
   return { width: width ?? 0, height: height ?? 0 }
 }
 
-/** The values of each filter, by the name of the filter. Each filter has at least one value. */
+/** Maps each filter name to its values. Every filter has at least one value. */
 export type Filters = ReadonlyMap<string, readonly string[]>
 
 /**
@@ -77,9 +77,7 @@ export function getFilters(query: URLSearchParams, known: readonly string[]): Fi
   return filters
 }
 
-/**
- * Throws an error if the filter contains a value that is not valid for it. Docker does the same.
- */
+/** Throws if the filter has an invalid value, as Docker does. */
 export function checkValues(filters: Filters, name: string, valid: readonly string[]): void {
   const wrong = filters.get(name)?.find((value) => !valid.includes(value))
   if (wrong !== undefined) throw refusal(`invalid filter '${name}=${wrong}'`)
@@ -150,7 +148,7 @@ export function passesLabels(
 }
 
 export type Lookup<T> = {
-  /** The kind of object for error messages, such as `service`. */
+  /** The object kind to use in error messages, such as `service`. */
   readonly kind: string
   readonly get: (id: string) => T | undefined
   readonly list: () => Iterable<T>
@@ -158,8 +156,8 @@ export type Lookup<T> = {
 }
 
 /**
- * Finds an object by its complete ID. If there is no such object, searches for the name, and then
- * for an ID that begins with this text. Throws an error if several IDs begin with it.
+ * Looks up an object by full ID, then by name, then by ID prefix. Throws if the prefix is
+ * ambiguous.
  */
 export function findObject<T extends { readonly id: string }>(
   lookup: Lookup<T>,

@@ -23,14 +23,14 @@ const REQUESTS = 20_000
  */
 const WARM_REQUESTS = 2_000
 /**
- * After this number of requests, the swarm is replaced by a new one. Otherwise, the objects that
- * the requests create would make later requests slow.
+ * The swarm is replaced after this many requests, because the accumulated objects would slow down
+ * later requests.
  */
 const FRESH_REQUESTS = 100
 const KEPT_BYTES_MAX = 20 * 2 ** 20
 const TEST_MS = 600_000
 
-/** The only two errors for which Docker also answers with the status 500. */
+/** The only two expected errors with status 500. Docker uses that status for them too. */
 const REFUSED_WITH_500 = /update out of sequence|is not paused/
 
 const definition = EngineDefinition.find()
@@ -51,8 +51,8 @@ test.skipIf(definition === undefined)(
       fc.assert(
         fc.asyncProperty(requests, async (request) => {
           if (count++ % FRESH_REQUESTS === 0) swarm.replace(await newCallBackend())
-          // An earlier request may have made this node leave the swarm, so its membership is
-          // restored before each request.
+          // Restore the node's swarm membership before each request, because an earlier request may
+          // have made it leave.
           swarm.current.node = node
           expect(await findFault(api, request)).toBeUndefined()
         }),
@@ -111,8 +111,8 @@ async function findFault(api: ApiServer, request: RandomRequest): Promise<string
   const stream = reply.stream()
   stream.on('error', () => undefined)
   const { statusCode: status } = reply
-  // Only error replies are read to their end. Other replies may be streams without an end, so they
-  // are closed immediately.
+  // Only error replies are read in full. Other replies may be endless streams, so they are closed
+  // immediately.
   const text = status >= 500 ? await readText(stream) : ''
   gone.abort()
   const isDocumented = [501, 503].includes(status) || REFUSED_WITH_500.test(text)

@@ -1,6 +1,6 @@
 /**
- * Tests that a user who sends new registry credentials with one service also renews the outdated
- * credentials of other services. A simulated registry decides which credentials are outdated.
+ * Tests that sending new registry credentials for one service also renews the outdated credentials
+ * of other services. A fake registry decides which credentials are outdated.
  */
 import { expect, test } from 'vitest'
 import { ApiClient, member } from '../../../test/api-client.ts'
@@ -97,8 +97,8 @@ test('nothing else changes: not the tasks, the update, nor the spec for a rollba
     expect(member(await read(), part)).toEqual(member(before, part))
   const [web] = [...client.backend.store.view().services.by('name', 'web')]
   expect(web?.previousSpec?.task?.container?.registryAuth).toBe(NEW)
-  // The renewal of credentials does not change the version of the service. So a client that has
-  // read the service before can still update it.
+  // Renewing credentials does not bump the service's version, so a client that read the service
+  // earlier can still update it.
   const update = `POST /services/web/update?version=${seen}`
   expect((await client.ask(update, { ...next, Labels: { a: 'b' } })).status).toBe(200)
   expect(listLogins(client)['web']).toBe(NEW)

@@ -1,12 +1,11 @@
 /**
- * Each service stores its own copy of its registry credentials. When a user sends new credentials
- * with one service, this file also renews the copies in other services, which could otherwise no
- * longer pull images once their copies expire (docs/containers.md).
+ * Each service stores its own copy of its registry credentials, and cannot pull images once that
+ * copy expires. So when a user sends new credentials for one service, this file renews the copies
+ * in other services too (docs/containers.md).
  *
  * A copy is replaced only if the registry accepts the new credentials for that service's image. If
- * the copy has a different user name, the registry must also have refused the old credentials. This
- * node contacts the registry, and the leader then changes the services
- * (`manager/api/registry-auth.ts`).
+ * the username differs, the registry must also reject the old credentials. This node contacts the
+ * registry, and the leader then updates the services (`manager/api/registry-auth.ts`).
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { isEqual } from '../../../lib/equal.ts'
@@ -24,16 +23,15 @@ import type { Api } from './route.ts'
  */
 const VERSION = 3
 /**
- * The maximum time that a client must wait for the renewal, in milliseconds. After this time, the
- * renewal continues in the background.
+ * How long a client waits for credential renewal, in milliseconds. After that, the renewal
+ * continues in the background.
  */
 const WAIT_MS = 5_000
 
 /**
- * Copies new registry credentials from a service that a client has just saved to the other services
- * whose credentials for that registry are outdated. Returns a warning if some services keep their
- * old credentials. Errors are returned as warnings too, because the client's own change is already
- * saved.
+ * Propagates new registry credentials from a just-saved service to other services with outdated
+ * credentials for that registry. Returns a warning if some services keep their old credentials.
+ * Errors also become warnings, because the client's own change is already saved.
  */
 export async function renewCredentials(
   api: Api,
@@ -57,7 +55,7 @@ export async function renewCredentials(
 type Login = {
   readonly registry: string
   readonly registryAuth: string
-  /** The new credentials that the client has sent, as user name and password. */
+  /** The new username and password sent by the client. */
   readonly given: Credentials
 }
 
@@ -67,8 +65,8 @@ async function renew({ backend }: Api, { registry, registryAuth, given }: Login)
   if ((cluster?.clusterVersion ?? 0) < VERSION) return
   const others = listCopies(view, registry).filter((copy) => !isEqual(findOwner(copy), given))
   if (others.length === 0) return
-  // One login checks the new credentials first. If it fails, they are not tried for each image,
-  // because some registries lock an account after several failed attempts.
+  // Verify the new credentials with a single login before trying them on each image, because some
+  // registries lock an account after several failed attempts.
   await backend.images.login(registry, registryAuth)
   const outdated = await Promise.all(
     others.map(async (copy) => {

@@ -27,14 +27,15 @@ export type Api = {
   readonly execs: ExecTable
   readonly sessions: BrowserSessions
   /**
-   * Serves the API on an untrusted connection until it closes. Every request on it must bring its
-   * own credentials.
+   * Serves the API on an untrusted connection until it closes. Each request must carry its own
+   * credentials.
    */
   readonly serveUntrusted: (connection: Duplex) => Promise<void>
   readonly audit: AuditLog
   readonly signer: ApiSigner
   /**
-   * Returns the address (`tcp://HOST:PORT`) at which clients can call this node's API with a token.
+   * Returns the address (`tcp://HOST:PORT`) where this node's API accepts token-authenticated
+   * clients.
    */
   readonly findTokenAddress: () => string | undefined
   readonly wallMs: () => number
@@ -75,14 +76,14 @@ export type Answer =
     }
 
 /**
- * Describes a route for the server's OpenAPI document (`routes/openapi.ts`). The schemas have the
- * format of JSON Schema.
+ * Describes a route for the server's OpenAPI document (`routes/openapi.ts`). The schemas use JSON
+ * Schema.
  */
 export type Operation = {
-  /** The name that this operation gets in generated client libraries. */
+  /** The operation's name in generated client libraries. */
   readonly id: string
   readonly summary: string
-  /** Descriptions of the variable parts of the path, by name. */
+  /** Descriptions of the path parameters, by name. */
   readonly params?: Readonly<Record<string, string>>
   readonly query?: Readonly<
     Record<string, { readonly description: string; readonly schema: JsonObject }>
@@ -105,8 +106,8 @@ export type Operation = {
 }
 
 /**
- * Says who may call a route. `public` routes need no credentials, and every caller with valid
- * credentials may call `authenticated` ones.
+ * Specifies who may call a route. `public` routes need no credentials, and `authenticated` routes
+ * accept any valid credentials.
  */
 export type RoutePermission = Permission | 'public' | 'authenticated' | 'admin'
 
@@ -114,8 +115,8 @@ export type Route = {
   readonly method: 'GET' | 'HEAD' | 'POST' | 'PUT' | 'DELETE'
   readonly path: string
   /**
-   * The permission that a caller needs. `permissions.ts` lists those of Docker's routes. A route
-   * without a permission is only for administrators.
+   * The permission required to call the route. For Docker's routes, it is listed in
+   * `permissions.ts`. A route without a permission is admin-only.
    */
   readonly permission?: RoutePermission
   /**
@@ -124,13 +125,13 @@ export type Route = {
    */
   readonly answer: (api: Api, ask: Ask) => Promise<Answer>
   /**
-   * The description for the OpenAPI document. It is required for all routes that Docker's API does
-   * not have.
+   * The route's entry in the OpenAPI document. Required for all routes that are not part of
+   * Docker's API.
    */
   readonly operation?: Operation
   /**
-   * If true, the request has no timeout, unlike all other requests. This is for slow operations,
-   * such as joining a swarm.
+   * If true, the request is exempt from the usual timeout. This is for slow operations, such as
+   * joining a swarm.
    */
   readonly isPatient?: boolean
   /**
@@ -156,7 +157,7 @@ export type Takeover = {
 }
 
 export type TakeoverRoute = {
-  /** The path of the route. A part such as `:id` is variable. */
+  /** The route's path, with parameters such as `:id`. */
   readonly path: string
   readonly permission?: RoutePermission
   /** If true, the request is a WebSocket handshake instead of a POST with `Upgrade: tcp`. */
@@ -169,9 +170,9 @@ export type TakeoverRoute = {
 }
 
 /**
- * Returns the cluster's state for a request that reads it. The query parameter `consistency` is
- * `linearizable` for a state with all confirmed changes, or `stale` for the state that this manager
- * has at the moment.
+ * Returns the cluster state for a read request. The `consistency` query parameter selects
+ * `linearizable`, which includes all acknowledged writes, or `stale`, which is this manager's
+ * current copy.
  */
 export async function readView(api: Api, ask: Ask): Promise<View> {
   const consistency = ask.query.get('consistency') ?? 'linearizable'

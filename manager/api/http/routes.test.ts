@@ -1,7 +1,7 @@
 /**
- * Tests the HTTP API as clients use it: requests that create, change and remove services, nodes,
- * secrets and configs, and the filters. The requests are processed by the same code as in a real
- * manager. If the official API definition is available, every reply is compared with it.
+ * Tests the HTTP API from a client's perspective: creating, updating, removing and filtering
+ * services, nodes, secrets and configs. The requests run through the same code as in a real
+ * manager. If Docker's official API definition is available, every reply is validated against it.
  */
 import { describe, expect, test } from 'vitest'
 import { newSigner } from '../../../node/io/signer.ts'
@@ -66,7 +66,7 @@ describe('services', () => {
       Spec: { Mode: { Replicated: { Replicas: 3 } } },
       PreviousSpec: { Mode: { Replicated: { Replicas: 2 } } },
     })
-    // Sends an update as the client library dockerode does. The update must change nothing.
+    // Sends an update the way the dockerode client library does. The update must be a no-op.
     expect((await client.ask(update, { ...newSpec, version })).status).toBe(200)
 
     expect((await client.ask(`DELETE /services/${id}`)).status).toBe(200)
@@ -343,8 +343,7 @@ describe('secrets and configs', () => {
       Data: data,
     })
     const id = String(member(created.body, 'ID'))
-    // According to the official definition, the reply contains `Id`. Clients read `ID`, however, so
-    // the reply contains both.
+    // Docker's API definition specifies `Id`, but clients read `ID`, so the reply contains both.
     expect(created).toMatchObject({ status: 201, body: { ID: id, Id: id } })
     checked(`POST /${kind}s/create`, { ...created, body: { Id: id } })
 
@@ -907,8 +906,8 @@ test.each(['config', 'secret'])(
     expect(newest).not.toBe(id)
     const service = (await client.ask('GET /services/web')).body
     expect(service).toMatchObject({ Spec: specOf(newest), PreviousSpec: specOf(id) })
-    // `docker stack deploy` sends the service again although it has not changed. This must not
-    // overwrite the previous spec, to which the following rollback returns.
+    // `docker stack deploy` resends the service even if it is unchanged. This must not overwrite
+    // the previous spec, which the rollback below restores.
     const again = `POST /services/web/update?version=${member(service, 'Version.Index')}`
     expect((await client.ask(again, specOf(newest))).status).toBe(200)
     await client.ask(`${again}&rollback=previous`, {})

@@ -27,8 +27,8 @@ const CONFIGS_MAX = 500
 const CONFIGS: WeakMap<LocalImages, Configs> = new WeakMap()
 
 /**
- * Collects data that is needed to show containers to clients but that tasks do not contain, such as
- * the settings of their images. If containerd does not answer, the data about images is missing.
+ * Collects the container details that clients expect but tasks do not store, such as image
+ * settings. Image details are omitted if containerd does not respond.
  */
 export async function readFacts(api: Api): Promise<FactsReader> {
   const { backend } = api

@@ -1,7 +1,4 @@
-/**
- * Selects containers with the filters of `docker ps`. The filters work as in Docker's
- * documentation.
- */
+/** Filters containers for `docker ps`, as described in Docker's documentation. */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { formatReference, parseReference } from '../../../../lib/image-reference.ts'
 import type { Task } from '../../../../proto/gen/objects.ts'
@@ -37,8 +34,8 @@ const STATES = ['created', 'restarting', 'running', 'removing', 'paused', 'exite
 const HEALTH_STATES = ['starting', 'healthy', 'unhealthy', 'none']
 
 /**
- * Returns the containers that match all filters. `tasks` must contain all tasks of this node, with
- * the newest first.
+ * Returns the containers that match all filters. `tasks` must list all tasks on this node, newest
+ * first.
  */
 export function filterContainers(
   filters: Filters,
@@ -103,8 +100,8 @@ function findPosition(tasks: readonly Task[], reference: string): number {
 }
 
 /**
- * Returns whether the container of this task was created from an image. `value` is the name or the
- * ID of the image.
+ * Returns whether the task's container was created from the image named by `value`, which is a name
+ * or an ID.
  */
 function isMadeOf(
   task: Task,
@@ -119,8 +116,8 @@ function isMadeOf(
       return true
     return imageId !== '' && getNodeImage(images, value).id === imageId
   } catch (error) {
-    // The image in the filter is not on this node, or its name is invalid. So no container on this
-    // node was created from it.
+    // No container can match, because the filter's image is not on this node or has an invalid
+    // name.
     if (error instanceof SwarmError) return false
     throw error
   }

@@ -11,8 +11,8 @@ import type {
 import type { Api } from '../route.ts'
 
 /**
- * Sends a request to the node of a container and returns the reply. This function is for requests
- * that have only one reply.
+ * Sends a request to a container's node and returns the reply. Use this only for requests with a
+ * single reply.
  */
 export async function askOnce(
   api: Api,
@@ -29,8 +29,8 @@ export async function askOnce(
 }
 
 /**
- * Returns the next message from the container's node. Throws an error if the node has refused the
- * request or the connection was lost.
+ * Returns the next message from the container's node. Throws if the node refused the request or the
+ * connection was lost.
  */
 export async function nextOf(
   messages: AsyncIterator<FromContainer>,

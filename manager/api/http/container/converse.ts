@@ -10,11 +10,11 @@ import type { Api } from '../route.ts'
 
 export type Time = {
   /**
-   * The time limit for the exchange with the node, in milliseconds. It includes the time for
-   * reaching the node, unless `openMs` is given.
+   * The timeout for the exchange with the node, in milliseconds. It includes the time to connect,
+   * unless `openMs` is set.
    */
   readonly withinMs: number
-  /** The time limit for reaching the node, in milliseconds. */
+  /** The timeout for connecting to the node, in milliseconds. */
   readonly openMs?: number
   /** This signal is aborted when the client disconnects. */
   readonly signal: AbortSignal

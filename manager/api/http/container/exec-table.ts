@@ -1,8 +1,7 @@
 /**
- * Stores the exec instances of `docker exec` between the requests that create one, start it and
- * read its exit code. As in Docker, only the daemon that has created an instance knows it. An
- * instance is kept for some minutes after its command has ended. An instance that is never started
- * expires too.
+ * Stores `docker exec` instances between the requests that create them, start them and read their
+ * exit codes. As in Docker, an instance is known only to the daemon that created it. It expires a
+ * few minutes after its command exits. Instances that are never started also expire.
  */
 import { randomBytes } from 'node:crypto'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -34,9 +33,7 @@ export type HeldExec = {
   exitCode: number | undefined
   /** The connection to the container. Undefined if the command is not running. */
   stream: ContainerStream | undefined
-  /**
-   * The time at which the state of the command last changed, as wall-clock time in milliseconds.
-   */
+  /** When the command's state last changed, in wall-clock milliseconds. */
   changedMs: number
 }
 
@@ -78,7 +75,7 @@ export class ExecTable {
     throw new SwarmError('not-found', `No such exec instance: ${id}`)
   }
 
-  /** Records that the command has started. Throws an error if it was already started before. */
+  /** Marks the command as started. Throws if it was already started. */
   begin(exec: HeldExec): void {
     if (exec.state !== 'created')
       throw new SwarmError('already-exists', `exec command ${exec.id} has already run`)

@@ -6,12 +6,12 @@
 
 export const STREAMS = { stdout: 1, stderr: 2, error: 3 } as const
 
-/** The number of bytes before the data of a frame. */
+/** The size of a frame header, in bytes. */
 export const HEADER_BYTES = 8
 
 /**
- * From this API version on (142 means 1.42), the Content-Type of a reply shows whether stdout and
- * stderr are multiplexed.
+ * The first API version (1.42) whose Content-Type header indicates whether stdout and stderr are
+ * multiplexed.
  */
 const MULTIPLEXED_VERSION = 142
 

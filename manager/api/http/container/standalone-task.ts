@@ -1,7 +1,6 @@
 /**
- * Represents standalone containers, such as those of `docker run`, as tasks. So requests such as
- * `exec`, `logs`, `cp` and `stats` can use the same code for them as for the containers of
- * services.
+ * Represents standalone (`docker run`) containers as tasks, so that `exec`, `logs`, `cp`, `stats`
+ * and similar requests use the same code for standalone and service containers.
  */
 import {
   emptyContainerStatus,

@@ -1,6 +1,6 @@
 /**
- * Emits Docker's events for the actions that clients request on this node. Clients read them with
- * `GET /events`. Life cycle events of standalone containers, such as `start`, come from
+ * Emits Docker events for the actions that clients request on this node. Clients read them with
+ * `GET /events`. Lifecycle events of standalone containers, such as `start`, come from
  * `StandaloneContainers` instead.
  */
 import type { Api } from '../route.ts'
@@ -8,7 +8,7 @@ import { findStandalone } from './standalone-task.ts'
 
 type Attributes = Readonly<Record<string, string>>
 
-/** Reports an event of a container. Does nothing if the container belongs to a service. */
+/** Emits a container event. Does nothing if the container belongs to a service. */
 export function tellContainer(
   api: Api,
   id: string,

@@ -14,8 +14,8 @@ import { newRefusal } from './container-messages.ts'
 import { frame, STREAMS } from './frame.ts'
 
 /**
- * How often, in milliseconds, the server checks whether a client that has half-closed its
- * connection is still there.
+ * How often the server checks that a client with a half-closed connection is still connected, in
+ * milliseconds.
  */
 const BEAT_MS = 5_000
 const NOTHING = new Uint8Array()
@@ -23,8 +23,7 @@ const NOTHING = new Uint8Array()
 export type VisitorOptions = {
   readonly isFramed: boolean
   /**
-   * Recognises the keys with which the user can detach from the process. Undefined if detaching is
-   * not possible.
+   * Detects the key sequence for detaching from the process. Undefined if the client cannot detach.
    */
   readonly keys: DetachKeys | undefined
 }
@@ -83,8 +82,7 @@ export class Visitor {
   }
 
   /**
-   * Passes the client's input on to the process. Returns when the client has detached or
-   * disconnected.
+   * Forwards the client's input to the process. Returns when the client detaches or disconnects.
    */
   async type(stream: ContainerStream): Promise<void> {
     try {
@@ -101,22 +99,22 @@ export class Visitor {
         this.#leave()
         return
       }
-      // If the client has only closed its input, the process's stdin is closed too. If the whole
-      // connection was lost, stdin must stay open.
+      // Close the process's stdin only if the client half-closed the connection. If the connection
+      // was lost, stdin must stay open.
       if (await this.#isThere())
         await stream.send({ body: { kind: 'input', input: { data: NOTHING, end: true } } })
     } catch {
-      // The connection to the client or to the container was lost. No error is reported here,
-      // because the code that reads the container's output notices the loss too.
+      // The connection to the client or the container was lost. Ignore the error, because the code
+      // that reads the container's output detects the loss too.
     }
     while (await this.#isThere())
       await delay(BEAT_MS, undefined, { ref: false, signal: this.gone }).catch(() => undefined)
   }
 
   /**
-   * Returns whether a client that has half-closed its connection is still there. On a Unix socket,
-   * an empty write fails if the client has gone. On TCP, the keepalive that `server/takeover.ts`
-   * enables detects a lost client after some time.
+   * Returns whether a client with a half-closed connection is still connected. On a Unix socket, an
+   * empty write fails if the client is gone. On TCP, the keepalive enabled in `server/takeover.ts`
+   * eventually detects a dead client.
    */
   async #isThere(): Promise<boolean> {
     if (this.gone.aborted || this.#connection.writableEnded) return false
@@ -127,8 +125,8 @@ export class Visitor {
 }
 
 /**
- * Passes messages between the client and the process until the process has ended. Returns the exit
- * code. Throws an error with the reason if there is no exit code.
+ * Relays messages between the client and the process until the process exits, and returns the exit
+ * code. If there is no exit code, throws an error that explains why.
  */
 export async function follow(
   stream: ContainerStream,

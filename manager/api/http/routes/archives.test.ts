@@ -1,6 +1,6 @@
 /**
- * Tests requests that copy files from and to a container, and requests for its resource usage and
- * its processes. The requests are sent to a node on which the container does not run.
+ * Tests copying files to and from a container, and querying its resource usage and processes. The
+ * requests go to a node other than the one running the container.
  */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

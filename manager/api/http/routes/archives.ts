@@ -1,8 +1,7 @@
 /**
- * Copies files from and to containers as tar archives (`docker cp` and `docker export`), and lists
- * the files that a container has changed (`docker diff`). The data is streamed with backpressure,
- * and is not stored on this node. The node that runs the container finds the files and decides
- * which of them can be written.
+ * Copies files to and from containers as tar archives (`docker cp` and `docker export`), and lists
+ * a container's changed files (`docker diff`). The data is streamed with backpressure and never
+ * stored on this node. The container's node locates the files and decides which ones are writable.
  */
 
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -31,10 +30,7 @@ export const archiveRoutes: readonly Route[] = [
   { method: 'PUT', path: PATH, answer: writeFiles, isPatient: true, isStreamed: true },
 ]
 
-/**
- * The kinds of changes to a file. In Docker's API, each kind is represented by its position in this
- * list.
- */
+/** The kinds of file change. Docker's API encodes each kind as its index in this list. */
 const KINDS: readonly FileChange['kind'][] = ['modified', 'added', 'deleted']
 const STAT_HEADER = 'X-Docker-Container-Path-Stat'
 /**
@@ -111,21 +107,21 @@ async function writeFiles(api: Api, ask: Ask): Promise<Answer> {
   const folder = pathOf(ask)
   if (!isBytes(ask.body)) throw new SwarmError('invalid-argument', 'the body must be a tar archive')
   const found = await findContainer(api, ask.params['id'] ?? '')
-  // Files can be copied into the container of a service only while it is running. A standalone
-  // container can already receive files before it is started.
+  // A service container accepts copied files only while it is running. A standalone container
+  // accepts them even before it starts.
   const task = findStandalone(api, found) === undefined ? await getRunning(api, found.id) : found
   const stream = await api.backend.openContainer(task.nodeId)
   try {
     const order = { kind: 'writeFiles', writeFiles: { taskId: task.id, folder } } as const
     await stream.send({ body: order })
     const sending = sendInput(stream, ask.body)
-    // An error from sending the archive is ignored here. If the container's node refuses the
-    // archive, its reply gives the client a better explanation.
+    // Ignore errors from sending the archive. If the container's node rejects the archive, its
+    // reply explains the failure better.
     sending.catch(() => undefined)
     const messages = stream[Symbol.asyncIterator]()
     const ended = awaitEnd(messages)
-    // The wait must also end if sending the archive fails, for example because the client has
-    // disconnected. Otherwise this code would wait for the node's answer while the node waits for
+    // Also stop waiting if the upload fails, for example because the client disconnected. Otherwise
+    // there would be a deadlock: this code would wait for the node's reply while the node waits for
     // the rest of the archive.
     await Promise.race([ended, sending.then(() => ended)])
     tellContainer(api, task.id, 'extract-to-dir')
@@ -207,8 +203,8 @@ async function sendInput(stream: ContainerStream, body: AsyncIterable<Uint8Array
 
 async function awaitEnd(messages: AsyncIterator<FromContainer>): Promise<void> {
   while ((await nextOf(messages))?.kind !== 'exit') {
-    // Waits for the message `exit`, which reports that the container's node has received the whole
-    // archive. All earlier messages are ignored.
+    // Skips messages until `exit`, which confirms that the container's node received the whole
+    // archive.
   }
 }
 

@@ -1,7 +1,7 @@
 /**
- * Connects clients to the main process of a container (`docker attach`). When a client disconnects,
- * the process continues (docs/exec.md). This file also handles requests that change the size of the
- * terminal, and requests that wait for the exit code.
+ * Connects clients to a container's main process (`docker attach`). The process keeps running when
+ * a client disconnects (docs/exec.md). This file also handles requests to resize the terminal and
+ * to wait for the exit code.
  */
 
 import { PassThrough } from 'node:stream'
@@ -40,10 +40,7 @@ import { showContainerLogs } from './logs.ts'
 
 const PATH = '/containers/:id/attach'
 
-/**
- * The maximum time, in milliseconds, until the exit code of an ended process appears in the
- * cluster's state.
- */
+/** How long to wait for a process's exit code to appear in the cluster state, in milliseconds. */
 const NOTED_MS = 10_000
 const POLL_MS = 50
 
@@ -56,8 +53,8 @@ export const attachRoutes: readonly Route[] = [
 export const attachTakeovers: readonly TakeoverRoute[] = [{ path: PATH, take: takeAttach }]
 
 /**
- * Handles an attach request that does not upgrade the connection. The client then only gets the
- * process's output, and cannot send input.
+ * Handles an attach request without a connection upgrade. The client gets the process's output but
+ * cannot send input.
  */
 async function attachReader(api: Api, ask: Ask): Promise<Answer> {
   const { contentType, run } = await takeAttach(api, ask)
@@ -122,8 +119,8 @@ async function takeAttach(api: Api, ask: Ask): Promise<Takeover> {
 }
 
 /**
- * Handles an attach request that does not wait for new output. If the client has asked for the
- * logs, it gets the output that the container has written so far.
+ * Handles a non-streaming attach request. If the client asked for logs, it gets the container's
+ * output so far.
  */
 async function takeOutput(api: Api, ask: Ask, { spec }: Task): Promise<Takeover> {
   const { query, version } = ask
@@ -148,8 +145,8 @@ type Following = {
 }
 
 /**
- * Connects the client to a standalone container. Docker's clients connect before they start the
- * container. So if it is not running, this function waits for its start.
+ * Attaches the client to a standalone container. If the container is not running, waits for it to
+ * start, because Docker clients attach first and then start the container.
  */
 async function followStandalone(
   api: Api,
@@ -162,8 +159,8 @@ async function followStandalone(
   const visit = await containers
     .visit(task.id, isOn ? runs - 1 : runs, following.signal)
     .catch(ignoreMissing)
-  // The container was removed before it was started. This function need not report an error,
-  // because the client learns the reason from its request to start the container.
+  // The container was removed before it started. No error is needed here, because the client's
+  // start request reports the reason.
   if (visit === undefined) return 0
   const { startedMs, end } = visit
   const inputOnce = standalone.options?.inputOnce === true && task.spec?.container?.tty !== true
@@ -180,8 +177,8 @@ function ignoreMissing(error: unknown): undefined {
 }
 
 /**
- * Connects the client to the process in a container, and waits until the process has ended. Returns
- * its exit code.
+ * Attaches the client to a container's process, waits for the process to exit, and returns its exit
+ * code.
  */
 async function followTask(
   api: Api,
@@ -247,8 +244,8 @@ function waitForStandalone(api: Api, id: string, given: string): Answer {
   if (condition === undefined)
     throw new SwarmError('invalid-argument', `invalid condition: "${given}"`)
   const over = new AbortController()
-  // The wait for the container's exit is registered before the reply's headers are sent. Otherwise
-  // the container could exit in between, and the server would miss it.
+  // Start waiting for the container's exit before sending the reply headers. Otherwise the
+  // container could exit in between, and the server would miss it.
   const ended = api.backend.standalone.wait(id, condition, over.signal)
   ended.catch(() => undefined)
   return {
@@ -263,9 +260,8 @@ function waitForStandalone(api: Api, id: string, given: string): Answer {
 }
 
 /**
- * Returns the exit code of a process that had already ended when the client tried to connect. The
- * cluster's state may not contain the exit code yet, so this function waits for it. Throws `error`
- * if it does not arrive in time.
+ * Returns the exit code of a process that exited before the client could attach. Waits for the exit
+ * code to appear in the cluster state, and throws `error` on timeout.
  */
 async function findExitCode(
   api: Api,

@@ -1,7 +1,7 @@
 /**
- * `GET /tsswarm/v1/audit` returns the audit log as lines of JSON (docs/access.md). Each node keeps
- * the entries of its own API, so a manager asks all nodes and sorts their entries by time. If the
- * entries of a node are missing, a line with the field `Warning` says so.
+ * `GET /tsswarm/v1/audit` returns the audit log as JSON lines (docs/access.md). Each node logs the
+ * requests to its own API, so a manager queries all nodes and merges their entries by time. If a
+ * node's entries are unavailable, the output includes a `Warning` line.
  */
 import { once, setMaxListeners } from 'node:events'
 import { request as httpRequest, type IncomingMessage } from 'node:http'
@@ -28,10 +28,7 @@ const TAIL_MAX = 100_000
  */
 const ASKED_MAX = 8
 const ANSWER_MS = 10_000
-/**
- * How often a followed audit stream connects to new nodes, and reconnects to nodes that it has
- * lost.
- */
+/** While following the audit log, how often to connect to new nodes and reconnect to lost ones. */
 const RECONNECT_MS = 2_000
 
 export const auditRoute: Route = {
@@ -58,8 +55,8 @@ export const auditRoute: Route = {
 
 type Line = { readonly timeMs: number; readonly text: string }
 /**
- * A cursor in one node's audit log: the timestamp of the newest entry received, and the entries
- * with exactly that timestamp, which must not be sent again.
+ * A cursor in one node's audit log. It holds the newest timestamp received, and the entries with
+ * exactly that timestamp so that they are not sent twice.
  */
 type Position = { timeMs: number; seen: string[] }
 
@@ -87,8 +84,8 @@ async function* readCluster(api: Api, query: AuditQuery): AsyncGenerator<Uint8Ar
   const readPast = async (node: Node): Promise<void> => {
     const position = { timeMs: query.sinceMs, seen: [] }
     const signal = AbortSignal.any([query.signal, AbortSignal.timeout(ANSWER_MS)])
-    // Even with `tail=0`, one entry is read from each node, because it sets the position from which
-    // the log is followed.
+    // Even with `tail=0`, read one entry from each node to find the starting position for following
+    // its log.
     const past = { ...query, tail: Math.max(1, query.tail), follow: false, signal }
     try {
       const lines: Line[] = []
@@ -119,8 +116,8 @@ function followCluster(
 ): AsyncIterable<Uint8Array> {
   const { positions, startMs, signal } = from
   const output = new PassThrough({ signal })
-  // Removes the limit on event listeners, because the reader of each node adds its own to `output`
-  // and `signal`.
+  // Disable the event listener limit, because each node's reader adds listeners to `output` and
+  // `signal`.
   setMaxListeners(0, output, signal)
   const followed = new Set<string>()
   const follow = async (node: Node): Promise<void> => {
@@ -135,8 +132,8 @@ function followCluster(
       for (const node of (await api.backend.read('stale')).nodes.list()) {
         if (followed.has(node.id)) continue
         followed.add(node.id)
-        // When a node's stream ends or fails, the node is unmarked, so that the next iteration
-        // reconnects and resumes after its last entry.
+        // When a node's stream ends or fails, mark the node as not followed. The next iteration
+        // then reconnects and resumes after its last entry.
         const forget = (): boolean => followed.delete(node.id)
         follow(node).then(forget, forget)
       }

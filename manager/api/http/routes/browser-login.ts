@@ -96,8 +96,7 @@ async function createLink(api: Api, { caller, headers, query }: Ask): Promise<An
   if (findSessionSecret(headers) !== undefined)
     throw new SwarmError('permission-denied', 'a session cannot create links: run "tsswarm ui"')
   const identity = narrow(caller, query.get('role') ?? '')
-  // The read only checks that this node is a manager. On any other node it throws an error that
-  // says so.
+  // This read is only there to throw an error if the node is not a manager.
   await api.backend.read('stale')
   const { id, code, expiresMs } = api.sessions.newLink(identity)
   return json({ ID: id, Code: code, ExpiresAt: new Date(expiresMs).toISOString() }, 201)
@@ -109,9 +108,9 @@ async function signIn({ sessions }: Api, { body }: Ask): Promise<Answer> {
 }
 
 /**
- * Serves the browser's HTTP requests that `tsswarm ui` tunnels through its own connection. Any
- * local user can connect to that command's port, so the tunnelled requests do not inherit its
- * permissions and need their own credentials.
+ * Serves the browser requests that `tsswarm ui` tunnels over its own connection. Any local user can
+ * connect to that command's port, so tunnelled requests do not inherit its permissions and must
+ * carry their own credentials.
  */
 async function takeRelayed({ serveUntrusted }: Api): Promise<Takeover> {
   return { contentType: 'application/http', run: serveUntrusted }

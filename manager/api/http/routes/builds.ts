@@ -1,7 +1,7 @@
 /**
- * `docker build`: reads the parameters of the request and sends the output as JSON objects, one per
- * line. `LocalBuilds` builds the image on this node. It also takes over the raw connections of the
- * plugin buildx.
+ * Handles `docker build`: parses the request parameters and streams the output as JSON lines.
+ * `LocalBuilds` builds the image on this node. Also handles the raw connections from the buildx
+ * plugin.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { formatFamiliar, parseReference } from '../../../../lib/image-reference.ts'
@@ -40,20 +40,16 @@ const TEXTS: Readonly<Record<string, string>> = {
   ...{ isolation: 'Isolation', networkmode: 'NetworkMode' },
 }
 /**
- * Parameters of `docker build` that are refused. They need BuildKit, or Docker supports them only
- * as an experiment.
+ * Unsupported `docker build` parameters. They either need BuildKit or are experimental in Docker.
  */
 const REFUSED = ['squash', 'outputs']
-/**
- * The values of the parameter `remote` with which docker 20.10 announces a build context for
- * BuildKit.
- */
+/** The `remote` parameter values that Docker 20.10 uses to indicate a BuildKit build context. */
 const OLD_BUILDKIT_CONTEXTS = ['client-session', 'upload-request']
 const NOTHING = ['', '0', 'false', '[]', 'null']
 const SHORT_ID_LENGTH = 12
 /**
- * The maximum number of characters of output that a quiet build buffers. It keeps only the end, and
- * sends it if the build fails.
+ * How many characters of output a quiet build buffers. Only the most recent output is kept, and it
+ * is sent if the build fails.
  */
 const HELD_CHARS_MAX = 1 << 20
 const GRPC = { protocol: 'h2c', contentType: 'application/grpc' } as const
@@ -90,8 +86,8 @@ async function build(api: Api, ask: Ask): Promise<Answer> {
     held.push(text)
     heldChars += text.length
     while (heldChars > HELD_CHARS_MAX) heldChars -= held.shift()?.length ?? 0
-    // A quiet build sends the reply's headers even without output, because the server can detect a
-    // client's disconnect only after the reply has begun.
+    // A quiet build sends the reply headers without waiting for output, because the server cannot
+    // detect a client disconnect until the reply has started.
     lines.begin()
   }
   const work = async (): Promise<void> => {
@@ -104,8 +100,7 @@ async function build(api: Api, ask: Ask): Promise<Answer> {
   }
   lines.end(
     work().catch(async (error: unknown) => {
-      // The client has disconnected, which has stopped the build. So there is nobody to whom the
-      // error could be sent.
+      // The build stopped because the client disconnected, so there is nobody to send the error to.
       if (leaving.signal.aborted) return
       if (!lines.isBegun) throw error
       for (const text of held) await lines.add(text)
@@ -217,7 +212,7 @@ class LineQueue {
   #isOver = false
   #isClosed = false
 
-  /** Starts the HTTP reply although there is no line of output yet. */
+  /** Starts the HTTP reply without waiting for the first line of output. */
   begin(): void {
     if (this.isBegun) return
     this.isBegun = true
@@ -236,8 +231,8 @@ class LineQueue {
   }
 
   /**
-   * Called when the client has disconnected. All further lines are discarded, so the build does not
-   * wait for a reader any more.
+   * Called when the client disconnects. Discards all further lines, so that the build no longer
+   * blocks on the reader.
    */
   close(): void {
     this.#isClosed = true
@@ -245,8 +240,7 @@ class LineQueue {
   }
 
   /**
-   * Registers the promise that settles when the build has ended and no more lines follow. If it
-   * rejects, `next` throws its error.
+   * Registers a promise that settles when the build ends. If it rejects, `next` throws its error.
    */
   end(end: Promise<void>): void {
     const over = (): void => {
@@ -337,10 +331,7 @@ function readRequest({ query, headers, body }: Ask): BuildRequest {
   }
 }
 
-/**
- * Reads a parameter that contains a JSON object whose values are strings. Values that are null are
- * left out.
- */
+/** Parses a parameter that holds a JSON object with string values. Skips null values. */
 function readTexts(query: URLSearchParams, name: string): ReadonlyMap<string, string> {
   const given = query.get(name) ?? ''
   if (given === '') return new Map()

@@ -1,4 +1,4 @@
-/** `docker commit`: creates an image from a container of this node. */
+/** Handles `docker commit`, which creates an image from a container on this node. */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { isObject, type JsonObject, objectAt, parseJson, textsAt } from '../../../../lib/json.ts'
 import { findStandalone } from '../container/standalone-task.ts'
@@ -8,13 +8,16 @@ import { isBlank } from '../shape/shape.ts'
 import { findContainer, listOwn } from './containers.ts'
 import { newImageName } from './image-transfers.ts'
 
-/** The settings of a container that are also stored in an image that is created from it. */
+/** The container settings that carry over to the committed image. */
 const SETTINGS = [
   ...['User', 'ExposedPorts', 'Env', 'Cmd', 'Volumes', 'WorkingDir', 'Entrypoint', 'Labels'],
   ...['StopSignal', 'Healthcheck', 'Shell', 'OnBuild'],
 ]
 
-/** The settings that are maps. A commit request adds to their entries instead of replacing them. */
+/**
+ * The map-valued settings. A commit request merges its entries into these maps instead of replacing
+ * them.
+ */
 const ADDED = ['ExposedPorts', 'Volumes', 'Labels']
 
 export const commitRoutes: readonly Route[] = [
@@ -55,10 +58,7 @@ async function commitContainer(api: Api, ask: Ask): Promise<Answer> {
   }
 }
 
-/**
- * Pauses the container. Returns false if it has just exited, or if somebody else has just paused
- * it.
- */
+/** Pauses the container. Returns false if it just exited or someone else just paused it. */
 async function pauseIfRunning({ backend }: Api, id: string): Promise<boolean> {
   try {
     await backend.standalone.pause(id)
@@ -87,8 +87,8 @@ function isUnset(name: string, value: unknown): boolean {
 }
 
 /**
- * Merges the settings of a commit request into those of the container. As in Docker, the request's
- * ports, volumes, labels and variables are added to the container's.
+ * Merges a commit request's settings into the container's. As in Docker, the request's ports,
+ * volumes, labels and environment variables are added to the existing ones.
  */
 function mergeSettings(container: JsonObject, request: JsonObject): JsonObject {
   const nameOf = (variable: string): string => variable.replace(/=.*$/s, '')

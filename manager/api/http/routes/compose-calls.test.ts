@@ -1,8 +1,8 @@
 /**
  * Tests the requests that Docker Compose 2.40 and 5.5 send for `up`, `scale`, a changed service,
- * `run` and `down -v`. The paths and bodies are those of the real programs, including their empty
- * fields. Other tests cover builds (`node/builds/buildkit`), and logs, exec and attach, for which
- * Compose sends the same requests as the docker command.
+ * `run` and `down -v`. The paths and bodies match what Compose really sends, including empty
+ * fields. Builds are tested in `node/builds/buildkit`. Logs, exec and attach are also tested
+ * elsewhere, because Compose sends the same requests for them as the Docker CLI.
  */
 import { expect, test } from 'vitest'
 import { ApiClient, member } from '../../../../test/api-client.ts'
@@ -110,7 +110,7 @@ test('Compose starts, scales, changes and removes a project', async () => {
   const old = await start('shop-db-1', DB)
   const webs = [await start('shop-web-1', WEB), await start('shop-web-2', WEB)]
 
-  // Compose creates the new container of a changed service while the old one still runs.
+  // When a service changes, Compose creates the new container while the old one is still running.
   const db = await create(`${old.slice(0, 12)}_shop-db-1`, DB)
   await remove(old)
   await call('POST', `/containers/${db}/rename?name=shop-db-1`)

@@ -166,8 +166,8 @@ test('the exit code of a process that was just killed is waited for', async () =
   const [web] = WORLD.tasks
   const container = { ...emptyContainerStatus, containerId: 'web', exitCode: 137 }
   const ended = task({ ...web, status: { state: 'failed', container } })
-  // The process has just ended, so its node refuses the connection. The cluster's state still shows
-  // the task as running for a moment.
+  // The process just exited, so its node refuses the connection, but the cluster state briefly
+  // still shows the task as running.
   client.backend.container = () => {
     setImmediate(() => client.backend.commit([{ kind: 'update', table: 'tasks', object: ended }]))
     throw new SwarmError('unavailable', 'task web has ended')

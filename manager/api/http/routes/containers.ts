@@ -1,9 +1,9 @@
 /**
- * Lists and inspects containers. The container of a task has the ID and the name of the task.
- * Standalone containers belong to no task (`standalone.ts`), but most requests treat them in the
- * same way. As Docker's clients expect, lists contain only the containers of this node. If a client
- * names a container, a manager finds it on any node of the cluster, but a worker finds only its own
- * containers (docs/exec.md).
+ * Lists and inspects containers. A task's container has the same ID and name as the task.
+ * Standalone containers have no task (`standalone.ts`), but most requests treat them the same way.
+ * Lists contain only this node's containers, as Docker clients expect. When looking up a specific
+ * container, a manager searches the whole cluster, but a worker searches only its own containers
+ * (docs/exec.md).
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { Task } from '../../../../proto/gen/objects.ts'
@@ -38,8 +38,8 @@ export async function findContainer(api: Api, given: string): Promise<Task> {
   const reference = given.replace(/^\//, '')
   const own = find(listOwn(api), reference)
   if (own !== undefined) return own
-  // A stale read is tried first, because it works without a leader. If it does not find the
-  // container, a linearizable read follows.
+  // Try a stale read first, because it works without a leader. Fall back to a linearizable read if
+  // the container is not found.
   for (const consistency of ['stale', 'linearizable'] as const) {
     if (!api.backend.local().isManager) break
     const view = await api.backend.read(consistency)
@@ -52,7 +52,7 @@ export async function findContainer(api: Api, given: string): Promise<Task> {
   throw new SwarmError('not-found', `No such container: ${given}`)
 }
 
-/** Returns all containers of this node as tasks. This includes standalone containers. */
+/** Returns all containers on this node as tasks, including standalone containers. */
 export function listOwn({ backend }: Api): readonly Task[] {
   const { nodeId } = backend.local()
   const standalone = backend.standalone.list().map((container) => asTask(container, nodeId))
@@ -94,8 +94,7 @@ async function listContainers(api: Api, ask: Ask): Promise<Answer> {
     (task) => isAll || containerState(task) === 'running',
   )
   const shown: JsonObject[] = []
-  // The disk usage of the containers is measured sequentially, because each measurement reads many
-  // files.
+  // Measure the containers' disk usage one at a time, because each measurement reads many files.
   for (const task of limit > 0 ? tasks.slice(0, limit) : tasks)
     shown.push({
       ...summaryToJson(task, { ...facts.factsOf(task), nowMs: api.wallMs() }),
@@ -113,9 +112,7 @@ export function summaryToJson(
     : standaloneSummaryToJson(facts.standalone, facts)
 }
 
-/**
- * Returns the size of the files that a container has written, and the total size with its image.
- */
+/** Returns the size of the files written by a container, and its total size including the image. */
 export async function measure(
   { backend }: Api,
   task: Task,
@@ -140,8 +137,8 @@ async function inspectContainer(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Returns the facts about a container's node, such as its host name, that are needed to expand the
- * templates in the container's settings.
+ * Returns the node details, such as the hostname, needed to expand templates in a container's
+ * settings.
  */
 async function findHost(api: Api, nodeId: string): Promise<TemplateHost> {
   const local = api.backend.local()

@@ -1,7 +1,4 @@
-/**
- * Tests requests for the disk usage of a node (`/system/df`), for all kinds of data together and
- * for single ones.
- */
+/** Tests disk usage requests (`/system/df`), both for all object types and for individual types. */
 import { beforeEach, expect, test } from 'vitest'
 import { ApiClient, member } from '../../../../test/api-client.ts'
 import { EngineDefinition } from '../../../../test/engine-definition.ts'

@@ -1,7 +1,6 @@
 /**
- * Reports the disk usage of this node (`docker system df`): images, data that containers have
- * written, and volumes. If a client asks for only some of these, the others are not measured,
- * because this can mean reading many files.
+ * Reports this node's disk usage (`docker system df`) for images, containers' writable data, and
+ * volumes. Only the requested types are measured, because measuring can mean reading many files.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { isBuildStep } from '../../../../proto/image-removal.ts'
@@ -18,9 +17,9 @@ import { listShared } from './images.ts'
 
 const TYPES = ['image', 'container', 'volume', 'build-cache']
 /**
- * From this API version on (142 means 1.42), clients can request the disk usage of a single type of
- * object. The reply also omits the total size of the build cache, which these clients compute
- * themselves.
+ * The first API version (1.42) that lets clients request the disk usage of a single object type.
+ * Starting with this version, the reply also omits the total build cache size, which clients
+ * compute themselves.
  */
 const API_VERSION_TYPES = 142
 
@@ -91,7 +90,7 @@ async function showVolumes({ backend }: Api): Promise<readonly JsonObject[]> {
   const shown: JsonObject[] = []
   for (const volume of await backend.volumes.list()) {
     const size = await backend.volumes.measure(volume.name).catch((error: unknown) => {
-      // The volume was removed after the list of volumes had been created, so it is left out.
+      // Skip the volume, because it was removed after it was listed.
       if (error instanceof SwarmError && error.code === 'not-found') return undefined
       throw error
     })

@@ -1,13 +1,12 @@
 /**
- * `GET /events` streams events as JSON objects, one per line. The stream starts at the time or
- * event in `since`, if these events are still in memory. It ends at the time in `until`, or when
- * the client disconnects.
+ * `GET /events` streams events as JSON lines. The stream starts at `since`, a time or an event ID,
+ * if those events are still in memory. It ends at `until`, or when the client disconnects.
  *
- * The stream contains Docker's events for the swarm and for the containers on all nodes. tsswarm's
- * own task events are sent only if a filter selects the type `task`, because Docker's clients do
- * not know them. A client can resume on any manager by sending an event's `EventID` as `since`. If
- * events have been lost in between, the first event reports the gap. Filters for objects that a
- * swarm does not have are accepted and match nothing.
+ * The stream contains Docker's swarm events and the container events of all nodes. tsswarm's own
+ * task events are sent only if a filter selects the `task` type, because Docker clients do not
+ * recognise them. A client can resume on any manager by passing an `EventID` as `since`. If events
+ * were lost in between, the first event reports the gap. Filters for object types that do not exist
+ * in a swarm are accepted but match nothing.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { type ApiCaller, isScoped, may } from '../../../model/access.ts'
@@ -35,8 +34,8 @@ export const eventRoutes: readonly Route[] = [
 ]
 
 /**
- * An event in the form that clients get. A stored event of a task may become several such events:
- * one for the task, and others for its container.
+ * An event as sent to clients. One stored task event can expand into several: one for the task, and
+ * others for its container.
  */
 type Told = {
   readonly type: string
@@ -51,22 +50,21 @@ type Told = {
 type Wanted = {
   readonly caller: ApiCaller
   /**
-   * The sequence number of the next node-local event, such as one of a standalone container, to
-   * send to the client.
+   * The sequence number of the next node-local event to send, such as a standalone container event.
    */
   readonly nextLocal: number
   readonly filters: Filters
   /**
-   * The ID of the event after which the stream resumes. If undefined, the stream starts at the time
-   * in `since` or with the next new event.
+   * The stream resumes after the event with this ID. If undefined, it starts at the `since` time or
+   * with the next new event.
    */
   readonly after: EventId | undefined
-  /** The sequence number of the next event of the swarm that the client must get. */
+  /** The sequence number of the next swarm event to send. */
   readonly next: number
   readonly sinceMs: number | undefined
   /**
-   * The sequence number of the first event that happened after the client's request. The time in
-   * `since` filters only the events before it.
+   * The sequence number of the first event after the request arrived. The `since` filter applies
+   * only to earlier events.
    */
   readonly oldEnd: number
   readonly untilMs: number | undefined
@@ -84,16 +82,16 @@ async function listEvents(api: Api, ask: Ask): Promise<Answer> {
       'invalid-argument',
       `\`since\` time (${Math.floor(sinceMs / 1_000)}) cannot be after \`until\` time (${Math.floor(untilMs / 1_000)})`,
     )
-  // The read only serves to throw an error if this node is not a manager. Such a node gets no swarm
-  // events, so the client would wait forever.
+  // This read is only there to throw an error if the node is not a manager. Other nodes get no
+  // swarm events, so the client would wait forever.
   if (after !== undefined) await api.backend.read('stale')
   const { begin, end, last } = api.events
   const next = after !== undefined ? api.events.find(after) : sinceMs !== undefined ? begin : end
   return {
     kind: 'stream',
     contentType: 'application/json',
-    // The header contains the ID of the latest event. If the client loses its connection before it
-    // gets an event, it can continue with this ID.
+    // Send the latest event ID in a header, so that the client can resume even if it disconnects
+    // before receiving any event.
     headers: since === '' ? { 'Event-ID': formatEventId(last) } : {},
     open: (signal) =>
       streamEvents(api, {
@@ -150,8 +148,7 @@ async function* streamEvents(api: Api, wanted: Wanted): AsyncGenerator<Uint8Arra
       )
       if (shown.length > 0) yield Buffer.from(shown.map(formatLocalEvent).join(''))
       if (read.events.length > 0 || local.length > 0) continue
-      // If this node has stopped being a manager, the stream ends, because the node gets no more
-      // events of the swarm.
+      // End the stream if this node is no longer a manager, because it gets no more swarm events.
       if (isOver || (wasManager && !backend.local().isManager)) return
       await new Promise<void>((resolve) => {
         wake = resolve
@@ -181,14 +178,14 @@ function setTimer(onTime: () => void, delayMs: number): NodeJS.Timeout | undefin
 }
 
 /**
- * Returns the events that clients get for one event of the swarm. If a task's container has changed
- * too, the events of the container follow that of the task.
+ * Expands one swarm event into the events sent to clients. If a task's container changed too, the
+ * container events follow the task event.
  */
 function listTold(event: LoggedEvent): readonly Told[] {
   const { container, labels, attributes, eventId } = event
   if (container === undefined) return [event]
-  // The attributes `….old` and `….new` describe how the task has changed. They are left out of the
-  // container's events.
+  // Attributes ending in `.old` and `.new` describe changes to the task, so they are omitted from
+  // container events.
   const named = Object.entries(attributes).filter(([name]) => !/\.(?:new|old)$/.test(name))
   const containers = container.actions.map((action, at) => ({
     ...event,
@@ -221,8 +218,8 @@ function matches(filters: Filters, told: Told): boolean {
 }
 
 /**
- * Returns whether an event concerns the object that `value` names, by name or by ID prefix. A
- * task's event also concerns its service and its node.
+ * Returns whether an event is about the object identified by `value`, a name or an ID prefix. A
+ * task event also matches the task's service and node.
  */
 function isAbout(
   { type, id, attributes }: Told,
