@@ -1,8 +1,8 @@
 /**
- * Reads the official definition of the Docker Engine API (Swagger 2): its operations, their
- * statuses, and the format of each reply. Tests use it to check tsswarm's replies. A JSON member
- * that the definition does not contain counts as a problem, because clients would ignore it. This
- * file lists the exceptions to this rule.
+ * Reads the official Docker Engine API definition (Swagger 2): its operations, their status codes
+ * and their reply formats. Tests use it to validate tsswarm's replies. A JSON member that is not in
+ * the definition counts as a violation, because clients would ignore it. The exceptions are listed
+ * in this file.
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -15,8 +15,8 @@ const FILE = join(import.meta.dirname, '../../shared/peers/docker-api/engine-v1.
 type Json = Readonly<Record<string, unknown>>
 
 /**
- * JSON members that replies may contain although the official definition lacks them. Each
- * expression matches the end of the member's path.
+ * JSON members that are allowed in replies even though the official definition omits them. Each
+ * pattern matches the end of a member's path.
  */
 const BESIDE: readonly RegExp[] = [
   // Docker writes `NetworksAttachments` and `PreviousSpec`, and its clients read them. The
@@ -37,8 +37,8 @@ const BESIDE: readonly RegExp[] = [
   /\.UpdateStatus\.State=rollback_(?:started|paused|completed)$/,
   // Members that tsswarm adds to its replies. Docker does not have them.
   /\.EventID$/,
-  // Docker has sent `status`, `id` and `from` with the events of containers since its first
-  // versions, although the definition lacks them.
+  // Docker has always sent `status`, `id` and `from` with container events, although its API
+  // definition omits them.
   /^GET \/events\.(?:status|id|from)$/,
   /^GET \/events\.Type=task$/,
   /^GET \/networks\/\{id\}\.Nodes$/,
@@ -62,8 +62,7 @@ const STATUSES_OF_ALL = [400, 413, 414, 500, 501, 503]
  */
 const STATUSES_BESIDE: Readonly<Record<string, readonly number[]>> = {
   'GET /containers/{id}/top': [409],
-  // Unlike Docker, tsswarm answers this image lookup with status 409 if the image was loaded by
-  // hand.
+  // Unlike Docker, tsswarm returns 409 for this lookup if the image was loaded manually.
   'GET /distribution/{name}/json': [404, 409],
   // Status 404 is returned if a filter names an image that does not exist.
   'GET /images/json': [404],
@@ -78,8 +77,8 @@ const STATUSES_BESIDE: Readonly<Record<string, readonly number[]>> = {
   'POST /exec/{id}/resize': [409],
   'POST /networks/create': [409],
   'POST /swarm/unlock': [400, 401, 409],
-  // Unlike Docker, tsswarm refuses to copy files into a stopped container, with status 409. The
-  // files of a stopped container cannot be changed.
+  // Unlike Docker, tsswarm returns 409 for a copy into a stopped container, because it cannot
+  // change a stopped container's files.
   'PUT /containers/{id}/archive': [409],
 }
 
@@ -95,8 +94,8 @@ export class EngineDefinition {
   readonly #root: Json
 
   /**
-   * Returns Docker's official definition of the Engine API. Returns undefined if the file is
-   * absent, because it is not part of this repository.
+   * Returns Docker's official Engine API definition, or undefined if the file is missing. The file
+   * is not checked into this repository.
    */
   static find(): EngineDefinition | undefined {
     if (EngineDefinition.#found === undefined && existsSync(FILE))
@@ -118,8 +117,8 @@ export class EngineDefinition {
   }
 
   /**
-   * Returns the operation of a request such as `GET /v1.41/services/web?x=1`, or undefined if there
-   * is none.
+   * Returns the operation that matches a request such as `GET /v1.41/services/web?x=1`, or
+   * undefined if there is none.
    */
   findOperation(request: string): string | undefined {
     return matchOperation(this.listOperations(), request)
@@ -244,15 +243,16 @@ export class EngineDefinition {
 }
 
 /**
- * Returns whether a value of this type may be null. Docker is written in Go, which writes empty
- * lists, maps and pointers as null, but Docker's API definition rarely mentions that.
+ * Returns whether a value of this type may be null. Go encodes nil slices, maps and pointers as
+ * null, but Docker's API definition rarely says so.
  */
 function isOptional(schema: Json): boolean {
   return schema['type'] === 'array' || schema['type'] === 'object'
 }
 
 /**
- * Returns the operation, such as `GET /services/{id}`, that a request of any API version addresses.
+ * Returns the operation, such as `GET /services/{id}`, that matches a request, regardless of API
+ * version.
  */
 export function matchOperation(operations: readonly string[], request: string): string | undefined {
   const [, method = '', path = ''] = /^([A-Z]+) (?:\/v\d+\.\d+)?([^?]*)/.exec(request) ?? []

@@ -1,6 +1,6 @@
 /**
- * Keeps a node's images in memory, for tests of the HTTP API and its clients. Tests add images with
- * `newNodeImage`. Images are found by name with the same code as in production.
+ * An in-memory image store for tests of the HTTP API and its clients. Tests add images with
+ * `newNodeImage`. Lookups by name use the production code.
  */
 import { Readable } from 'node:stream'
 import { SwarmError } from '../lib/errors.ts'
@@ -26,12 +26,14 @@ import type { LocalImages } from '../proto/node-stores.ts'
 
 export class TestImages implements LocalImages {
   known: readonly NodeImage[] = []
-  /** Maps an image name to the result of looking it up at the registry: the image or an error. */
+  /** Maps each image name to the result of its registry lookup: an image or an error. */
   readonly registry: Map<string, ResolvedImage | SwarmError> = new Map()
-  /** Whether the registry refuses the credentials of a request. Tests may replace this function. */
+  /**
+   * Returns whether the registry refuses a request's credentials. Tests may override this function.
+   */
   isRefused: (request: PullRequest) => boolean = () => false
   readonly logins: { readonly registry: string; readonly registryAuth: string }[] = []
-  /** The requests to pull an image, in the order of their arrival. */
+  /** The recorded image pulls, in arrival order. */
   readonly pulls: (PullRequest & { readonly signal: AbortSignal })[] = []
   /** Returns the events of a pull. Tests may replace this function. */
   pullEvents: (
@@ -105,7 +107,7 @@ export class TestImages implements LocalImages {
     this.logins.push({ registry, registryAuth })
   }
 
-  /** Returns a simulated archive, which contains only the names of the images. */
+  /** Returns a fake archive that contains only the image names. */
   async save(references: readonly string[]): Promise<AsyncIterable<Uint8Array>> {
     const saved = references.flatMap((reference) => listSaved(this.known, reference))
     const names = saved.flatMap((each) => (each.names.length === 0 ? [each.image.id] : each.names))
@@ -158,8 +160,8 @@ export class TestImages implements LocalImages {
 }
 
 /**
- * Returns an image whose id is a repetition of `digit` and 0, such as `a0a0…`. The digest of its
- * manifest begins with 0 instead, such as `0a0a…`.
+ * Returns an image with an id and a manifest digest derived from `digit`. For `a`, the id is
+ * `a0a0…` and the digest is `0a0a…`.
  */
 export function newNodeImage(
   digit: string,

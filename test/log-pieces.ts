@@ -1,12 +1,15 @@
 /**
- * Reads the log files of a task directly, without the container runtime. The keeper, the helper
- * process that stores the output of containers, has written them.
+ * Reads a task's log files directly, without the container runtime. These files are written by the
+ * keeper, the helper process that stores container output.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type LogPiece, readLogPiece } from '../agent/runtime/log-file.ts'
 
-/** Returns all complete records in the files of a folder; none if the folder does not exist. */
+/**
+ * Returns all complete records from the log files in a directory, or an empty list if the directory
+ * does not exist.
+ */
 export function readLogPieces(directory: string): readonly LogPiece[] {
   const pieces: LogPiece[] = []
   for (const name of existsSync(directory) ? readdirSync(directory).sort() : []) {

@@ -1,12 +1,12 @@
 /**
- * `npm test` runs all tests and counts them. First it runs the unit tests, which need no privileges
- * and include the conformance tests and the checks of the style rules. Then it runs the simulator
- * with 30 random seeds. Finally it runs the end-to-end tests, which need network namespaces and
- * containerd; on Debian, missing packages are installed first. If the end-to-end tests cannot run
- * here, the output says why.
+ * `npm test` runs all tests and counts the results. It starts with the unit tests, which need no
+ * privileges and include the conformance tests and style checks. Next it runs the simulator with 30
+ * random seeds. Finally it runs the end-to-end tests, which need network namespaces and containerd;
+ * on Debian, it installs missing packages first. If the end-to-end tests cannot run on this
+ * machine, the output says why.
  *
- * The last line is `N passed, N failed`. A run without any tests counts as failed. `npm test --
- * PATTERN…` only runs the vitest files whose paths match.
+ * The last line is `N passed, N failed`. A run with no tests counts as failed. `npm test --
+ * PATTERN…` runs only the vitest files whose paths match.
  */
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -70,7 +70,7 @@ function runProject(name: string): Count {
   const status = statusOf(
     run(process.execPath, [
       ...[VITEST, 'run', '--project', name],
-      // By default, vitest leaves one core idle, which doubles the time on a machine with two.
+      // By default, vitest leaves one core idle, which doubles the run time on a two-core machine.
       ...(name === 'unit' ? ['--maxWorkers=100%'] : []),
       ...['--reporter=default', '--reporter=json', `--outputFile.json=${path}`],
     ]),
@@ -117,8 +117,8 @@ function runE2e(): readonly Count[] {
 }
 
 /**
- * Returns the reason why this user cannot simulate hosts with Linux namespaces here. Returns
- * undefined if it is possible.
+ * Returns the reason why the current user cannot simulate hosts with Linux namespaces, or undefined
+ * if nothing prevents it.
  */
 function findObstacle(): string | undefined {
   if (process.platform !== 'linux') return 'it makes hosts out of namespaces of Linux'

@@ -1,6 +1,6 @@
 /**
- * Creates root certificates with unusual key identifiers, kinds of keys and limits, such as users
- * may create with openssl. It does not need the openssl program.
+ * Creates root certificates with unusual key identifiers, key types and constraints, like those
+ * that users might create with openssl. It does not need openssl itself.
  */
 import { KeyObject, webcrypto } from 'node:crypto'
 import 'reflect-metadata'
@@ -23,13 +23,13 @@ export type Made = {
   readonly algorithm?: Algorithm | webcrypto.RsaHashedKeyGenParams
   readonly name?: string
   readonly pathLength?: number
-  /** The subject key identifier, in hexadecimal digits. */
+  /** The subject key identifier, in hex. */
   readonly keyId?: string
   /** The authority key identifier. */
   readonly issuerKeyId?: string
   /** The extended key usages, as object identifiers. */
   readonly usages?: readonly string[]
-  /** The object identifier of a critical extension without content. */
+  /** The OID of an empty critical extension. */
   readonly critical?: string
 }
 

@@ -24,8 +24,8 @@ function listNumbers(text: string): readonly number[] {
     ...[...clusters].map(([, number]) => 80 + 2 * Number(number)),
     ...[...nets].map(([, number]) => Number(number)),
   ]
-  // The network number of a cluster determines the addresses of its hosts. The cluster also uses
-  // the next lower number, for the link between its hosts and this machine.
+  // A cluster uses two network numbers: its own for its hosts' addresses, and the next lower one
+  // for the link between its hosts and the test machine.
   return numbers.flatMap((number) => [number - 1, number])
 }
 

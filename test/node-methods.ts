@@ -6,7 +6,7 @@ const FOLDER = join(import.meta.dirname, '..', 'proto')
 
 export type NodeMethod = {
   readonly path: string
-  /** The roles of nodes that may call the method. Empty if it needs no certificate. */
+  /** The node roles that may call the method. Empty if the method requires no certificate. */
   readonly roles: readonly string[]
 }
 

@@ -1,7 +1,7 @@
 /**
- * Reads the OpenAPI document of the server, which describes the operations that only tsswarm has.
- * The functions in this file list these operations with their statuses, and check replies against
- * the document. A JSON member that the document does not contain counts as a problem.
+ * Reads the server's OpenAPI document, which describes the tsswarm-specific operations. The
+ * functions here list those operations and their status codes, and validate replies against the
+ * document. A JSON member that is not in the document counts as a violation.
  */
 import { Ajv2020 } from 'ajv/dist/2020.js'
 import { assert } from '../lib/assert.ts'
@@ -36,8 +36,8 @@ export class OpenApiDocument {
   }
 
   /**
-   * Returns the HTTP statuses that the API document lists for this operation, without those that
-   * every operation may return.
+   * Returns the HTTP statuses that the API document lists for the operation, excluding those common
+   * to all operations.
    */
   listStatuses(operation: string): readonly number[] {
     return Object.keys(this.#responsesOf(operation))

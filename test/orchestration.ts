@@ -1,9 +1,9 @@
 /**
- * Runs the control loops on a store without Raft, agents or network, for tests of the
- * orchestrators. Cluster time only advances when a test requests it. After every event, the loops
- * run until none has anything to do. A simple scheduler places tasks, and tests report the states
- * of tasks with `report`, as agents would. Each change is checked against rules that always hold:
- * the state of a task only advances, a task keeps its node, and its spec does not change.
+ * Runs the control loops on a store without Raft, agents or a network, for orchestrator tests.
+ * Cluster time advances only when a test asks for it. After every event, the loops run until they
+ * are idle. A simple scheduler places tasks, and tests report task states with `report`, as agents
+ * would. Each change is checked against these invariants: a task's state only advances, and its
+ * node and spec never change.
  */
 import { assert, defined } from '../lib/assert.ts'
 import { isEqual } from '../lib/equal.ts'
@@ -44,7 +44,7 @@ export const WALL_MS = 1_700_000_000_000
 const ROUNDS_MAX = 2_000
 const NO_NODE = 'no suitable node'
 
-/** Returns new control loops without any state, in the order in which a leader runs them. */
+/** Returns fresh control loops, in the order that a leader runs them. */
 export function newLoops(): readonly Loop[] {
   return [
     { name: 'start-order', reconcile: newStartOrderReconciler() },
@@ -65,10 +65,7 @@ export function newLoops(): readonly Loop[] {
 
 const NO_IDS: ReadonlySet<string> = new Set()
 
-/**
- * Returns the input that tells a control loop that only the given tasks have changed since its last
- * run.
- */
+/** Returns a control loop input that marks only the given tasks as changed. */
 export function changedTasks(tasks: readonly string[]): Changed {
   const ids = {
     clusters: NO_IDS,
@@ -110,8 +107,8 @@ export class Orchestration {
   /** Called after each change with the states of the store before and after it. */
   watch: ((before: View, after: View) => void) | undefined
   /**
-   * Whether the simulated nodes immediately report held-back tasks (desired state ready) as
-   * prepared. If false, the test must report this itself.
+   * Whether the simulated nodes immediately report tasks with the desired state ready as prepared.
+   * If false, the test must report this itself.
    */
   isPreparing = true
   readonly #newLoops: () => readonly Loop[]
@@ -132,7 +129,7 @@ export class Orchestration {
     return this.store.view()
   }
 
-  /** Runs the leader's control loops until none of them has anything to do. */
+  /** Runs the leader's control loops until they are all idle. */
   settle(): void {
     for (let round = 0; round < ROUNDS_MAX; round++) {
       const run = this.#loops.runNext(this.#roundOptions())
@@ -148,8 +145,8 @@ export class Orchestration {
   }
 
   /**
-   * Reports every task that is waiting for its node to prepare it as prepared. Returns false if
-   * there was no such task.
+   * Reports all tasks that are waiting to be prepared as prepared. Returns false if there were
+   * none.
    */
   #prepare(): boolean {
     const held = [...(this.isPreparing ? this.view.tasks.by('desired', 'ready') : [])].filter(
@@ -169,8 +166,8 @@ export class Orchestration {
   }
 
   /**
-   * Advances the cluster time by `ms`. On the way, the control loops run whenever one of their
-   * timers is due.
+   * Advances the cluster time by `ms`, running the control loops whenever one of their timers is
+   * due.
    */
   advance(ms: number): void {
     const end = this.now + ms
@@ -184,14 +181,12 @@ export class Orchestration {
     this.settle()
   }
 
-  /** Returns the time of the control loops' next timer, or undefined if there is none. */
+  /** Returns when the next control loop timer is due, or undefined if there is none. */
   nextMs(): number | undefined {
     return this.#loops.nextMs()
   }
 
-  /**
-   * Simulates a leader change: the control loops are created anew and lose their in-memory state.
-   */
+  /** Simulates a leader change: the control loops are recreated and lose their in-memory state. */
   changeLeader(): void {
     this.#loops = new ControlLoops(this.#newLoops())
   }
@@ -214,7 +209,7 @@ export class Orchestration {
     )
   }
 
-  /** Reports a task's state as its agent would. `more` sets further fields of the status. */
+  /** Reports a task's state as its agent would. `more` sets additional status fields. */
   report(taskId: string, state: TaskState, more: Partial<TaskStatus> = {}): void {
     const task = this.getTask(taskId)
     const before = task.status ?? emptyTaskStatus
@@ -222,7 +217,7 @@ export class Orchestration {
     this.write([{ kind: 'update', table: 'tasks', object: withStatus(task, status, this.now) }])
   }
 
-  /** Changes the spec of the service as a client's update request does. */
+  /** Changes the service's spec, as a client's update request would. */
   setSpec(serviceId: string, spec: ServiceSpec): void {
     const service = this.getService(serviceId)
     const object: Service = {
@@ -236,7 +231,7 @@ export class Orchestration {
     this.write([{ kind: 'update', table: 'services', object }])
   }
 
-  /** Sets the state of the node, and any other fields that are given. */
+  /** Sets the node's state and any other given fields. */
   turnNode(id: string, state: NodeState, part: Part<Node> = {}): void {
     const status = { state, message: '', addr: '' }
     this.setNode(node({ ...withNodeStatus(this.getNode(id), status, this.now), ...part }))
@@ -259,7 +254,7 @@ export class Orchestration {
     return defined(this.view.nodes.get(id), `node ${id} is there`)
   }
 
-  /** Returns the tasks of a service by slot, the oldest first. */
+  /** Returns a service's tasks, sorted by slot and then oldest first. */
   tasksOf(serviceId: string): readonly Task[] {
     return [...this.view.tasks.by('service', serviceId)].sort(
       (left, right) =>
@@ -272,7 +267,7 @@ export class Orchestration {
     )
   }
 
-  /** Returns the tasks that should run, now or later. */
+  /** Returns the service's tasks whose desired state is ready or running. */
   wantedOf(serviceId: string): readonly Task[] {
     return this.tasksOf(serviceId).filter((task) => isWanted(task.desiredState))
   }

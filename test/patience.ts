@@ -1,11 +1,11 @@
 /**
- * Raises the default timeout of `vi.waitFor` and `vi.waitUntil` from one second, because a process
- * on a busy machine may stall for longer. `vitest.config.ts` loads this file before each test file,
- * and itself sets the timeout of `expect.poll`.
+ * Raises the one-second default timeout of `vi.waitFor` and `vi.waitUntil`, because a process on a
+ * busy machine can stall for longer. `vitest.config.ts` loads this file before each test file. The
+ * timeout of `expect.poll` is set in that config.
  */
 import { vi } from 'vitest'
 
-/** How long tests wait for a condition if they give no limit of their own. */
+/** The default timeout for tests that wait for a condition. */
 const PATIENCE_MS = 30_000
 const { waitFor, waitUntil } = vi
 

@@ -1,8 +1,8 @@
 /**
- * A Raft cluster in one thread, for tests of the Raft core. Its nodes keep their logs in memory,
+ * A single-threaded Raft cluster for testing the Raft core. Its nodes keep their logs in memory,
  * and its network delivers messages in order unless a test drops them. The cluster does the work
- * that the core requests: it stores entries, sends messages and applies committed entries. Faults
- * of disks, clocks and whole managers are tested by the simulator instead.
+ * that the core requests: storing entries, sending messages and applying committed entries. Disk,
+ * clock and whole-manager faults are left to the simulator.
  */
 import { assert, defined } from '../lib/assert.ts'
 import { newSeededRandom } from '../lib/random.ts'
@@ -28,22 +28,21 @@ import type { TraceEvent } from '../manager/raft/trace.ts'
 export type NodeOptions = Partial<Omit<Config, 'storage' | 'trace'>> & {
   readonly voters?: readonly number[]
   readonly learners?: readonly number[]
-  /** The node's initial log, given as the term of each entry from index 1 on. */
+  /** The node's initial log, as a list of entry terms starting at index 1. */
   readonly terms?: readonly number[]
   readonly hardState?: Partial<HardState>
   /**
-   * The storage from which the node starts. If it is given, `voters`, `learners`, `terms` and
-   * `hardState` are ignored.
+   * The node's initial storage. If set, `voters`, `learners`, `terms` and `hardState` are ignored.
    */
   readonly storage?: MemoryStorage
 }
 
-/** Creates a message with these fields. All others are empty. */
+/** Creates a message with the given fields and leaves the rest empty. */
 export function message(fields: Partial<Message> & Pick<Message, 'type'>): Message {
   return { ...emptyMessage, to: 1, ...fields }
 }
 
-/** Creates a normal entry, which contains data and no membership change. */
+/** Creates a normal entry, which holds data rather than a membership change. */
 export function entry(term: number, index: number, text = ''): Entry {
   return { term, index, type: 'normal', data: encode(text), confChange: undefined }
 }
@@ -121,8 +120,8 @@ export class TestNode {
         if (data.length > 0) this.applied.push(decode(data))
         continue
       }
-      // A new member refuses snapshots that were made before it was added. So a new snapshot is
-      // made after each membership change.
+      // Take a new snapshot after each membership change, because a new member refuses snapshots
+      // from before it was added.
       const confState = this.raw.applyConfChange(confChange)
       const state = encode(this.applied.join(','))
       this.storage.setSnapshot({ index, term, confState, data: state })
@@ -130,8 +129,8 @@ export class TestNode {
   }
 
   /**
-   * Processes the message, and everything that the Raft node then requests, such as writes to its
-   * log. Returns the messages for other nodes.
+   * Processes the message and performs the resulting work, such as log writes. Returns the outgoing
+   * messages.
    */
   step(fields: Partial<Message> & Pick<Message, 'type'>): readonly Message[] {
     this.raw.step(message(fields))
@@ -148,8 +147,8 @@ export class TestNode {
   }
 
   /**
-   * Makes this node the leader with the votes of all other nodes. Afterwards, no follower has yet
-   * acknowledged the new leader's first entry.
+   * Elects this node as leader with votes from all other nodes. On return, no follower has
+   * acknowledged the new leader's first entry yet.
    */
   lead(): readonly Message[] {
     this.raw.campaign()
@@ -240,7 +239,7 @@ export class TestCluster {
     this.lose(() => false)
   }
 
-  /** Lets all nodes work and delivers all messages, until nothing is left to do. */
+  /** Processes pending work and delivers messages until the cluster is idle. */
   settle(): void {
     for (let round = 0; round < 10_000; round++) {
       for (const node of this.nodes.values()) this.#flying.push(...node.work())
@@ -290,7 +289,7 @@ export class TestCluster {
   }
 }
 
-/** Creates a storage that contains only a snapshot at this position. */
+/** Creates a storage that contains only a snapshot at the given log position. */
 export function storageAt(
   index: number,
   term: number,

@@ -1,8 +1,8 @@
 /**
- * Generates random requests to the HTTP API with fast-check. Each one starts from a successful
- * request in `api-calls.ts`, and adds JSON members, parameters and path segments from Docker's API
- * definition. Their values are valid, nearly valid or invalid. Requests are plain data, so that a
- * test can print a failing one completely.
+ * Generates random HTTP API requests with fast-check. Each one starts from a successful request in
+ * `api-calls.ts` and adds JSON members, parameters and path segments from Docker's API definition.
+ * The added values may be valid, nearly valid or invalid. Requests are plain data, so a test can
+ * print a failing one in full.
  */
 import fc from 'fast-check'
 import { CALLS, type Ids } from './api-calls.ts'
@@ -179,10 +179,7 @@ function newParameter({ name, type }: Json): fc.Arbitrary<string> {
     .map((value) => `${name}=${encodeURIComponent(String(value))}`)
 }
 
-/**
- * Returns a generator of random values. It usually creates the value `usual`, and sometimes a value
- * of the generator `odd`.
- */
+/** Returns a generator that usually yields `usual` and occasionally draws from `odd`. */
 function rarely<T>(
   usual: T,
   odd: fc.Arbitrary<T>,
@@ -195,7 +192,7 @@ function methodOf(method: string): RandomRequest['method'] {
   return (['HEAD', 'POST', 'PUT', 'DELETE'] as const).find((known) => known === method) ?? 'GET'
 }
 
-/** Merges objects member by member. Other values are replaced. */
+/** Merges objects member by member. For any other type, `change` replaces `base`. */
 function merge(base: unknown, change: unknown): unknown {
   if (!isObject(base) || !isObject(change)) return change ?? base
   const names = [...new Set([...Object.keys(base), ...Object.keys(change)])]

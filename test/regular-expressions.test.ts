@@ -12,8 +12,8 @@ import { parseAst } from 'vitest/node'
 
 const ROOT = join(import.meta.dirname, '..')
 /**
- * Source files whose regular expressions are not tested. These expressions are only applied to
- * files of this repository, or to input of the user who runs the program.
+ * Source files whose regular expressions are not tested, because they only process repository files
+ * or input from the user who runs the program.
  */
 const EXEMPT = /(?:\.test|^proto\/(?:emit|generate|proto-file)|^proto\/gen\/.*)\.ts$/
 const LENGTH = 40_000
@@ -23,8 +23,8 @@ const LENGTH = 40_000
  */
 const TIMEOUT_MS = 500
 /**
- * The number of attempts to match a string. The regular expression counts as slow only if all of
- * them exceed the time limit, because a single one may be slow on a busy machine.
+ * How many times to try each match. A regular expression counts as slow only if every attempt times
+ * out, because a single attempt can be slow on a busy machine.
  */
 const ATTEMPTS = 3
 
@@ -42,8 +42,8 @@ function listExpressions(source: string): readonly Found[] {
 }
 
 /**
- * Returns fragments from which slow inputs can be built: the pattern's literal characters, one
- * character of each class, and its words.
+ * Returns fragments for building slow inputs: the pattern's literal characters and words, and one
+ * character from each character class.
  */
 function listPieces(pattern: string): readonly string[] {
   const plain = pattern.replaceAll(/\\[dDsSwWbB]|\\0|\\[nrt]/g, (code) => SAMPLES[code] ?? '')
@@ -61,8 +61,8 @@ const SAMPLES: Readonly<Record<string, string>> = {
 }
 
 /**
- * Returns a short text that makes the expression too slow when it is repeated many times. Returns
- * undefined if there is none.
+ * Returns a short string that makes the expression too slow when repeated many times, or undefined
+ * if there is none.
  */
 function findSlowPiece({ pattern, flags }: Found): string | undefined {
   if (!/[*+]|\{\d+,/.test(pattern)) return undefined
@@ -94,9 +94,8 @@ function findSlowPiece({ pattern, flags }: Found): string | undefined {
 const ENDS = ['\u0001\n\u0001', '/\u0001']
 const SUSPECTS_MAX = 5
 /**
- * Two scripts that run a regular expression. The first one finds short texts for which a match
- * takes suspiciously long. The second one matches a longer version of such a text, to confirm that
- * the expression is slow.
+ * Two scripts that run a regular expression. The first finds short strings that take suspiciously
+ * long to match. The second confirms the slowdown with a longer version of the string.
  */
 const SEARCH = new Script(`
   for (const [at, text] of texts.entries()) {

@@ -1,6 +1,6 @@
 /**
- * Tests that upgrade tests fail with a helpful message if the git clone lacks the commit of the
- * released version.
+ * Tests that upgrade tests fail with a helpful message if the git clone does not have the released
+ * version's commit.
  */
 import { execFileSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'

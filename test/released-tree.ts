@@ -1,7 +1,6 @@
 /**
- * Provides the released version of the program for upgrade tests. Its source files come from the
- * git history of this clone, and the libraries are installed next to them. The result is kept in
- * `.cache`.
+ * Provides the released version of tsswarm for upgrade tests. It extracts the sources from the
+ * local git history, installs the dependencies next to them, and caches the result in `.cache`.
  */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs'
@@ -11,8 +10,8 @@ const ROOT = join(import.meta.dirname, '..')
 const LOCK = 'package-lock.json'
 
 /**
- * Returns the path of the launcher of a released version. If the local Git repository lacks the
- * version's commit, throws an error with the command that fetches it.
+ * Returns the path to a released version's launcher. If the local Git repository does not have that
+ * version's commit, throws an error that shows how to fetch it.
  */
 export function makeReleasedTree(commit: string, root: string = ROOT): string {
   const folder = join(root, '.cache', 'released', commit)

@@ -1,6 +1,6 @@
 /**
- * A stub of the host interface that a container runtime uses, for tests of code that needs only one
- * or two of its functions. The test provides these functions; all others fail.
+ * A stub of the container runtime's host interface, for tests that need only one or two of its
+ * functions. The test provides those functions; all others fail.
  */
 import type { Host } from '../agent/runtime/containerd/host.ts'
 import { SwarmError } from '../lib/errors.ts'

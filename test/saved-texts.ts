@@ -1,11 +1,11 @@
 /**
- * Encodes a text in the character encodings and line endings that editors may use when saving. A
- * program that reads the file must get the same text from each variant.
+ * Encodes text with the character encodings and line endings that editors commonly save. A program
+ * must read the same text from every variant.
  */
 
 /**
- * Returns the text in each encoding and with each kind of line end. Each item consists of a
- * description and the bytes.
+ * Returns the text in every encoding and line ending style, as pairs of a description and the
+ * bytes.
  */
 export function savedForms(text: string): readonly (readonly [string, Uint8Array])[] {
   const encode = (written: string): Uint8Array => new TextEncoder().encode(written)

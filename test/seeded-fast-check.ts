@@ -7,8 +7,8 @@ import { createRequire } from 'node:module'
 import type fastCheck from 'fast-check'
 
 /**
- * The real package `fast-check`. vitest replaces it with this file only in `import` statements, so
- * `require` still finds it.
+ * The real `fast-check` package. vitest's alias applies only to `import` statements, so `require`
+ * still loads the original.
  */
 const fc: typeof fastCheck = createRequire(import.meta.url)('fast-check')
 

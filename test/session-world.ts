@@ -53,13 +53,11 @@ const WORKERS = 3
 const STEP_MS = 10
 const WALL_MS = 1_700_000_000_000
 
-/**
- * The probabilities of faults, in thousandths. They are drawn from the seed once for the whole run.
- */
+/** The fault probabilities, in thousandths. They are drawn from the seed once per run. */
 type Faults = {
   /**
-   * Probabilities that a stream loses, repeats or reorders a message. Real streams never do so, but
-   * sessions must tolerate it.
+   * The probabilities that a stream drops, duplicates or reorders a message. Real streams never do
+   * this, but sessions must tolerate it.
    */
   readonly lost: number
   readonly repeated: number
@@ -74,13 +72,13 @@ type Faults = {
   readonly managerCrash: number
   readonly leaderChange: number
   readonly partition: number
-  /** Probability that a crash of an agent also loses its saved state. */
+  /** The probability that an agent loses its saved state when it crashes. */
   readonly stateLost: number
   /** Probability that a container disappears without a trace when its agent crashes. */
   readonly containerLost: number
   /**
-   * The probability that an operation of the container runtime fails. The next field, `exit`, is
-   * the probability that a running container exits in each 10 ms step.
+   * The probability that a container runtime operation fails. `exit` is the probability that a
+   * running container exits in each 10 ms step.
    */
   readonly operationFailure: number
   readonly exit: number
@@ -113,15 +111,15 @@ type ManagerHost = {
   store: Store
   dispatcher: Dispatcher
   /**
-   * The number of times that the manager was started. Answers to calls from before a restart are
-   * ignored.
+   * How many times the manager has started. Used to ignore responses to calls made before a
+   * restart.
    */
   life: number
   /** Whether the manager is cut off from the leader. */
   isCut: boolean
   /**
-   * How much the manager lags behind the leader. With 0, it applies new log entries immediately.
-   * The higher the number, the more often it postpones applying them.
+   * How far the manager lags behind the leader. At 0, it applies new log entries immediately.
+   * Higher values make it postpone them more often.
    */
   lag: number
 }
@@ -133,11 +131,12 @@ type AgentHost = {
   life: number
   disk: Uint8Array | undefined
   readonly containers: Map<string, Container>
-  /** The log position of the newest task list that the agent has ever saved on disk. */
+  /** The log position of the newest task list that the agent ever saved to disk. */
   mark: AssignmentMark
   /**
-   * What the host has lost so far: the agent's saved state, its containers, or nothing. The
-   * simulation never destroys both, because no record of the started tasks would be left.
+   * The kind of data that the host has lost so far: the agent's saved state, its containers, or
+   * none. The simulation never destroys both, because that would leave no record of which tasks
+   * were started.
    */
   losses: 'none' | 'state' | 'containers'
   /** Whether the agent has received its complete list of tasks since its last start. */
@@ -169,10 +168,7 @@ export class SessionWorld {
   #events: Event[] = []
   #order = 0
 
-  /**
-   * The committed log entries, and the state that results from them. The entry at position i has
-   * log index i + 1.
-   */
+  /** The committed log entries and the resulting state. Element i has log index i + 1. */
   readonly #log: { readonly changes: readonly Change[]; readonly bytes: Uint8Array }[] = []
   readonly #truth = new Store()
   #term = 1
@@ -183,7 +179,7 @@ export class SessionWorld {
   #streams: Stream[] = []
   #lastStream = 0
   #lastTask = 0
-  /** Maps the id of a task to the number of times that a runtime was asked to start it. */
+  /** Counts how many times a runtime was asked to start each task, by task id. */
   readonly #starts = new Map<string, number>()
   /** Statistics of the run. `refused` is the number of messages that agents refused. */
   readonly counts: { starts: number; refused: number; sessions: number } = {
@@ -241,8 +237,8 @@ export class SessionWorld {
   }
 
   /**
-   * Runs the simulation for this time. Meanwhile, tasks are created, changed and removed, and the
-   * faults that the seed has chosen occur.
+   * Runs the simulation for `durationMs`, creating, changing and removing tasks and injecting
+   * random faults.
    */
   run(durationMs: number): void {
     const untilMs = this.#nowMs + durationMs
@@ -254,8 +250,8 @@ export class SessionWorld {
   }
 
   /**
-   * Ends all faults and lets time pass. Then checks that every node is ready and every task has its
-   * desired state.
+   * Stops injecting faults and lets time pass, then checks that every node is ready and every task
+   * is in its desired state.
    */
   settle(durationMs: number): void {
     this.#faults = NO_FAULTS
@@ -264,8 +260,8 @@ export class SessionWorld {
       manager.lag = 0
     }
     for (const host of this.#hosts) if (host.agent === undefined) this.#startAgent(host)
-    // Some tasks have ended although they should still run. Like the restart control loop, the
-    // simulation sets their desired state to shutdown.
+    // Set the desired state of tasks that ended unexpectedly to shutdown, as the restart control
+    // loop would.
     for (const object of this.tasks())
       if (isTerminal(object.status?.state ?? 'new') && isWanted(object.desiredState))
         this.#turnTask({ ...object, desiredState: 'running' })
@@ -278,7 +274,7 @@ export class SessionWorld {
     return [...this.#truth.view().tasks.list()]
   }
 
-  // The following methods make random choices and let the simulated time pass.
+  // The following methods make random choices and advance the simulated time.
 
   #drawFaults(isHostile: boolean): Faults {
     const upTo = (most: number): number => this.#random.integer(most + 1)
@@ -458,8 +454,8 @@ export class SessionWorld {
   }
 
   /**
-   * Applies log entries that the manager lacks. If the manager has a `lag`, many calls do nothing,
-   * so that it stays behind the leader.
+   * Applies the log entries that the manager is missing. If the manager has a `lag`, many calls are
+   * no-ops, so that it stays behind the leader.
    */
   #follow(manager: ManagerHost): void {
     const isLeader = manager === this.#managers[this.#leader]
@@ -501,9 +497,8 @@ export class SessionWorld {
   }
 
   /**
-   * Resets the start counter of each task whose start the agent has not reported. When the agent
-   * loses its saved state, no record of such a start is left, so starting the task again is
-   * legitimate.
+   * Resets the start counter of each task whose start the agent never reported. Once the agent
+   * loses its saved state, no record of those starts remains, so it may start the tasks again.
    */
   #forgetUnheardStarts({ nodeId }: AgentHost): void {
     for (const { id, status } of this.#truth.view().tasks.by('node', nodeId))
@@ -529,7 +524,7 @@ export class SessionWorld {
     agent.step({ kind: 'containers', list: [...host.containers.values()] })
   }
 
-  // The following methods carry out what the simulated agents request, such as opening a stream to
+  // The following methods perform the actions that the agents request, such as opening a stream to
   // a manager.
 
   #drainAgent(host: AgentHost): void {
@@ -585,8 +580,7 @@ export class SessionWorld {
           ifAlive(() => agent.step({ kind: 'networks-held', mark: output.mark })),
         )
         break
-      // These outputs of the agent are ignored, because they concern features that this simulation
-      // omits, such as health checks.
+      // Ignore agent outputs for features that this simulation omits, such as health checks.
       case 'probe':
       case 'cancel':
       case 'command':
@@ -610,9 +604,9 @@ export class SessionWorld {
     checkOperation(this.#truth.view(), operation)
     this.#after(this.#random.integer(400), () => {
       const isAlive = host.life === life && host.agent === agent
-      // The agent may have died since it requested the operation. The operation then still runs in
-      // half of the cases. It never runs if the agent's saved state was lost too, because the
-      // restarted agent could not know about it.
+      // If the agent died after requesting the operation, the operation still runs half of the
+      // time. It never runs if the agent also lost its saved state, because the restarted agent
+      // could not know about it.
       if (!isAlive && (host.losses === 'state' || this.#chance(500))) return
       const result = this.#runOperation(host, operation)
       if (isAlive) agent.step({ kind: 'operation-done', id, result })
@@ -713,8 +707,8 @@ export class SessionWorld {
   }
 
   /**
-   * Delivers a message after all earlier ones in the same direction, unless a fault loses, repeats
-   * or reorders it. Returns the time at which the last message in this direction arrives.
+   * Delivers a message in order, unless a fault drops, duplicates or reorders it. Returns the
+   * arrival time of the last message in the same direction.
    */
   #deliver(lastMs: number, run: () => void): number {
     if (this.#chance(this.#faults.lost)) return lastMs
@@ -752,7 +746,7 @@ export class SessionWorld {
     this.#streams = this.#streams.filter((open) => open !== stream)
   }
 
-  // The following methods carry out what the dispatchers of the simulated managers request, such as
+  // The following methods perform the actions that the managers' dispatchers request, such as
   // sending a message to an agent.
 
   #drainManager(manager: ManagerHost): void {
@@ -840,7 +834,7 @@ export class SessionWorld {
     throw new SwarmError('unimplemented', `a dispatcher does not write ${body?.kind}`)
   }
 
-  // The following functions check the rules that must always hold.
+  // The following functions check the invariants.
 
   /** Checks that every node is ready, and that each task has reached its desired state or ended. */
   #checkRest(): void {

@@ -1,7 +1,7 @@
 /**
- * Kills, pauses and disconnects real managers and damages their disks. It runs one round for each
- * kind of fault in `npm run e2e:kill`, while clients record their requests. No acknowledged write
- * may be lost, and the recorded history must be linearizable.
+ * Kills, pauses and disconnects real managers and damages their disks while clients record their
+ * requests. The test runs one round for each kind of fault that `npm run e2e:kill` supports. No
+ * acknowledged write may be lost, and the recorded history must be linearizable.
  */
 import { expect, test } from 'vitest'
 import { type Round, runRounds } from './kill/rounds.ts'

@@ -1,8 +1,7 @@
 /**
- * Tests log drivers, which send the output of containers to servers, with real containers. Small
- * servers of this test receive the lines, together with the image and the service that they came
- * from. If a server is down, the containers continue, and the server receives the lines when it is
- * back.
+ * Tests log drivers, which forward container output to log servers, with real containers. Small
+ * test servers receive each line along with its image and service. While a server is down, the
+ * containers keep running, and the server receives the missed lines when it comes back.
  */
 import { createSocket } from 'node:dgram'
 import { once } from 'node:events'

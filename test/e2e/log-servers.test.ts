@@ -1,7 +1,7 @@
 /**
- * Tests log drivers with the servers that they are made for: rsyslog over TLS, systemd's journal,
- * and a server for Fluentd's forward protocol that decodes messages with an independent library.
- * The servers run only for this test, with files and sockets in its own folder.
+ * Tests log drivers against the servers they target: rsyslog over TLS, the systemd journal, and a
+ * Fluentd forward server that decodes messages with an independent library. The servers run only
+ * during this test and keep their files and sockets in its temporary directory.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -178,8 +178,8 @@ async function end(server: ChildProcess): Promise<void> {
 }
 
 /**
- * Starts systemd's journal with its files in the folder of this test. It does not read messages of
- * the kernel or the audit system.
+ * Starts a systemd journal that keeps its files in the test's temporary directory. It does not read
+ * kernel or audit messages.
  */
 function startJournal(): void {
   writeFileSync(
@@ -194,8 +194,7 @@ function startJournal(): void {
 }
 
 /**
- * Returns a command prefix. A program that is started with it sees the journal of this test instead
- * of the machine's.
+ * Returns a command prefix that makes a program see the test's journal instead of the machine's.
  */
 function inJournal(): string {
   const binds = [

@@ -1,7 +1,7 @@
 /**
- * Tests macvlan networks on real kernels, as root. The tasks of two hosts get addresses in the
- * hosts' own LAN. On each host, a config-only network defines the addresses that the host may
- * assign. This machine is the router of the LAN.
+ * Tests macvlan networks on real kernels, as root. Tasks on two hosts get addresses in the hosts'
+ * own LAN. On each host, a config-only network defines the addresses that the host may assign. The
+ * test machine acts as the LAN's router.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'

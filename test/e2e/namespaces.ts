@@ -1,7 +1,7 @@
 /**
  * Runs processes in network namespaces, for tests of real networks. Each test server replies with
- * the client's source address as the server sees it, and the client functions return this reply. A
- * namespace can also be the host of a keeper, the daemon's helper process.
+ * the source address that it sees, and the client functions return that reply. The file can also
+ * start a keeper (the daemon's helper process) in a namespace.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
@@ -10,11 +10,13 @@ import { KeeperClient } from '../../node/host/keeper-client.ts'
 import type { HostPaths } from '../../node/keeper/host-paths.ts'
 
 const LAUNCH = fileURLToPath(new URL('../../node/keeper/launch.ts', import.meta.url))
-/** The time limit for the answer of a server. It is long, because the test machine may be busy. */
+/**
+ * How long to wait for a server's reply. The timeout is long because the test machine may be busy.
+ */
 const ANSWER_MS = 20_000
-/** Time after which `callBlocked` concludes that a server is unreachable. */
+/** How long `callBlocked` waits before it considers a server unreachable. */
 const SILENCE_MS = 1_500
-/** A datagram may get lost, so it is sent again after this time. */
+/** The retry interval for datagrams, which can be lost. */
 const RESEND_MS = 1_000
 const servers: ChildProcess[] = []
 
@@ -33,8 +35,8 @@ export function outputIn(name: string, ...argv: readonly string[]): string {
 }
 
 /**
- * Returns a client that controls a keeper, the helper process that normally serves the daemon. The
- * client starts the keeper in the given network namespace.
+ * Returns a client for a keeper (the daemon's helper process). The client starts the keeper in the
+ * given network namespace.
  */
 export function dialKeeper(namespace: string, paths: HostPaths): KeeperClient {
   const script = `import(${JSON.stringify(LAUNCH)}).then((m) => m.launchKeeper(JSON.parse(process.argv[1])))`
@@ -68,8 +70,8 @@ export async function serve(namespace: string, port: number, name = ''): Promise
 }
 
 /**
- * Starts a UDP server that replies with the client's source address. The namespace's routes choose
- * the address from which the reply is sent.
+ * Starts a UDP server that replies with the client's source address. The namespace's routing table
+ * determines the reply's source address.
  */
 export async function serveUdp(namespace: string, port: number): Promise<void> {
   const script = `const s = require('dgram').createSocket('udp4')
@@ -79,8 +81,7 @@ export async function serveUdp(namespace: string, port: number): Promise<void> {
 }
 
 /**
- * Sends a datagram to a server and returns its answer. An answer only counts if it comes from the
- * address that was called.
+ * Sends a datagram to a server and returns the reply. Replies from any other address are ignored.
  */
 export function callUdp(namespace: string, host: string, port: number): Promise<string> {
   const type = host.includes(':') ? 'udp6' : 'udp4'
@@ -92,7 +93,7 @@ export function callUdp(namespace: string, host: string, port: number): Promise<
   return firstLine(inNamespace(namespace, process.execPath, '-e', script))
 }
 
-/** Opens a UDP port. The returned list contains all datagrams that arrive there from now on. */
+/** Listens on a UDP port. Returns a list that grows as datagrams arrive. */
 export async function listen(namespace: string, port: number): Promise<readonly string[]> {
   const script = `require('dgram').createSocket('udp4').on('message', (m) => console.log(String(m)))
     .bind(${port}, () => console.log('ready'))`
@@ -103,8 +104,8 @@ export async function listen(namespace: string, port: number): Promise<readonly 
 }
 
 /**
- * Opens a connection that stays open. Returns a function that sends a message over it and returns
- * the answer.
+ * Opens a persistent connection. Returns a function that sends a message over it and returns the
+ * reply.
  */
 export async function hold(
   namespace: string,
@@ -121,7 +122,7 @@ export async function hold(
   }
 }
 
-/** Opens a UDP socket that stays open. Returns a function that sends a message from it. */
+/** Opens a long-lived UDP socket. Returns a function that sends a message from it. */
 export async function openUdp(
   namespace: string,
   host: string,
@@ -177,7 +178,7 @@ export function endServers(): void {
   for (const server of servers.splice(0)) server.kill('SIGKILL')
 }
 
-/** Connects to a TCP server and returns its answer, or the error of the connection. */
+/** Connects to a TCP server and returns its reply or the connection error. */
 export function call(
   namespace: string,
   host: string,

@@ -1,6 +1,6 @@
 /**
- * Tests the overlay networks of a cluster with containers on five hosts: names, load balancing, and
- * published ports while tasks change. Connections must survive while daemons and one host are down.
+ * Tests overlay networks with containers on five hosts: DNS names, load balancing, and published
+ * ports while tasks change. Connections must survive an outage of the daemons and of one host.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -35,7 +35,7 @@ async function createIdle(name: string, ...flags: readonly string[]): Promise<vo
   await cluster.untilRunning(first, name, 1)
 }
 
-/** Returns all UDP packets that pass a host's link while `during` runs. */
+/** Captures all UDP packets on a host's link while the `during` callback runs. */
 async function capture(host: Host, during: () => Promise<unknown>): Promise<string> {
   const program = ['tcpdump', '-i', 'eth0', '--immediate-mode', '-U', '-w', '-', 'udp']
   const child = spawn('nsenter', [`--net=/run/netns/${host.netns}`, '--', ...program])
@@ -163,7 +163,8 @@ function listKeys({ stateDirectory }: Host): readonly string[] {
   const { hash } = openHostPaths(stateDirectory)
   const namespace = `ts-${hash}-encrypted-paths`
   const links = outputIn(namespace, 'ip', '-o', 'link').match(/ts\w+w[01](?=:)/g) ?? []
-  // An encrypted link may disappear after it was listed and before its key is read.
+  // Ignore errors from `wg show`, because a link may disappear between listing it and reading its
+  // key.
   const keys = links.map((link) =>
     outputIn(namespace, 'sh', '-c', `wg show ${link} public-key; true`),
   )
@@ -182,7 +183,7 @@ test('connections, names and virtual IPs outlive all daemons, and a dead host af
     return [...answer.matchAll(/^Address: (10\S+)/gm)].map(([, address = '']) => address)
   }
   const vip = (): string => lookUp('peer')[0] ?? ''
-  // A host learns the addresses of new tasks a moment after the managers see them run.
+  // Hosts learn the addresses of new tasks shortly after the managers see the tasks running.
   await vi.waitFor(() => expect(lookUp('tasks.peer')).toHaveLength(5), WAIT_MS)
   const callAll = async (): Promise<readonly string[]> => {
     const answers = await Promise.all(Array.from({ length: 20 }, () => call(own, vip(), 7)))

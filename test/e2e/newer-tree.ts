@@ -1,8 +1,8 @@
 /**
- * Creates a copy of the source tree that acts as the next version, for upgrade tests. The copy has
- * the next cluster version, a new field in node descriptions, and a new field in configs that is
- * written only once all managers are upgraded. Each edit replaces a string that must occur exactly
- * once in its file.
+ * Creates a copy of the source tree that acts as the next version in upgrade tests. The copy has
+ * the next cluster version, a new node description field, and a new config field that is not
+ * written until all managers are upgraded. Each edit replaces a string that must occur exactly once
+ * in its file.
  */
 import { execFileSync } from 'node:child_process'
 import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -19,8 +19,8 @@ const EDITS: readonly Edit[] = [
     from: 'export const CLUSTER_VERSION = 3\n',
     to: 'export const CLUSTER_VERSION = 4\n',
   },
-  // A new field in the reports of agents. Agents send it in every cluster version. Older managers
-  // do not know the field, but must keep it.
+  // A new field in agent reports. Agents send it regardless of the cluster version, so older
+  // managers must preserve it as an unknown field.
   {
     path: 'proto/objects.proto',
     from: 'message NodeDescription {\n',

@@ -1,7 +1,7 @@
 /**
- * Tests that a service stays reachable during everyday operations. Clients call it every 50 ms,
+ * Tests that a service stays reachable during everyday operations. Clients call it every 50 ms
  * without retries, and no call may fail. The operations include updates that cannot complete on
- * every node, a drain, changed labels and constraints, and the removal of nodes.
+ * every node, draining a node, changing labels and constraints, and removing nodes.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
@@ -53,7 +53,7 @@ class Callers {
   }
 }
 
-/** Creates a service with a web server, and waits until it answers on the port of every node. */
+/** Creates a web server service and waits until it responds on every node's published port. */
 async function createWeb(name: string, port: number, part: Json = {}): Promise<void> {
   const spec = serviceSpec({ name })
   const template = asJson(spec['TaskTemplate'])
@@ -149,7 +149,7 @@ test('a drained node’s task ends when the next one serves', async () => {
   await cluster.updateNode(cluster.host(1), before?.nodeId ?? '', { Availability: 'active' })
 })
 
-/** The user actions that move a task off its node. Each function receives the id of that node. */
+/** The user actions that move a task off its node. Each function takes the node's id. */
 const MOVES: Readonly<Record<string, (nodeId: string) => Promise<unknown>>> = {
   'another label of the node': (nodeId) =>
     cluster.updateNode(cluster.host(1), nodeId, { Labels: { zone: 'b' } }),
@@ -205,8 +205,8 @@ test('a dead node is removed, and new tasks start', async () => {
 })
 
 test('a running node is removed by force after its tasks have moved', async () => {
-  // The services `typo` and `bound` are removed before the node, because their tasks may be unable
-  // to move: the image of `typo` does not exist, and `bound` has a placement constraint.
+  // Remove these two services first, because their tasks may be unable to leave the node: `typo`
+  // has a nonexistent image, and `bound` has a placement constraint.
   for (const name of ['typo', 'bound'])
     await cluster.insist(cluster.host(1), 'DELETE', `/services/${name}`)
   const leaving = await cluster.nodeOf(cluster.host(1), cluster.host(2))

@@ -1,6 +1,6 @@
 /**
- * Provides three simulated hosts (`told-hosts.ts`) that all tests of a file share. Each test adds
- * tasks to networks of these hosts. After each test, nothing may remain in the hosts' kernels.
+ * Provides three simulated hosts (`told-hosts.ts`) that all tests in a file share. Each test adds
+ * tasks to the hosts' networks and must leave nothing behind in their kernels.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -28,8 +28,8 @@ import {
 export type OverlayHosts = {
   readonly hosts: readonly ToldHost[]
   /**
-   * The network state that the test, acting as a manager, sends to the hosts with `tell`. `ports`
-   * are the published ports of the service "web", and `nameServers` maps task ids to name servers.
+   * The network state that the test sends to the hosts in place of a manager. `ports` holds the
+   * published ports of the "web" service, and `nameServers` maps task ids to name servers.
    */
   readonly told: {
     members: readonly Member[]
@@ -41,8 +41,8 @@ export type OverlayHosts = {
   /** Sends tasks, ports and name servers to all hosts, as a manager would. */
   readonly tell: () => Promise<void>
   /**
-   * Adds tasks to a network, and returns their namespaces. Each task is given by the number of its
-   * host and the last byte of its address.
+   * Adds tasks to a network and returns their namespaces. Each task is specified by its host number
+   * and the last byte of its address.
    */
   readonly addTasks: (
     networkId: string,
@@ -50,11 +50,11 @@ export type OverlayHosts = {
     serviceId?: string,
   ) => Promise<readonly string[]>
   /**
-   * Gives each host an address in the ingress network, which carries the traffic of published
-   * ports. The first one is 10.9.0.101.
+   * Gives each host an address in the ingress network, which carries traffic for published ports.
+   * The addresses start at 10.9.0.101.
    */
   readonly addEnds: (networkId: string) => void
-  /** Lets only these tasks of the service receive new connections. */
+  /** Routes the service's new connections to the given tasks only. */
   readonly setServing: (ids: readonly string[]) => Promise<void>
 }
 

@@ -1,6 +1,6 @@
 /**
- * Tests overlay networks on real kernels: which tasks reach each other, by which addresses and
- * names, and which are isolated.
+ * Tests overlay networks on real kernels: connectivity between tasks by address and by name, and
+ * isolation.
  */
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { netnsOf } from '../../deploy/quickstart/hosts.ts'
@@ -95,8 +95,8 @@ test('a virtual IP spreads connections over serving tasks, keeps the caller’s 
   await setServing(['t12'])
   for (let time = 0; time < 5; time++) expect(await callWeb()).toBe('2 10.9.0.2')
   expect(await talk()).toBe('1 10.9.0.2')
-  // Until its conntrack entry is gone, the kernel still sends this client's datagrams to the old
-  // task. So the test resends until one reaches the new task.
+  // The kernel keeps sending the client's datagrams to the old task until the conntrack entry is
+  // gone, so resend until one reaches the new task.
   await vi.waitFor(() => {
     send('after')
     expect(third).toContain('after')
@@ -156,7 +156,8 @@ test('an encrypted network refuses unencrypted packets, and outlives the daemon 
     [0, 2],
     [1, 3],
   ])
-  // In a real cluster, managers pass each node's keys to the other nodes. Here the test does so.
+  // The test distributes each node's keys to the other nodes, as the managers would in a real
+  // cluster.
   told.members = told.members.map((member) => {
     const path = { nodeId: member.host.address, keys: member.host.host.describePaths().keys }
     return { ...member, endpoint: { ...member.endpoint, path } }
@@ -227,8 +228,8 @@ test('127.0.0.11 resolves the names of a task’s networks over UDP and TCP', as
   expect(lookUp(task, 'web')).toContain('10.9.0.200')
   expect(lookUp(task, 't2')).toContain('10.9.0.2')
   expect(() => lookUp(stranger, 't2')).toThrow()
-  // The same DNS query over TCP, in hexadecimal: a length prefix and then the message. The answer
-  // must end with the address of `web`.
+  // A DNS query over TCP, in hex: a length prefix followed by the message. The response must end
+  // with the address of `web`.
   const question = '0015000101000001000000000000037765620000010001'
   const script = `require('net').connect(53, '127.0.0.11', function () { this.write('${question}', 'hex') })
     .on('data', (answer) => { console.log(answer.toString('hex')); process.exit() })`
@@ -302,7 +303,7 @@ test('an ingress port leads to tasks on all nodes, from any node', async () => {
   ip('-n', first.namespace, 'address', 'replace', 'fd99::1/64', 'dev', 'eth0', 'nodad')
   ip('-n', OUTSIDE, 'address', 'replace', 'fd99::77/64', 'dev', 'br0', 'nodad')
   expect(await spread(OUTSIDE, 'fd99::1', 8_080)).toEqual(atFirst)
-  // A client outside of the cluster may have an address from the subnet of the overlay network.
+  // An external client's address may fall within the overlay network's subnet.
   ip('-n', OUTSIDE, 'address', 'add', '10.9.0.77/32', 'dev', 'lo')
   ip('-n', first.namespace, 'route', 'add', '10.9.0.77', 'via', OUTSIDE_ADDRESS)
   expect(await spread(OUTSIDE, first.address, 8_080, '10.9.0.77')).toEqual(atFirst)
@@ -383,7 +384,7 @@ test('a task that floods the resolver does not block others', async () => {
   const answers = await watchArrivals(other, ['eth1'])
   await floodWithQuestions(attacker, '127.0.0.11')
 
-  // The attempt is repeated, because datagrams can be lost on a busy machine.
+  // Retry, because datagrams can be lost on a busy machine.
   await vi.waitFor(
     async () => {
       await askFrom(other, address, gateway, 20)

@@ -1,6 +1,6 @@
 /**
- * Tests the npm package, installed as npm would do it: the libraries are next to the package, and
- * the package contains no sources. The test runs a daemon from it, creates a swarm and starts a
+ * Tests the npm package in the layout that npm installs: its dependencies sit next to it, and it
+ * contains no sources. The test runs a daemon from the package, creates a swarm and starts a
  * service.
  */
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process'

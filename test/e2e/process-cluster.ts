@@ -1,7 +1,7 @@
 /**
- * Runs managers as plain processes on one machine, without containers. Each manager has its own
- * loopback address and log file, and can run another version of tsswarm. Tests of disks, versions
- * and elections use such clusters.
+ * Runs managers as plain processes on one machine, without containers, for disk, version and
+ * election tests. Each manager has its own loopback address and log file, and can run a different
+ * version of tsswarm.
  */
 import { spawn } from 'node:child_process'
 import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync } from 'node:fs'
@@ -26,13 +26,13 @@ export type ProcessHost = {
   readonly logFile: string
   program: string
   pid: number
-  /** The exit code of the last daemon; undefined while a daemon runs. */
+  /** The daemon's last exit code; undefined while it is running. */
   exitCode: number | undefined
 }
 
 export type ManagerView = {
   readonly nodeId: string
-  /** The node's address as a manager; empty if the node is a worker. */
+  /** The node's manager address; empty for a worker. */
   readonly address: string
   readonly role: string
   readonly state: string
@@ -48,7 +48,7 @@ export class ProcessCluster {
 
   /**
    * Prepares `count` hosts with the addresses 127.NET.0.1, 127.NET.0.2 and so on. Each test file
-   * has its own number `net`.
+   * uses a different value for `net`.
    */
   constructor(
     net: number,
@@ -99,8 +99,8 @@ export class ProcessCluster {
   }
 
   /**
-   * Starts a daemon and waits until its API answers. If the daemon ends instead, the error contains
-   * the end of its log.
+   * Starts a daemon and waits until its API responds. If the daemon exits instead, throws an error
+   * with the tail of its log.
    */
   async start(host: ProcessHost, ...flags: readonly string[]): Promise<void> {
     this.spawn(host, ...flags)
@@ -180,8 +180,8 @@ export class ProcessCluster {
   }
 
   /**
-   * Sends an API request and returns the body of the answer. If the request is refused, it throws
-   * the daemon's error.
+   * Sends an API request and returns the response body. Throws the daemon's error if the request is
+   * refused.
    */
   async call(
     host: ProcessHost,
@@ -200,8 +200,8 @@ export class ProcessCluster {
   }
 
   /**
-   * Returns the names of all configs, as the host shows them. With `stale`, the host answers from
-   * its own state, which may be old.
+   * Returns the names of all configs that the host's API lists. With `stale`, the host answers from
+   * its local state, which may be out of date.
    */
   async listConfigs(
     host: ProcessHost,
@@ -249,7 +249,7 @@ export class ProcessCluster {
     })
   }
 
-  /** Waits until the host reports this number of ready managers, including a leader. */
+  /** Waits until the host reports `count` ready managers, including a leader. */
   untilManagers(host: ProcessHost, count: number): Promise<readonly ManagerView[]> {
     return this.untilNodes(host, `${count} managers`, (nodes) => {
       const managers = nodes.filter((node) => node.isReachable && node.state === 'ready')

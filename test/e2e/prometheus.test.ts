@@ -183,12 +183,12 @@ function untilAnswered(query: string): Promise<unknown> {
   })
 }
 
-/** Waits until Prometheus has found this number of targets for a role, and returns their labels. */
+/** Waits until Prometheus has discovered `count` targets for a role, and returns their labels. */
 function untilFound(role: string, count: number): Promise<readonly Labels[]> {
   return waitFor(`${count} ${role}`, WAIT_MS, async () => {
     const answer = await fetch(`http://${address}/api/v1/targets`).catch(() => undefined)
-    // Prometheus opens its port before it is ready. Until it is ready, it answers with an error,
-    // and the request is repeated.
+    // Prometheus opens its port before it is ready and returns errors in the meantime, so retry the
+    // request.
     if (answer?.ok !== true) return undefined
     const data = asJson(asJson(await answer.json())['data'])
     const found = asList(data['activeTargets'])
@@ -198,10 +198,7 @@ function untilFound(role: string, count: number): Promise<readonly Labels[]> {
   })
 }
 
-/**
- * Indexes targets by the value of one of their labels. The prefix that all label names have in
- * common is removed.
- */
+/** Indexes targets by the value of one label, and strips the common prefix from the label names. */
 function byLabel(found: readonly Labels[], name: string): Readonly<Record<string, Labels>> {
   return Object.fromEntries(
     found.map((labels) => [

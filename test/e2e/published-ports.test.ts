@@ -1,6 +1,6 @@
 /**
- * Tests published ports on real kernels: the caller's address that tasks see, the addresses on
- * which ports are open, and SCTP.
+ * Tests published ports on real kernels: the client address that tasks see, the addresses that
+ * ports are bound to, and SCTP.
  */
 import { expect, test } from 'vitest'
 import { netnsOf } from '../../deploy/quickstart/hosts.ts'
@@ -28,8 +28,7 @@ function threeHosts(): readonly [ToldHost, ToldHost, ToldHost] {
 }
 
 /**
- * Calls a server until it has given `count` different answers, but at most 30 times. Returns the
- * different answers.
+ * Calls a server up to 30 times, until it has seen `count` distinct replies. Returns those replies.
  */
 async function spread(
   count: number,
@@ -56,8 +55,8 @@ test('tasks see the caller’s address: each node forwards to its own serving ta
   expect(await call(second.namespace, second.address, 8_080)).toBe(`2 ${second.address}`)
   expect(namesOf(first.paths)).not.toContain(`ts-${first.paths.hash}-ingress`)
 
-  // From outside, connections over IPv6 must be refused. The host could only accept them through a
-  // proxy, and the task would then not see the caller's address.
+  // External IPv6 connections must be refused. Accepting them would require a proxy, which would
+  // hide the client's address from the task.
   ip('-n', second.namespace, 'address', 'add', 'fd97::2/64', 'dev', 'eth0', 'nodad')
   ip('-n', OUTSIDE, 'address', 'add', 'fd97::1/64', 'dev', 'br0', 'nodad')
   expect(await call(OUTSIDE, 'fd97::2', 8_080)).toBe('ECONNREFUSED')
@@ -94,8 +93,8 @@ test('UDP callers reach another task when theirs stops serving', async () => {
   await setServing(['t2', 't3'])
   await setServing(['t3'])
 
-  // Until its conntrack entry is gone, the kernel still sends this client's datagrams to the old
-  // task. So the test resends until one reaches the new task.
+  // The kernel keeps sending the client's datagrams to the old task until the conntrack entry is
+  // gone, so resend until one reaches the new task.
   const arrived = (): readonly string[] => {
     send('after')
     return after

@@ -1,7 +1,7 @@
 /**
- * Simulates attacks by a task that may send raw packets (capability NET_RAW). The task gives false
- * answers for its neighbours' addresses, sends queries with a forged source, and tries to read
- * other traffic. The packets are sent by Python programs.
+ * Simulates attacks by a task that can send raw packets (the NET_RAW capability). The task spoofs
+ * its neighbours' addresses, sends queries with a forged source address, and tries to sniff other
+ * tasks' traffic. Python programs send the packets.
  */
 import type { ChildProcess } from 'node:child_process'
 import { startIn } from './namespaces.ts'
@@ -68,8 +68,8 @@ while True:
 `
 
 /**
- * Python program that prints the destination address of each packet that arrives. It leaves out
- * multicast addresses, because kernels regularly announce their multicast groups.
+ * Python program that prints the destination address of each incoming packet. It skips multicast
+ * addresses, because kernels periodically announce their multicast groups.
  */
 const WATCH = `${COMMON}
 sockets = [packet_socket(link) for link in options['links']]
@@ -86,8 +86,8 @@ while True:
 `
 
 /**
- * Python program that asks a name server for an IPv4 address. The source address of the query is
- * chosen by the test and may be forged.
+ * Python program that queries a name server for an IPv4 address. The test chooses the query's
+ * source address, which may be forged.
  */
 const ASK = `${COMMON}
 question = bytes.fromhex('0015010000010000000000000377656200' + '00010001')
@@ -131,8 +131,8 @@ export async function lieToNeighbours(
 }
 
 /**
- * Watches the links of a task. The returned list contains the destination address of each packet
- * that arrives from now on.
+ * Watches a task's network interfaces. Returns a list that collects the destination address of each
+ * incoming packet.
  */
 export async function watchArrivals(
   namespace: string,

@@ -1,7 +1,7 @@
 /**
- * Tests a manager with a damaged log. It must refuse to start and name the file, the offset and the
- * remedy. With `--rebuild`, it gets its log from the other managers, if they have a quorum without
- * it (docs/disasters.md).
+ * Tests a manager with a damaged log. It must refuse to start and report the file, the offset and
+ * how to recover. With `--rebuild`, it fetches its log from the other managers, provided that they
+ * have a quorum without it (docs/disasters.md).
  */
 import { existsSync, readdirSync, readFileSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -43,8 +43,8 @@ function findLastRecord(host: ProcessHost): { readonly path: string; readonly at
   const path = join(folder, segments.sort().at(-1) ?? '')
   const bytes = readFileSync(path)
   let [at, lastAt] = [512, 0]
-  // A file of the Raft log begins with a header, which fills one sector. Records follow. The number
-  // at byte 16 of a record is the length of its encrypted part (docs/log.md).
+  // A Raft log file starts with a one-sector header, followed by records. Offset 16 of each record
+  // holds the length of its encrypted part (docs/log.md).
   for (; bytes.subarray(at, at + 512).some((byte) => byte !== 0); lastAt = at, at += roundUp(at));
   function roundUp(start: number): number {
     return Math.ceil((24 + bytes.readUInt32BE(start + 16)) / 512) * 512

@@ -1,7 +1,7 @@
 /**
- * Tests pulls of images from registries. Debian's docker-registry runs on a loopback address, with
- * and without a password. In some tests, a server in front of it interrupts downloads, requires
- * tokens or acts as a mirror.
+ * Tests image pulls from registries. Debian's docker-registry runs on a loopback address, with and
+ * without a password. In some tests, a proxy in front of it interrupts downloads, requires tokens
+ * or acts as a mirror.
  */
 import { randomBytes } from 'node:crypto'
 import { existsSync, writeFileSync } from 'node:fs'

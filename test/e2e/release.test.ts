@@ -1,6 +1,6 @@
 /**
- * Tests the release archive on a host without Node.js. It is unpacked in any folder and must work
- * as command line, daemon and keeper with its own files.
+ * Tests the release archive on a host without Node.js. Unpacked into any directory, it must run the
+ * CLI, the daemon and the keeper (the daemon's helper process) from its own files.
  */
 import {
   type ChildProcess,

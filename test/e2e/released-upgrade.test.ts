@@ -1,6 +1,7 @@
 /**
  * Tests a rolling upgrade from the released version, host by host, and a downgrade of one host. No
- * task is replaced, and names, published ports, secrets and logs work on all hosts at each step.
+ * task may be replaced, and DNS names, published ports, secrets and logs must work on all hosts at
+ * every step.
  */
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
@@ -15,7 +16,7 @@ const PORT = 8_087
 const SERVICES = ['web', 'talker'] as const
 const CREATE = ['service', 'create', '--detach', '--replicas', '3', '--network', 'front']
 /**
- * A shell command that a task runs to check its networks and files. It only uses tools of the
+ * A shell command that a task runs to check its networks and files. It uses only tools from the
  * task's image.
  */
 const LOOK = `nslookup tasks.web 127.0.0.11 | grep -c "^Address: 10"
@@ -34,8 +35,7 @@ beforeAll(async () => {
   released = makeReleasedTree(RELEASED)
   cluster = await openCluster(33, { hosts: 3, managers: 3, program: released })
   const first = cluster.host(1)
-  // The test raises the heartbeat period. On a slow machine, a daemon's restart may otherwise take
-  // so long that its node is marked as down.
+  // Raise the heartbeat period, so that a slow daemon restart does not get its node marked as down.
   const swarm = asJson(await cluster.call(first, 'GET', '/swarm'))
   const spec = { ...asJson(swarm['Spec']), Dispatcher: { HeartbeatPeriod: 30_000_000_000 } }
   const version = String(asJson(swarm['Version'])['Index'])
@@ -50,8 +50,7 @@ beforeAll(async () => {
   await mustTsswarm(first, ...CREATE, '--name', 'talker', IMAGE, 'sh', '-c', count)
   for (const service of SERVICES) await cluster.untilRunning(first, service, 3)
   processes = await listProcesses(first)
-  // Each host learns the addresses of new tasks a moment after the managers have seen that the
-  // tasks are running.
+  // Hosts learn the addresses of new tasks shortly after the managers see the tasks running.
   await waitFor('DNS on all hosts to know all tasks', 30_000, async () =>
     (await lookFromTasks()).every((seen) => seen === SEEN) ? true : undefined,
   )
@@ -70,7 +69,7 @@ async function listProcesses(host: Host): Promise<readonly number[]> {
   return lists.flatMap((tasks) => tasks.map(({ pid }) => pid)).toSorted()
 }
 
-/** Calls the published ports of every host continuously. A failed call is not repeated. */
+/** Continuously calls the published ports on every host, without retries. */
 async function callPorts(): Promise<void> {
   while (isLoaded) {
     const answers = await Promise.all(

@@ -1,9 +1,8 @@
 /**
  * Tests a rolling update while the leader is killed repeatedly (docs/task-model.md). The service
- * has 12 replicas that stop slowly, and the update replaces three at a time. So at most three slots
- * may be without a container at any moment. With `start-first`, at most three slots may have two
- * containers. The test checks these limits both in the kernel's process list and in the task states
- * that the managers report.
+ * has 12 replicas that stop slowly, and the update replaces three at a time. At any moment, at most
+ * three slots may have no container, or with `start-first`, two containers. The test checks these
+ * limits against both the kernel's process list and the task states that the managers report.
  */
 import { readdirSync, readFileSync } from 'node:fs'
 import { afterAll, beforeAll, expect, test } from 'vitest'
@@ -17,7 +16,7 @@ const LEADER_LIVES_MS = 3_000
 const DEAD_MS = 1_000
 const UPDATE_MS = 75_000
 const SECOND = 1_000_000_000
-/** A shell command that ends two seconds after SIGTERM. */
+/** A shell command that exits two seconds after SIGTERM. */
 const SLOW_END = 'trap "sleep 2; exit 0" TERM; while :; do sleep 1000 & wait; done'
 
 const ENDED = new Set(['complete', 'shutdown', 'failed', 'rejected', 'orphaned', 'remove'])
@@ -30,10 +29,7 @@ beforeAll(async () => {
 
 afterAll(() => cluster.close())
 
-/**
- * Returns the ids of all tasks whose processes are running. They are read from the test machine's
- * cgroups.
- */
+/** Returns the ids of all tasks with running processes, based on the test machine's cgroups. */
 function listLiving(): ReadonlySet<string> {
   const living = new Set<string>()
   for (const pid of readdirSync('/proc')) {
@@ -43,7 +39,7 @@ function listLiving(): ReadonlySet<string> {
       const [, id] = /\/tsswarm\/\w+\/(\w{25})$/m.exec(cgroup) ?? []
       if (id !== undefined) living.add(id)
     } catch {
-      // Reading fails if the process has ended after /proc was listed. Such a process is skipped.
+      // Skip processes that exited after /proc was listed.
     }
   }
   return living
@@ -56,9 +52,9 @@ function listLiving(): ReadonlySet<string> {
 type Count = { readonly down: number; readonly extra: number; readonly looks: number }
 
 /**
- * Returns how many slots have no running task, and how many tasks exist in addition to one per
- * slot. `serving` contains the slot number of each running task. `present` contains the slot number
- * of each task that is starting, running or ending.
+ * Counts the slots without a running task, and the tasks beyond one per slot. `serving` holds the
+ * slot number of each running task. `present` holds the slot number of each task that is starting,
+ * running or stopping.
  */
 function countSlots(serving: readonly number[], present: readonly number[]): Count {
   return {
@@ -77,8 +73,8 @@ function mostOf(counts: readonly Count[]): Count {
 }
 
 /**
- * Observes a service until `stop` is called. It looks at the processes of the test machine, and
- * also asks each manager in turn.
+ * Samples a service until `stop` is called, by inspecting the test machine's processes and by
+ * querying each manager in turn.
  */
 class Watch {
   readonly #service: string
@@ -94,9 +90,8 @@ class Watch {
   }
 
   /**
-   * Stops the observation. Returns the peak number of slots without a running task, and the peak
-   * number of extra tasks. `runs` is based on the real processes, and `said` on the managers'
-   * answers.
+   * Stops sampling. Returns the peak number of slots without a running task, and the peak number of
+   * extra tasks. `runs` is based on the real processes, and `said` on the managers' responses.
    */
   async stop(): Promise<{ readonly runs: Count; readonly said: Count }> {
     this.#isOver = true
@@ -142,7 +137,7 @@ class Watch {
   }
 }
 
-/** Kills the leader repeatedly, every three seconds, and restarts it one second later. */
+/** Kills the leader every three seconds and restarts it one second later. */
 class Killer {
   #isOver = false
   readonly #done: Promise<number>
@@ -151,10 +146,7 @@ class Killer {
     this.#done = this.#kill()
   }
 
-  /**
-   * Stops killing leaders, and waits until all daemons are running. Returns how often a leader was
-   * killed.
-   */
+  /** Stops killing leaders and waits until all daemons are running. Returns the number of kills. */
   stop(): Promise<number> {
     this.#isOver = true
     return this.#done
@@ -217,8 +209,8 @@ test.each([
   expect(runs.extra, `of ${runs.looks} looks`).toBeLessThanOrEqual(most.extra)
   expect(said.down, `of ${said.looks} answers`).toBeLessThanOrEqual(most.down)
   expect(said.extra, `of ${said.looks} answers`).toBeLessThanOrEqual(most.extra)
-  // At some moment, the update must have replaced three slots at once. Otherwise, the samples were
-  // not frequent enough to prove anything.
+  // Some sample must show three slots being replaced at once. If none does, sampling was too
+  // infrequent to prove anything.
   expect(Order === 'stop-first' ? runs.down : runs.extra).toBe(PARALLELISM)
   await cluster.insist(cluster.host(1), 'DELETE', `/services/${name}`)
 })

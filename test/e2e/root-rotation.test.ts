@@ -1,7 +1,7 @@
 /**
- * Tests the rotation of the root certificate with real daemons. Two managers and a worker get new
- * certificates while tasks run and a node joins with an old token. The file also tests a root
- * certificate that the user provides, and a node that was down during a rotation.
+ * Tests root certificate rotation with real daemons. Two managers and a worker get new certificates
+ * while tasks run and a node joins with an old token. Also covers a user-provided root certificate
+ * and a node that was down during a rotation.
  */
 import { KeyObject, webcrypto } from 'node:crypto'
 import { once } from 'node:events'
@@ -52,7 +52,7 @@ async function rotate(config: object): Promise<void> {
   })
 }
 
-/** Waits until every node has a certificate of the new root and trusts only that root. */
+/** Waits until every node has a certificate signed by the new root and trusts only that root. */
 async function untilRotated(): Promise<string> {
   const check = async (): Promise<boolean> => {
     const swarm = await findSwarm()

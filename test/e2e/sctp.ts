@@ -30,9 +30,7 @@ raw = socket.socket(socket.AF_INET, socket.SOCK_RAW, 132)
 INIT, INIT_ACK = 1, 2
 `
 
-/**
- * Starts an SCTP server. It answers each client with the client's address as the server sees it.
- */
+/** Starts an SCTP server that replies to each client with the source address it sees. */
 export async function serveSctp(namespace: string, port: number): Promise<void> {
   const script = `${COMMON}
 print('ready', flush=True)
@@ -48,8 +46,8 @@ while True:
 }
 
 /**
- * Calls an SCTP server and returns the caller's address that the server saw. Returns `no answer` if
- * no answer came from the called address within the time limit. Lost packets are sent again.
+ * Calls an SCTP server and returns the source address that the server saw. Resends lost packets,
+ * and returns `no answer` if the called address does not reply in time.
  */
 export async function callSctp(
   namespace: string,

@@ -1,8 +1,8 @@
 /**
- * Tests secrets and configs on three hosts: a manager, the host of the task that uses them, and an
- * unrelated host. The test searches for a secret's value in all places where it must not be. To
- * prove that the search works, it also searches one place where the value must be. The file also
- * tests updates of secrets and Docker's own commands.
+ * Tests secrets and configs on three hosts: a manager, the host whose task uses them, and an
+ * unrelated host. The test searches for a secret's value everywhere that it must not appear. As a
+ * positive control, it also searches one place where the value must appear. The file also covers
+ * secret updates and Docker's own commands.
  */
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -86,8 +86,8 @@ describe('a core of the command line', () => {
     const script = 'ulimit -c unlimited; exec "$0" secret create key -'
     const child = spawn('sh', ['-c', script, TSSWARM], { cwd: CORES, env: environment() })
     const ended = new Promise((resolve) => child.on('exit', (_code, signal) => resolve(signal)))
-    // The input is larger than the pipe's buffer. So once the write completes, the program must
-    // have read the secret at the start of the input.
+    // The input is larger than the pipe buffer, so once the write completes, the program must have
+    // read the secret at the start of the input.
     await new Promise((resolve) => child.stdin.write(value + '\n'.repeat(1 << 20), resolve))
     const own = `/proc/${child.pid}/coredump_filter`
     if (filter === undefined) expect(readFileSync(own, 'utf8')).toBe('00000000\n')
@@ -96,8 +96,7 @@ describe('a core of the command line', () => {
     child.kill('SIGABRT')
 
     expect(await ended).toBe('SIGABRT')
-    // On some machines, the kernel passes core dumps to a program instead of a file. Then there is
-    // no file to search.
+    // Some machines pipe core dumps to a program, which leaves no file to search.
     if (/^[|/]/.test(readFileSync('/proc/sys/kernel/core_pattern', 'utf8'))) return
     const cores = readdirSync(CORES).map((name) => join(CORES, name))
     expect(cores).toHaveLength(1)
@@ -113,7 +112,7 @@ test('an update of a secret replaces containers, a rollback restores the old val
 
   await give(['secret', 'update', 'word', '-'], 'two')
   const second = await untilOther(first)
-  // The file of the old container still has the old value, and the new container has the new one.
+  // The old container saw the old secret value. The new container must see the new one.
   told.push(readFileSync(contentOf(second), 'utf8'))
   await waitFor('the update to be over', WAIT_MS, async () => {
     const service = asJson(await cluster.call(manager, 'GET', '/services/reader'))
@@ -155,10 +154,7 @@ test('docker secret, docker config and docker events work at a daemon', async ()
   )
 })
 
-/**
- * Creates a service that uses one secret or config. Its task is placed on the host that this file
- * calls `user`.
- */
+/** Creates a service that uses one secret or config, and places its task on the `user` host. */
 async function createUser(name: string, data: string, kind = 'secret'): Promise<void> {
   const object = asJson(await cluster.call(manager, 'GET', `/${kind}s/${data}`))
   const spec = serviceSpec({ name, constraints: [`node.hostname==${user.name}`] })
@@ -175,9 +171,7 @@ async function createUser(name: string, data: string, kind = 'secret'): Promise<
   })
 }
 
-/**
- * Returns the path of the task's first secret or config on its host. The file is in memory (tmpfs).
- */
+/** Returns the host path of the task's first secret or config. The file is on a tmpfs. */
 function contentOf(task: TaskView | undefined): string {
   const { runDirectory } = openHostPaths(user.stateDirectory)
   return join(runDirectory, 'contents', task?.id ?? '', '0')
@@ -198,7 +192,7 @@ function environment(): NodeJS.ProcessEnv {
   return { ...process.env, TSSWARM_HOST: `unix://${manager.socket}` }
 }
 
-/** Runs a `tsswarm` command at the manager and passes `input` to its standard input. */
+/** Runs a `tsswarm` command on the manager with `input` as its stdin. */
 function give(args: readonly string[], input: string): Promise<string> {
   return outputOf(spawn(TSSWARM, args, { env: environment() }), input)
 }
@@ -231,12 +225,12 @@ function formsOf(value: string): readonly string[] {
 }
 
 async function listFilesWith(value: string, paths: readonly string[]): Promise<readonly string[]> {
-  // `grep` gets the secret value on standard input and not as an argument, because the test also
-  // checks that no process has the value in its arguments.
+  // Pass the secret to `grep` on stdin, because the test also checks that no process has the secret
+  // in its arguments.
   const run = promisify(execFile)('grep', ['-rlaF', '-D', 'skip', '-f', '-', ...paths])
   run.child.stdin?.end(formsOf(value).join('\n'))
-  // grep reports a failure if it finds nothing, or if a file was removed during the search. Its
-  // output is used anyway.
+  // grep exits with an error if it finds nothing or if a file vanishes during the search. Use its
+  // output anyway.
   const { stdout } = await run.catch((error: unknown) => ({ stdout: '', ...Object(error) }))
   return String(stdout)
     .split('\n')
@@ -263,9 +257,7 @@ function readIfThere(path: string): string {
   }
 }
 
-/**
- * Whether the memory of the process contains the value. Only pages that are in RAM are searched.
- */
+/** Whether the process's memory contains the value. Only resident pages are searched. */
 function isInMemory(pid: number, value: string): boolean {
   const forms = formsOf(value)
   const maps = readFileSync(`/proc/${pid}/smaps`, 'utf8').matchAll(
@@ -277,8 +269,7 @@ function isInMemory(pid: number, value: string): boolean {
     for (const [, begin = '', end = '', residentKb] of maps) {
       if (residentKb === '0') continue
       const last = Number.parseInt(end, 16)
-      // The memory is read in overlapping chunks, so that the secret is also found if it crosses
-      // the end of a chunk.
+      // Read the memory in overlapping chunks, to find a secret that straddles a chunk boundary.
       for (let at = Number.parseInt(begin, 16); at < last; at += chunk.length - 4_096) {
         const bytes = readSync(file, chunk, 0, Math.min(chunk.length, last - at), at)
         if (forms.some((form) => chunk.subarray(0, bytes).includes(form))) return true
@@ -290,10 +281,7 @@ function isInMemory(pid: number, value: string): boolean {
   }
 }
 
-/**
- * Sends requests to the API of this host, and returns the paths whose answers contain the secret
- * value.
- */
+/** Queries the host's API and returns the paths whose responses contain the secret value. */
 async function listAnswersWith(value: string, host: Host): Promise<readonly string[]> {
   const nowS = Math.floor(Date.now() / 1_000)
   const paths = [

@@ -1,8 +1,8 @@
 /**
- * Tests that a node keeps its tasks if it is disconnected for only 20 seconds (docs/disconnect.md),
- * with real containers. The service is called through the other two nodes the whole time.
- * Afterwards, all tasks and processes must be the same as before. The disconnected node is first a
- * follower and then the leader.
+ * Tests with real containers that a node keeps its tasks through a 20-second disconnect
+ * (docs/disconnect.md). The service is called through the other two nodes the whole time.
+ * Afterward, all tasks and processes must be unchanged. The test disconnects first a follower, then
+ * the leader.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Host, sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
@@ -21,7 +21,7 @@ beforeAll(async () => {
   const first = cluster.host(1)
   const web = serviceSpec({ name: 'web', replicas: REPLICAS })
   const template = asJson(web['TaskTemplate'])
-  // The service has no command of its own, because the image's default program answers the calls.
+  // Drop the command, because the image's default program serves the requests.
   const { Command: _command, ...container } = asJson(template['ContainerSpec'])
   const ports = [{ Protocol: 'tcp', TargetPort: 80, PublishedPort: PORT, PublishMode: 'ingress' }]
   await cluster.call(first, 'POST', '/services/create', {
@@ -40,8 +40,8 @@ beforeAll(async () => {
 afterAll(() => cluster.close())
 
 /**
- * Calls the service's published port on each host in turn, until the method `stop` is called.
- * `stop` returns the times of the successful calls.
+ * Calls the service's published port on each host in turn until stopped. `stop` returns the
+ * timestamps of the successful calls.
  */
 class Load {
   readonly #hosts: readonly Host[]
@@ -75,7 +75,7 @@ class Load {
   }
 }
 
-/** Returns the ids and process ids of all tasks that should run. */
+/** Returns the task id and PID of each task whose desired state is running. */
 async function listWanted(host: Host): Promise<readonly string[]> {
   const lists = await Promise.all(['web', 'agent'].map((name) => cluster.listTasks(host, name)))
   return lists

@@ -1,6 +1,6 @@
 /**
- * Tests a node that suddenly stops responding. Calls through the other nodes may fail only for a
- * moment. These nodes must notice the failure themselves, long before the managers mark the node as
+ * Tests a node that suddenly stops responding. Calls through the other nodes may fail only briefly,
+ * so those nodes must detect the failure themselves, long before the managers mark the node as
  * down.
  */
 import { get } from 'node:http'
@@ -15,11 +15,11 @@ const PORT = 8_086
  */
 const PATIENCE_MS = 4_000
 /**
- * Maximum time from the failure of the node to the start of the last call that fails. Managers
- * would need ten seconds to notice the failure.
+ * How long after the node fails a new call may still fail. The managers would take ten seconds to
+ * detect the failure.
  */
 const HARM_MS = 2_000
-/** The maximum time after a node's return until the other nodes send traffic to it again. */
+/** How long the other nodes may take to resume sending traffic to a node that comes back. */
 const RETURN_MS = 5_000
 
 let cluster: Cluster
@@ -63,8 +63,8 @@ async function untilAllAnswer(host: Host): Promise<void> {
 }
 
 /**
- * Runs `act`, and then calls the service every 50 ms for six seconds. Returns when the failed calls
- * started, in ms after `act`.
+ * Runs `act`, then calls the service every 50 ms for six seconds. Returns the start time of each
+ * failed call, in milliseconds after `act`.
  */
 async function findHarm(host: Host, act: () => void): Promise<readonly number[]> {
   act()

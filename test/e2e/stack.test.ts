@@ -1,6 +1,6 @@
 /**
- * Tests `tsswarm stack deploy` with real containers on three hosts: a development project that also
- * runs with `docker-compose up`, and the exit codes and messages on which CI jobs depend.
+ * Tests `tsswarm stack deploy` with real containers on three hosts. Covers a development project
+ * that also runs with `docker-compose up`, and the exit codes and messages that CI jobs rely on.
  */
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { existsSync, mkdirSync, utimesSync, writeFileSync } from 'node:fs'
@@ -75,7 +75,7 @@ afterAll(() => {
   cluster?.close()
 })
 
-/** Writes files into the folder of a project, and returns the folder. */
+/** Writes files into a project's directory and returns the directory. */
 function write(project: string, files: Readonly<Record<string, string>>): string {
   const folder = join(cluster.state.place.folder, project)
   for (const [name, text] of Object.entries(files)) {

@@ -1,5 +1,5 @@
 /**
- * Tests a daemon whose main thread hangs forever. The consensus thread must then end the process,
+ * Tests a daemon whose main thread hangs forever. The consensus thread must terminate the process
  * so that the daemon can be restarted.
  */
 import { readFileSync } from 'node:fs'

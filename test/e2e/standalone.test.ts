@@ -1,7 +1,6 @@
 /**
- * Tests standalone containers, which `docker run` creates, on a manager and on a worker: output and
- * exit codes, ports, volumes and networks, and what happens when the daemon or the host's power
- * fails.
+ * Tests standalone (`docker run`) containers on a manager and on a worker: output, exit codes,
+ * ports, volumes, networks, daemon crashes and power failures.
  */
 import { execFile, spawn } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'

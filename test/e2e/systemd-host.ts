@@ -1,14 +1,14 @@
 /**
- * Shell code that starts a real systemd as the first process of new namespaces. This systemd knows
- * only the units in /etc/systemd/system and a few empty targets, so it starts no service of this
- * machine. It sees only its own cgroup, and cannot change the kernel's global settings.
+ * Shell code that starts a real systemd as PID 1 in new namespaces. It loads only the units in
+ * /etc/systemd/system and a few empty targets, so it starts none of the test machine's services. It
+ * sees only its own cgroup and cannot change global kernel settings.
  */
 import { existsSync, mkdtempSync, readdirSync, rmdirSync } from 'node:fs'
 import { join } from 'node:path'
 
 /**
- * Defines the shell function `boot`, which starts systemd in the cgroup `$CGROUP`, and `inside`,
- * which runs a command on that host. The caller must have its own /etc and /run.
+ * Defines two shell functions: `boot` starts systemd in the cgroup `$CGROUP`, and `inside` runs a
+ * command in systemd's namespaces. The caller must have its own /etc and /run.
  */
 export const SYSTEMD_HOST = `
 inside() { nsenter --target $systemd --mount --pid --uts --wd=/ -- "$@"; }
@@ -38,7 +38,7 @@ boot() {
 }
 `
 
-/** Creates an empty cgroup of version 2, and returns its folder. */
+/** Creates an empty v2 cgroup and returns its directory. */
 export function newCgroup(): string {
   const isUnified = existsSync('/sys/fs/cgroup/cgroup.controllers')
   return mkdtempSync(join('/sys/fs/cgroup', isUnified ? '' : 'unified', 'tsswarm-systemd-'))

@@ -1,8 +1,7 @@
 /**
- * Simulated hosts for tests and benchmarks of overlay networks on real kernels, as root. Each host
- * is a network namespace with a keeper, the daemon's helper process. Containers are replaced by
- * network namespaces too. The tests take the place of the managers, and send the hosts their
- * networks and tasks.
+ * Simulated hosts for testing and benchmarking overlay networks on real kernels, as root. Each host
+ * is a network namespace with a keeper (the daemon's helper process). Network namespaces also stand
+ * in for containers. The tests act as the managers and send each host its networks and tasks.
  */
 import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -66,8 +65,8 @@ export async function openHosts(net: Net, folder: string, count: number): Promis
 }
 
 /**
- * Replaces the host's daemon by a new one. The keeper, its helper process, continues to run, and
- * the kernel keeps the host's networks.
+ * Simulates a daemon restart. The keeper (the daemon's helper process) keeps running, and the
+ * host's networks stay in the kernel.
  */
 export async function restartDaemon(host: ToldHost, log: Log = silentLog): Promise<void> {
   host.keeper.close()
@@ -82,8 +81,8 @@ export function namesOf({ hash }: HostPaths): readonly string[] {
 }
 
 /**
- * Connects to the keeper (the helper process) of a simulated host. Returns the connection and the
- * interface through which a daemon controls the host.
+ * Connects to a simulated host's keeper (the daemon's helper process). Returns the connection and
+ * the interface that a daemon uses to control the host.
  */
 async function openHost(
   namespace: string,
@@ -102,8 +101,7 @@ async function openHost(
 }
 
 /**
- * Removes the networks of the hosts and ends their keepers (helper processes). The folder of the
- * hosts is kept.
+ * Removes the hosts' networks and stops their keeper processes. The hosts' state directory is kept.
  */
 export async function closeHosts(net: Net, hosts: readonly ToldHost[]): Promise<void> {
   for (const { host, keeper } of hosts) {
@@ -127,7 +125,10 @@ export function newMember(
   return { endpoint: { ...emptyEndpoint, ...endpoint, ...place }, networkId, host }
 }
 
-/** Returns the description of a network that managers send to the hosts of its tasks. */
+/**
+ * Returns a network description like the one that managers send to each host with a task in that
+ * network.
+ */
 export function newTable(
   network: Network,
   members: readonly Member[],
@@ -151,8 +152,8 @@ export function setTables(
 }
 
 /**
- * Attaches the task to its network and returns the task's namespace. The host must already know the
- * network.
+ * Attaches the task to its network and returns the task's namespace. The network must already be
+ * set up on the host.
  */
 export async function attach({ endpoint, networkId, host }: Member): Promise<string> {
   const { id } = endpoint

@@ -17,13 +17,13 @@ import { type Cluster, openCluster } from './cluster.ts'
 
 const OPTIONS = {
   ...{ hosts: 1, managers: 1 },
-  // With image exchange, tsswarm would pin a loaded image to its digest. Docker Engine cannot do
-  // that, so the recorded output contains no digests.
+  // With image exchange enabled, tsswarm would pin a loaded image to its digest. Docker Engine
+  // cannot do that, so the recorded output contains no digests.
   flags: ['--image-exchange', 'off'],
   prepare: async ({ stateDirectory }: Host): Promise<void> =>
     writeFileSync(join(stateDirectory, '..', 'images', 'web.tar'), newImageArchive()),
 }
-/** The time limit for all transcripts of one client, in milliseconds. */
+/** The timeout for replaying all transcripts with one docker CLI version, in milliseconds. */
 const CLIENT_MS = 480_000
 const runs = listRuns().filter(({ name }) => WITH_CONTAINERS.includes(name))
 const versions = [...new Set(runs.map(({ client }) => client.version))]

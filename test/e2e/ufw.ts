@@ -1,6 +1,6 @@
 /**
- * Loads the chains and rules of the firewall ufw into a host's namespace, but only those that can
- * affect tasks.
+ * Loads ufw's firewall chains and rules into a host's namespace. Only those that can affect tasks
+ * are included.
  */
 import { execFileSync } from 'node:child_process'
 
@@ -13,7 +13,7 @@ const CHAINS = `*filter
 -A FORWARD -j ufw-before-forward
 COMMIT
 `
-/** `iptables-restore` first empties the chains that are declared here. */
+/** `iptables-restore` flushes each declared chain before it loads the rules. */
 const RULES = `*filter
 :ufw-before-input - [0:0]
 :ufw-before-forward - [0:0]

@@ -37,8 +37,8 @@ async function change(host: ProcessHost, program: string): Promise<void> {
 }
 
 /**
- * Creates a config with a request to this host. Returns the config's field `Note`, which only the
- * newer version knows.
+ * Creates a config through the given host. Returns the config's `Note` field, which only the newer
+ * version knows.
  */
 async function noteOf(host: ProcessHost, name: string): Promise<unknown> {
   await cluster.createConfig(host, name)
@@ -46,8 +46,8 @@ async function noteOf(host: ProcessHost, name: string): Promise<unknown> {
 }
 
 /**
- * Returns the field `Motd` from the description of each node, as the API of this host shows it.
- * Only newer agents report this field.
+ * Returns the `Motd` field of each node's description, as listed by the host's API. Only newer
+ * agents report this field.
  */
 async function motds(host: ProcessHost): Promise<readonly unknown[]> {
   const nodes = asList(await cluster.call(host, 'GET', '/nodes'))
@@ -65,8 +65,8 @@ test('during an upgrade nothing is written that the older version cannot read', 
 })
 
 test('new fields pass through the older version', async () => {
-  // Restarts one leader after another with the newer version, until the third host becomes the
-  // leader. The third host still runs the older version.
+  // Keep restarting the current leader with the newer version until the third host, which still
+  // runs the older version, becomes the leader.
   for (let leader = await cluster.leader(third); leader !== third; ) {
     await change(leader, newer)
     leader = await cluster.leader(third)

@@ -114,7 +114,7 @@ describe.each(CLIENTS)('%s', (client) => {
     )
     const version = await docker('version -f {{.Client.APIVersion}}')
     const pruned = await docker('volume prune -f')
-    // Before version 1.42 of the API, `prune` also removed named volumes.
+    // Before API version 1.42, `prune` also removed named volumes.
     const gone = version < '1.42' ? [anonymous, 'own', 'web-1'] : [anonymous]
     expect(pruned.split('\n').slice(1, -2).sort()).toEqual(gone.sort())
     await docker('volume rm -f memory own web-1')

@@ -1,14 +1,14 @@
 /**
  * Calls a web server once through a published port, without retries, so that tests notice every
- * failure. The server runs the example image, or gives the same answer.
+ * failure. The server must respond like the example image.
  */
 import { connect } from 'node:net'
 
 const HELLO = 'hello from task'
 
 /**
- * Calls the web server. Returns undefined if it has answered, and otherwise the reason for the
- * failure. The call fails if no data arrives for `silentMs`.
+ * Calls the web server. Returns undefined on success, or the reason for the failure. The call fails
+ * if no data arrives for `silentMs`.
  */
 export function findWebFailure(
   address: string,

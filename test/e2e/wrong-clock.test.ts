@@ -1,7 +1,6 @@
 /**
- * Tests managers whose wall clock is wrong by more than the lifetime of certificates. The managers
- * are plain processes. Only the time that the managers read is changed. TLS still uses the
- * machine's clock.
+ * Tests managers whose wall clock is off by more than the certificate lifetime. The managers run as
+ * plain processes. Only their own view of the time is shifted; TLS still uses the machine's clock.
  */
 import { X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
@@ -15,8 +14,7 @@ import { type ManagerView, ProcessCluster } from './process-cluster.ts'
 const DAY_MS = 24 * 3_600_000
 const FAR_MS = 100 * DAY_MS
 /**
- * How long the test watches the nodes. This is longer than the timeout after which a silent node is
- * marked as down.
+ * How long the test watches the nodes. It exceeds the timeout for marking a silent node as down.
  */
 const WATCH_MS = 40_000
 

@@ -1,8 +1,7 @@
 /**
- * Simulates the health of a host's containers: some never work, others stop working after a while,
- * and health checks fail, time out or cannot run. It also records which health check results the
- * daemon received, so that the simulator's checkers can tell whether an agent had a reason to stop
- * a container.
+ * Simulates the health of a host's containers: some never work, others break after a while, and
+ * health checks fail, time out or cannot run. It also records the health check results that the
+ * daemon received, so that the checkers can tell whether an agent was right to stop a container.
  */
 import type { ProbeResult } from '../../agent/health.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -14,24 +13,24 @@ export type AilmentRates = {
   readonly stillborn: number
   /** Probability that a working container stops working within a minute. */
   readonly sickPerMinute: number
-  /** Probability that a health check fails although the container works. */
+  /** The probability that a health check fails on a healthy container. */
   readonly falseAlarm: number
 }
 
 export const NO_AILMENTS: AilmentRates = { stillborn: 0, sickPerMinute: 0, falseAlarm: 0 }
 
 type Condition = {
-  /** The simulated time in milliseconds at which the container stops working. */
+  /** When the container stops working, in simulated milliseconds. */
   sickFromMs: number
-  /** Whether a daemon has received a successful result of the container's health check. */
+  /** Whether any daemon has seen the container pass a health check. */
   isProven: boolean
-  /** The number of consecutive failed health checks whose results the daemon has received. */
+  /** The number of consecutive health check failures that the daemon has seen. */
   failures: number
   /** Whether the last health check result that the daemon received was a failure. */
   isFailing: boolean
   /**
-   * Whether the daemon died after it had received results of health checks. The next daemon may not
-   * know of the last successful check.
+   * Whether the daemon died after receiving health check results. The restarted daemon may have
+   * forgotten the last successful check.
    */
   isInDoubt: boolean
 }
@@ -73,7 +72,7 @@ export class Ailments {
     for (const condition of this.#conditions.values()) condition.isInDoubt = true
   }
 
-  /** Stops further containers from breaking. Containers that are already broken stay broken. */
+  /** Stops breaking containers. Those that are already broken stay broken. */
   heal(nowMs: number): void {
     this.rates = NO_AILMENTS
     for (const condition of this.#conditions.values())
@@ -89,10 +88,10 @@ export class Ailments {
     return { kind: 'exited', exitCode: draw, output: 'ill' }
   }
 
-  /** Records that the daemon has received a result of a health check. */
+  /** Records that the daemon received a health check result. */
   told(taskId: string, result: ProbeResult): void {
     const condition = this.#conditions.get(taskId)
-    // If the container runtime was unavailable, the health check could not run. Its result then
+    // Ignore a health check that could not run because the container runtime was unavailable. It
     // says nothing about the container.
     if (condition === undefined || (result.kind === 'failed' && result.error.retriable)) return
     const isGood = result.kind === 'exited' && result.exitCode === 0
@@ -108,8 +107,8 @@ export class Ailments {
   }
 
   /**
-   * Whether a health check of the task has succeeded and a daemon has received this result. Always
-   * true for tasks without a health check.
+   * Whether any daemon has seen the task pass a health check. Always true for tasks without a
+   * health check.
    */
   isProven(task: Task): boolean {
     return this.#conditions.get(task.id)?.isProven ?? true
@@ -127,12 +126,12 @@ export class Ailments {
   }
 }
 
-/** One in this many simulated images is broken: its program exits right after the start. */
+/** One in this many simulated images is broken: its program exits immediately. */
 const BROKEN_OF = 8
 
 /**
- * Whether the task's image contains a program that exits right after its start. The number in the
- * image's name decides this.
+ * Whether the task's image is broken, so that its program exits immediately. This depends on the
+ * number in the image name.
  */
 export function isBroken(task: Task): boolean {
   const [, number = ''] = task.spec?.container?.image.split(':') ?? []

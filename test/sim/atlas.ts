@@ -1,9 +1,9 @@
 /**
  * Decides when the simulator may damage a manager's log, like the "fault atlas" in TigerBeetle. The
- * cluster must always be able to recover. So only one log is damaged at a time, and only if all
- * other members have on disk everything that this log's manager has acknowledged. It is a bug if a
- * manager then uses damaged data, or if the cluster does not recover. If a manager refuses to start
- * because of the damage, the atlas acts as the operator and rebuilds it with `--rebuild`.
+ * cluster must always be able to recover, so only one log is damaged at a time, and only after all
+ * other members have persisted everything that the victim acknowledged. It is a bug if a manager
+ * uses damaged data or the cluster fails to recover. If a manager refuses to start because of the
+ * damage, the atlas acts as the operator and restarts it with `--rebuild`.
  */
 import { AssertionError } from '../../lib/assert.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -13,8 +13,8 @@ import type { World } from './world.ts'
 const REPAIR_AFTER_MS = 2_000
 const REPAIR_SPREAD_MS = 20_000
 /**
- * The kinds of errors with which a manager refuses to start from a damaged log. I/O errors (`eio`)
- * are not included, because they come from a failing disk and not from damage.
+ * The errors that a manager reports when it refuses to start from a damaged log. I/O errors (`eio`)
+ * are excluded, because they indicate a failing disk rather than damaged data.
  */
 const REFUSALS: readonly unknown[] = ['damage', 'foreign', 'unknown-key', 'newer-format']
 
@@ -42,8 +42,8 @@ export class Atlas {
    */
   readonly #left: Map<SimNode, Damage> = new Map()
   /**
-   * Nodes that refused to start because of their damaged log and wait for the operator. Some of
-   * them may no longer be members.
+   * Nodes that refused to start with a damaged log and are waiting for the operator. Some may no
+   * longer be members.
    */
   readonly #refused: Set<SimNode> = new Set()
 
@@ -90,7 +90,7 @@ export class Atlas {
     return this.#damage?.node === node && !this.#isRepaired(this.#damage)
   }
 
-  /** Records damage to the log of a manager whose process is dead. */
+  /** Records that a stopped manager's log was damaged. */
   damaged(node: SimNode, isForgetful: boolean): void {
     const { lastIndex } = this.#world.checkers.durable(node)
     this.#damage = { node, raftId: node.raftId, lastIndex, isForgetful }
@@ -100,8 +100,8 @@ export class Atlas {
   }
 
   /**
-   * Whether the node's process ended with this error because of its damaged log. If so, the
-   * function also schedules the repair of the node.
+   * Returns whether the node's exit error was caused by its damaged log. If so, also schedules a
+   * repair.
    */
   takes(node: SimNode, error: unknown): boolean {
     const damage = this.#damage?.node === node ? this.#damage : this.#left.get(node)
@@ -131,8 +131,8 @@ export class Atlas {
   }
 
   /**
-   * Whether the damage to a manager's log no longer matters. This is the case if the manager has
-   * again received all entries that it had acknowledged, or if its node is no longer a manager.
+   * Whether the damage to a manager's log no longer matters, because the manager has recovered
+   * every entry that it acknowledged or is no longer a manager.
    */
   #isRepaired(damage: Damage): boolean {
     const stored = this.#world.checkers.reference.view().nodes.get(damage.node.id)

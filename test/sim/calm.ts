@@ -1,6 +1,6 @@
 /**
- * Provides a healthy cluster for tests, with three managers, one worker and no faults, and
- * functions that wait for a state of the cluster.
+ * Provides a healthy, fault-free test cluster of three managers and one worker, and functions that
+ * wait for the cluster to reach a given state.
  */
 import { defaultClusterSpec } from '../../manager/ca/ca.ts'
 import type { SimNode } from './sim-node.ts'
@@ -43,8 +43,8 @@ export function isFormed(world: World): boolean {
 }
 
 /**
- * Runs the simulation until `isDone` returns true. Returns how many milliseconds of simulated time
- * have passed. Throws if this takes too long or the run has failed.
+ * Runs the simulation until `isDone` returns true. Returns the elapsed simulated time in
+ * milliseconds. Throws on timeout or if the run fails.
  */
 export function until(world: World, isDone: () => boolean, limitMs = 60_000): number {
   const beganMs = world.schedule.nowMs
@@ -52,8 +52,8 @@ export function until(world: World, isDone: () => boolean, limitMs = 60_000): nu
     if (world.violations.length > 0) throw new Error(world.violations.join('\n'))
     if (world.schedule.nowMs - beganMs > limitMs)
       throw new Error('timed out while waiting for a state of the cluster')
-    // The condition is checked after every simulated event, because some states last only while a
-    // message is on its way from one thread to another.
+    // Check the condition after every simulated event, because some states last only while a
+    // message is in flight between two threads.
     world.schedule.step(beganMs + limitMs + 1)
   }
   return world.schedule.nowMs - beganMs

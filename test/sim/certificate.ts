@@ -8,10 +8,7 @@ import { signingRoot, trustedRoots } from '../../manager/model/root-ca.ts'
 import { emptyRootCa, type RootCa } from '../../proto/gen/objects.ts'
 
 export type SimCertificate = CertificateClaims & {
-  /**
-   * The root certificate that signed this certificate. If an older root certificate has
-   * cross-signed that root certificate, the list contains the older one too.
-   */
+  /** The root that signed this certificate, plus any older root that cross-signed that root. */
   readonly signers: readonly string[]
   /** The root certificates that this node trusts, as last received from the managers. */
   readonly roots: string
@@ -35,13 +32,13 @@ export function certify(claims: CertificateClaims, rootCa: RootCa = emptyRootCa)
 
 /**
  * Returns the digest of the root certificate that signs new certificates. The leader compares it
- * with the root that each node reports for its own certificate.
+ * with the issuing root that each node reports.
  */
 export function digestOfSigner(rootCa: RootCa = emptyRootCa): string {
   return signingRoot(rootCa).digest
 }
 
-/** Whether a node with this certificate trusts the certificate of the other node. */
+/** Whether a node with the first certificate trusts the `other` certificate. */
 export function knows({ roots }: SimCertificate, other: SimCertificate): boolean {
   const names = roots.split('\n')
   return other.signers.some((signer) => names.includes(signer.trimEnd()))

@@ -1,8 +1,8 @@
 /**
- * Clients that record their requests while managers fail. On each host, some clients update configs
- * and others read and list them, and one client creates configs. Each client sends one request at a
- * time. The history of requests and answers has the simulator's format, in which each config is a
- * register: one value that clients read and replace. `judgement.ts` checks the history.
+ * Clients that record their requests while managers fail. On each host, some clients update
+ * configs, others read and list them, and one creates them. Each client sends one request at a
+ * time. The history uses the simulator's format, which models each config as a read/write register.
+ * `judgement.ts` checks the history.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { type ApiAnswer, callApi } from '../../../deploy/quickstart/api.ts'
@@ -11,15 +11,11 @@ import { type Answer, History, type Request } from '../../sim/checkers/history.t
 import { asJson, asList, type Cluster, messageOf } from '../cluster.ts'
 
 /**
- * Time limit for an answer. It is longer than any pause of a daemon, so that late answers are
- * recorded too.
+ * The request timeout. It is longer than any daemon pause, so that late responses are recorded too.
  */
 const ANSWER_MS = 40_000
 const THINK_MS = 8
-/**
- * After an error or a broken connection, a client waits this many milliseconds before its next
- * request.
- */
+/** How long a client backs off after an error or a broken connection, in milliseconds. */
 const BACKOFF_MS = 100
 /**
  * The number of configs that clients update. It is small, so that the clients compete for the same
@@ -33,7 +29,7 @@ type Seen = { readonly label: string; readonly version: number }
 
 export class Clients {
   readonly history: History = new History()
-  /** The times at which writes were acknowledged, as returned by `performance.now()`. */
+  /** The `performance.now()` timestamp of each acknowledged write. */
   readonly acknowledgedMs: number[] = []
   /** Names of the configs whose creation was acknowledged. */
   readonly created: string[] = []
@@ -69,7 +65,7 @@ export class Clients {
     await Promise.all(this.#running)
   }
 
-  /** Reads all configs of the test through this host. Returns false if one of the reads fails. */
+  /** Reads all of the test's configs through the given host. Returns false if any read fails. */
   async readAll(host: Host): Promise<boolean> {
     const seen = await Promise.all(this.#registers.map((register) => this.#read(host, register)))
     return !seen.includes(undefined)
@@ -108,8 +104,8 @@ export class Clients {
   }
 
   /**
-   * Reads a config of the test, and then replaces its label with a new one. The managers refuse the
-   * change if the config has changed since it was read.
+   * Reads a config, then replaces its label. The managers refuse the update if the config changed
+   * after the read.
    */
   async #update(host: Host, register: Register): Promise<true | undefined> {
     const seen = await this.#read(host, register)
@@ -151,8 +147,8 @@ export class Clients {
   }
 
   /**
-   * Lists all configs. For the linearizability check, each config is a register, and the list
-   * counts as an atomic read of all registers.
+   * Lists all configs. The linearizability check treats the list as one atomic read of every
+   * config.
    */
   async #list(host: Host): Promise<true | undefined> {
     const calls = this.#registers.map(({ name }) => ({
@@ -187,7 +183,9 @@ export class Clients {
   }
 }
 
-/** Returns the names of all configs, as the host shows them. Throws if the host does not answer. */
+/**
+ * Returns the names of all configs that the host's API lists. Throws if the host does not respond.
+ */
 export async function listNames(host: Host): Promise<ReadonlySet<string>> {
   const answer = await get(host, '/configs')
   if (answer?.status !== 200) throw new Error(`configs cannot be listed on ${host.name}`)

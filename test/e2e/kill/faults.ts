@@ -1,8 +1,8 @@
 /**
- * Injects faults into managers while clients work. Each round has one fault on a random host for a
- * random time. An error is thrown if a node behaves wrongly, for example if it ends by itself or
- * starts with a damaged log. `cluster.test.ts` tests power cuts with containers, and the simulator
- * tests faults of the disk below the file system.
+ * Injects faults into managers while clients send requests. Each round injects one fault on a
+ * random host for a random duration. The round throws if a node misbehaves, for example by exiting
+ * unexpectedly or starting with a damaged log. `cluster.test.ts` covers power cuts with containers,
+ * and the simulator covers block-level disk faults.
  */
 import { execFileSync } from 'node:child_process'
 import {
@@ -28,14 +28,14 @@ import { setWallClock } from './wall-clock.ts'
 const WAIT_MS = 60_000
 const TABLE = 'e2e-kill'
 /**
- * The size of each host's file system, in MiB. It must be large enough for the Raft log, which
- * consists of segments of 16 MiB, and for one spare segment.
+ * The size of each host's file system, in MiB. It must fit the Raft log, which consists of 16 MiB
+ * segments, plus one spare segment.
  */
 export const DISK_MIB = 320
 const FILLER = 'filler'
 /**
- * The number of configs that are created to fill the disks. Together they are larger than two
- * segments of the log, so a host with a full disk must refuse some of them.
+ * How many configs the test creates to fill the disks. Their total size exceeds two log segments,
+ * so a host with a full disk must refuse some of them.
  */
 const BULK_COUNT = 60
 const BULK_BYTES = 700_000
@@ -71,7 +71,7 @@ export const FAULTS: readonly Fault[] = [
   { name: 'truncation', inject: (world) => damage(world, truncate) },
 ]
 
-/** Returns a random host, which is the leader in half of the cases. */
+/** Returns a random host, choosing the leader half of the time. */
 function drawHost({ cluster, random, leader }: World): Host {
   const other = cluster.hosts[random.integer(cluster.hosts.length)]
   return random.integer(2) === 0 || other === undefined ? leader : other
@@ -113,8 +113,8 @@ async function pauseLeader(world: World): Promise<string> {
   const { clients, leader } = world
   const longerMs = drawMs(world, 0, 3_000)
   const stoppedMs = performance.now()
-  // When the leader was paused, at most 20 writes can have been in progress. So if more than 20
-  // writes are acknowledged after the pause, a new leader has accepted some of them.
+  // At most 20 writes were in flight when the leader was paused. If more than 20 are acknowledged
+  // after that, a new leader must have accepted some of them.
   const enough = clients.writes + 20
   kill(leader.pid, 'SIGSTOP')
   try {
@@ -135,8 +135,8 @@ async function pauseLeader(world: World): Promise<string> {
 type Direction = 'input' | 'output'
 
 /**
- * Disconnects a host from the others with a firewall on the host. The clients on the host itself
- * can still reach its daemon.
+ * Partitions a host from the others with firewall rules. Local clients can still reach the host's
+ * daemon.
  */
 async function cut(world: World, directions: readonly Direction[]): Promise<string> {
   const host = drawHost(world)
@@ -205,8 +205,8 @@ async function writeBulk({ cluster }: World, names: readonly string[]): Promise<
 }
 
 /**
- * Removes a config. The config may already be gone, because an earlier attempt may have succeeded
- * although its answer was lost.
+ * Removes a config. The config may already be gone if an earlier attempt succeeded but its response
+ * was lost.
  */
 async function removeConfig({ socket }: Host, name: string): Promise<void> {
   await waitFor(`config ${name} to be removed`, WAIT_MS, async () => {
@@ -217,8 +217,8 @@ async function removeConfig({ socket }: Host, name: string): Promise<void> {
 }
 
 /**
- * Moves the wall clock of a host forward or back, by 5 seconds to a day. Corrects it after a few
- * seconds.
+ * Moves a host's wall clock forward or back by anywhere from 5 seconds to a day, and resets it a
+ * few seconds later.
  */
 async function jumpClock(world: World): Promise<string> {
   const host = drawHost(world)
@@ -273,8 +273,8 @@ function findLastSegment({ stateDirectory }: Host): string {
 }
 
 /**
- * Returns the offset at which the last record of the log ends. It can be found because only zeros
- * follow it, whereas every sector of a record has a non-zero byte.
+ * Returns the end offset of the log's last record. Every sector of a record has a non-zero byte,
+ * and only zeros follow the last record.
  */
 function findEnd(path: string): number {
   const bytes = readFileSync(path)
@@ -297,8 +297,8 @@ async function startRefused({ cluster }: World, host: Host): Promise<string> {
 }
 
 /**
- * Removes the old log, which a manager keeps for inspection when its log is rebuilt. The file
- * system is too small for both the old and the new log.
+ * Removes the old log that a manager keeps for inspection after a rebuild. The file system is too
+ * small for both logs.
  */
 function removeSetAside({ stateDirectory }: Host): void {
   for (const name of readdirSync(stateDirectory))

@@ -1,6 +1,6 @@
 /**
- * Tests the check of recorded histories: it must find lost writes and outdated reads, and accept
- * valid histories.
+ * Tests the history checker: it must detect lost writes and stale reads, and accept valid
+ * histories.
  */
 import { expect, test } from 'vitest'
 import { type Answer, History, type Request } from '../../sim/checkers/history.ts'

@@ -11,10 +11,7 @@ import type { History, Register } from '../../sim/checkers/history.ts'
 import { checkHistory } from '../../sim/checkers/registers.ts'
 
 export type Judgement = {
-  /**
-   * The number of acknowledged updates. The next field, `lost`, names the object and the label of
-   * each acknowledged write that was lost.
-   */
+  /** The number of acknowledged updates. */
   readonly updates: number
   readonly lost: readonly string[]
   readonly reads: number

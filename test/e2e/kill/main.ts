@@ -1,8 +1,8 @@
 /**
  * `npm run e2e:kill -- N [--seed S] [--fault NAME]…` runs N rounds of faults against a real cluster
- * of managers, as root on Linux, while clients record their requests. It prints each round. Then it
- * prints, for each fault, the number of rounds, the number of writes and the longest time without a
- * write, and finally `N passed, N failed`. The exit code is 0 if no round failed.
+ * of managers while clients record their requests. It needs root on Linux. It prints the result of
+ * each round, then a summary per fault (rounds, writes and the longest gap between writes), and
+ * finally `N passed, N failed`. The exit code is 0 if no round failed.
  */
 import { parseArgs } from 'node:util'
 import { medianOf } from '../../../bench/report.ts'

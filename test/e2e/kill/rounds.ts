@@ -1,8 +1,8 @@
 /**
- * Runs rounds of faults against a real cluster of managers. Hosts are network namespaces, each with
- * its own daemon and small file system. Clients work during the whole round. At the end of the
- * round, the cluster must be healthy again, and the recorded requests are checked. All random
- * values come from a seed, but real processes do not repeat exactly.
+ * Runs rounds of faults against a real cluster of managers. Each host is a network namespace with
+ * its own daemon and a small file system. Clients send requests throughout the round. Afterward,
+ * the cluster must be healthy again, and the recorded requests are checked. All random values come
+ * from a seed, but runs with real processes are not exactly reproducible.
  */
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
@@ -23,22 +23,16 @@ const SETTLE_MS = 90_000
  * could be lost.
  */
 const WRITES_AROUND = 20
-/**
- * If the cluster does not recover, this many characters are printed from the end of each daemon's
- * log.
- */
+/** How many characters of each daemon's log tail to print if the cluster does not recover. */
 const LOG_END_CHARACTERS = 1_500
 
 export type Round = {
   readonly fault: string
   readonly what: string
-  /**
-   * The number of writes that the cluster has acknowledged. The creation of an object counts as a
-   * write.
-   */
+  /** The number of acknowledged writes, including those that create an object. */
   readonly writes: number
   readonly reads: number
-  /** The longest time in which the cluster acknowledged no write, in milliseconds. */
+  /** The longest period without an acknowledged write, in milliseconds. */
   readonly gapMs: number
   readonly lost: readonly string[]
   /** All problems found in the round: violations of linearizability, and nodes that misbehaved. */
@@ -56,16 +50,13 @@ export type Plan = {
   /** The names of the faults to choose from; all faults by default. */
   readonly faults?: readonly string[] | undefined
   readonly tell: (number: number, round: Round) => void
-  /**
-   * Determines the network addresses of the cluster. Runs with different numbers can take place at
-   * the same time.
-   */
+  /** Selects the cluster's address range. Runs with different numbers can run in parallel. */
   readonly number: number
 }
 
 /**
- * Runs the rounds and returns their results. If acknowledged writes are missing after the last
- * round, the result of that round says so.
+ * Runs the rounds and returns their results. Any acknowledged writes that are missing at the end
+ * are reported in the last round's result.
  */
 export async function runRounds(plan: Plan): Promise<readonly Round[]> {
   const random = newSeededRandom(plan.seed)
@@ -77,8 +68,7 @@ export async function runRounds(plan: Plan): Promise<readonly Round[]> {
       const round = await runRound({ cluster, fault, random, created, number: at + 1 })
       rounds.push(round)
       plan.tell(at + 1, round)
-      // If the cluster has not recovered from a fault, the test ends, because all later faults
-      // would seem to fail too.
+      // Stop if the cluster did not recover, because all later rounds would fail too.
       if (round.isEnd) break
     }
     return rounds
@@ -152,8 +142,8 @@ async function runRound(setting: Setting): Promise<Round> {
 }
 
 /**
- * Waits until all managers are available and accept writes. Returns false on a timeout. Problems
- * are passed to the callback `note`.
+ * Waits until all managers are available and accept writes. Returns false on timeout. Reports
+ * problems through the `note` callback.
  */
 async function becomeWhole(
   cluster: Cluster,
@@ -190,8 +180,8 @@ function untilWritten(clients: Clients): Promise<true> {
 }
 
 /**
- * Restarts managers that have ended, and waits until all managers see each other. Returns messages
- * about managers that had ended by themselves.
+ * Restarts stopped managers and waits until all managers see each other. Returns a message for each
+ * manager that exited unexpectedly.
  */
 async function settle(cluster: Cluster): Promise<readonly string[]> {
   const ended: string[] = []

@@ -1,12 +1,12 @@
 /**
- * Shifts the wall clock of a single daemon. All processes of a machine share the real clock, so a
- * preloaded module patches `Date` instead and adds an offset that it reads from a file. OpenSSL and
- * the file system still use the real time. The production code has no hook for this.
+ * Shifts the wall clock of a single daemon. All processes on a machine share the real clock, so a
+ * preloaded module patches `Date` to add an offset that it reads from a file. This needs no hook in
+ * the production code. OpenSSL and the file system still use the real time.
  */
 import { rmSync, writeFileSync } from 'node:fs'
 import type { Host } from '../../../deploy/quickstart/cluster.ts'
 
-/** The interval at which the daemon rereads the file with its clock offset. */
+/** How often the daemon rereads its clock offset file. */
 const LOOK_MS = 100
 const ENDING = '.clock'
 
@@ -35,8 +35,8 @@ export const CLOCK_ENVIRONMENT: Readonly<Record<string, string>> = {
 }
 
 /**
- * Sets how far the daemon's clock differs from the machine's clock. With 0, both show the same
- * time.
+ * Sets the offset between the daemon's clock and the machine's clock. An offset of 0 restores the
+ * real time.
  */
 export function setWallClock(host: Pick<Host, 'stateDirectory'>, offsetMs: number): void {
   const path = `${host.stateDirectory}${ENDING}`

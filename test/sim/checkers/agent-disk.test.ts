@@ -1,6 +1,6 @@
 /**
- * Tests the checker of the agents' saved state. It must detect a saved state that goes back to an
- * older version, and container operations that the saved state does not justify.
+ * Tests the checker for the agents' saved state. It must detect state that reverts to an older
+ * version, and container operations that the saved state does not justify.
  */
 import { expect, test } from 'vitest'
 import {

@@ -1,8 +1,8 @@
 /**
  * Checks that an agent acts only on what it has saved to disk (rule T9 in docs/simulator.md). The
- * version of the saved task list never decreases, even across restarts, and the saved task must
- * justify each operation on its container. An agent that acted before saving would forget the
- * reason for its action in a crash.
+ * version of the saved task list must never decrease, even across restarts, and the saved task must
+ * justify each operation on its container. If an agent acted before saving, a crash would make it
+ * forget why it acted.
  */
 import type { OperationKind } from '../../../agent/task.ts'
 import { compareMarks, ZERO_MARK } from '../../../proto/assignment-mark.ts'
@@ -16,12 +16,12 @@ import { encodeTask, type Task } from '../../../proto/gen/objects.ts'
 import { TaskStateNumber } from '../../../proto/gen/types.ts'
 
 export class AgentDiskChecker {
-  /** Maps the id of a node to the content of its agent's state file. */
+  /** The contents of each agent's state file, by node id. */
   #files = new Map<string, Uint8Array>()
 
   /**
-   * Checks that the state that an agent has just saved, or loaded after a restart, is not older
-   * than its previous state.
+   * Checks that an agent's state never reverts to an older version when it is saved or reloaded
+   * after a restart.
    */
   holds(nodeId: string, file: Uint8Array | undefined): string | undefined {
     const before = markOf(stateOf(this.#files.get(nodeId)))
@@ -42,10 +42,10 @@ export class AgentDiskChecker {
   }
 
   /**
-   * Checks that the agent has saved the reason for a container operation before it runs the
-   * operation. A full disk is the exception: the agent may then stop any task, and remove any task
-   * that was started. `hasRun` says whether the host has started the container. An agent that has
-   * lost its state can learn this from the container itself.
+   * Checks that the agent saved the reason for a container operation before running it. If the disk
+   * is full, the agent may stop any task and remove any started task without saving first. `hasRun`
+   * says whether the host has started the container, which even an agent that lost its state can
+   * learn from the container itself.
    */
   operation(
     nodeId: string,
@@ -71,9 +71,8 @@ function findDifference(known: KnownTask, kind: OperationKind, task: Task): stri
   if (kind === 'start' && known.status?.state !== 'starting')
     return `its disk has it as ${known.status?.state}`
   const isWanted = !known.forgotten && TaskStateNumber[task.desiredState] <= TaskStateNumber.running
-  // Before an agent stops a container, it must save the reason for this on its disk. Otherwise, the
-  // agent could not tell after a crash why the container has ended. No reason is needed if the task
-  // has already ended.
+  // An agent must save its reason for stopping a container first, or it could not tell after a
+  // crash why the container exited. No reason is needed if the task has already ended.
   const state = known.status?.state ?? 'new'
   const isOver = TaskStateNumber[state] > TaskStateNumber.running
   if (kind === 'stop' && isWanted && !isOver) {

@@ -1,7 +1,7 @@
 /**
  * Compares the tasks that agents start with the specs that clients wrote (rule G1 in
- * docs/simulator.md). A container must start with every field of the spec from which its task was
- * created, even after changes of leader, snapshots, updates and rollbacks.
+ * docs/simulator.md). A container must start with every field of its task's original spec, even
+ * after leader changes, snapshots, updates and rollbacks.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
@@ -38,8 +38,8 @@ export class AskedChecker {
 }
 
 /**
- * Returns the spec without the versions of its secrets and configs. Clients do not write these
- * versions: the cluster sets them when the data of a secret or config is replaced.
+ * Returns the spec without its secret and config versions. The cluster, not the client, sets these
+ * versions when it replaces the data of a secret or config.
  */
 function withoutVersions(task: TaskSpec = emptyTaskSpec): TaskSpec {
   const { container } = task

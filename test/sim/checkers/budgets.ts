@@ -19,7 +19,7 @@ import { isFenced, isMissing, isWanted, stateOf } from './task-facts.ts'
 export class BudgetChecker implements StepChecker {
   /**
    * The ids of the tasks that existed when the cluster was restored from one surviving manager.
-   * Their agents may still act on decisions whose log entries were lost.
+   * Their agents may still act on log entries that were lost.
    */
   readonly #restored: Set<string> = new Set();
 
@@ -41,10 +41,9 @@ export class BudgetChecker implements StepChecker {
 }
 
 /**
- * Checks that an update stops the last running task of a slot only after its successor is prepared.
- * The rule does not apply to tasks that must leave their node, or to fenced tasks (which must never
- * run twice). It also does not apply before cluster version 3, where the old task stops first if
- * its successor needs its resources.
+ * Checks that an update stops a slot's last running task only after its successor is prepared.
+ * Tasks that must leave their node are exempt, as are fenced tasks (which must never run twice).
+ * Before cluster version 3, the old task may also stop first if its successor needs its resources.
  */
 function* checkPrepared({ before, after }: Step, old: Task): Iterable<string> {
   const [cluster] = before.clusters.list()
@@ -84,9 +83,8 @@ function* checkService(
 }
 
 /**
- * Whether the slot's new task could not start next to the old one, because no node had enough
- * resources for both. The checker also assumes this if a single log entry stops the old task and
- * creates the new one on the same node.
+ * Whether no node had enough resources to run the slot's new task alongside the old one. This is
+ * also assumed when a single log entry stops the old task and creates the new one on the same node.
  */
 function isCrowded({ before, after }: Pick<Step, 'before' | 'after'>, slot: string): boolean {
   const ended = [...before.tasks.by('slot', slot)].filter(runs)
@@ -99,9 +97,9 @@ function isCrowded({ before, after }: Pick<Step, 'before' | 'after'>, slot: stri
 }
 
 /**
- * Returns how many slots had no running task before the log entry and still have none after it.
- * Slots in `taken` are not counted. Slots that were removed and created again are not counted
- * either, because one entry may first reduce the number of replicas and then increase it.
+ * Counts the slots that have no running task either before or after the log entry, excluding those
+ * in `taken`. Slots that were removed and recreated are excluded too, because one entry may scale
+ * the service down and up again.
  */
 function countDown(before: View, after: View, id: string, taken: ReadonlySet<string>): number {
   const then = listDown(before, id)
@@ -134,7 +132,9 @@ function isTakenDown(step: Step, was: Task, now: Task | undefined): boolean {
   return !tasks.some(runs) && (!isGlobal || tasks.some(isWanted))
 }
 
-/** Whether a manager stopped or rejected the task although its node could have kept it running. */
+/**
+ * Whether a manager stopped or rejected the task even though its node could have kept it running.
+ */
 function isOnPurpose({ before, after }: Step, task: Task): boolean {
   const isTold = task.desiredState === 'shutdown' && stateOf(task) === 'running'
   if (!isTold && !isRejected(task)) return false
@@ -151,8 +151,8 @@ function runs(task: Task): boolean {
 }
 
 /**
- * Whether a manager rejected the task because of its constraints. Agents reject tasks as well, for
- * other reasons.
+ * Whether a manager rejected the task because of its constraints, as opposed to an agent rejecting
+ * it for another reason.
  */
 function isRejected(task: Task): boolean {
   return stateOf(task) === 'rejected' && task.status?.message.includes('enforcer') === true

@@ -1,9 +1,8 @@
 /**
- * Observes a simulated run and checks it against the invariants in docs/simulator.md, which have
- * codes such as S7. The simulated nodes report every message, disk write, applied entry and
- * operation to this class, which passes each to the responsible checker. Each committed entry is
- * also applied once to a reference store, on which the invariants of tasks and services are
- * checked.
+ * Checks a simulated run against the invariants in docs/simulator.md, which have codes such as S7.
+ * The simulated nodes report every message, disk write, applied entry and operation to this class,
+ * which forwards each one to the appropriate checker. Each committed entry is also applied once to
+ * a reference store, which is used to check the task and service invariants.
  */
 
 import { type Operation, wasStarted } from '../../../agent/task.ts'
@@ -57,7 +56,7 @@ import { newStep, type Step, type StepChecker } from './step.ts'
 import { checkEnding } from './stops.ts'
 import { TaskChecker } from './tasks.ts'
 
-/** Interval between two inspections of the running containers. */
+/** How often the running containers are inspected. */
 const INSPECT_EVERY_MS = 1_000
 /**
  * The maximum number of log entries in a run, three times as many as the busiest runs need. The
@@ -74,8 +73,8 @@ type Committed = { readonly term: number; readonly data: string; readonly digest
 type Over = { readonly committed: Map<number, Committed>; readonly view: View }
 
 /**
- * The checkers' record of one node: the term, vote and last log index on its disk, and how far it
- * has applied the log.
+ * The checkers' record of one node: its persisted term, vote and last log index, and its applied
+ * index.
  */
 type Seen = {
   durable: HardState
@@ -103,7 +102,7 @@ export class Checkers {
    * lost quorum.
    */
   #epoch = 1
-  /** Maps each former Raft group to what it had committed. The key is the group's epoch. */
+  /** The committed entries and state of each former Raft group, by epoch. */
   #over = new Map<number, Over>()
   /**
    * Maps each Raft term to its leader. The key is `epoch/term`, where the epoch is the number of
@@ -114,14 +113,13 @@ export class Checkers {
   #reference = new Store()
   #seen = new Map<string, Seen>()
   /**
-   * Maps each committed change to the version that the object had just before it. The key has the
-   * form `epoch/table/id/index`.
+   * Maps each committed change to the object's previous version. The key has the form
+   * `epoch/table/id/index`.
    */
   #foundVersions = new Map<string, number>()
   /**
-   * Records each removal of a secret or config that left no object with the same name. An entry
-   * consists of the epoch (the number of the Raft group), the table, the name and the log index of
-   * the removal.
+   * Records each removal of the last secret or config with a given name. Each key consists of the
+   * epoch (the Raft group's number), the table, the name and the removal's log index.
    */
   #goneNames = new Set<string>()
   /** Ids of all nodes that were ever part of the cluster. */
@@ -163,7 +161,7 @@ export class Checkers {
     return new EventChecker(() => this.#world.reached('events continued elsewhere'))
   }
 
-  /** Inspects the containers of all hosts at regular intervals, independent of commits. */
+  /** Inspects the containers on all hosts periodically, whether or not anything is committed. */
   #inspectLater(): void {
     this.#world.schedule.after(INSPECT_EVERY_MS, () => {
       const view = this.#reference.view()
@@ -196,9 +194,7 @@ export class Checkers {
     return this.#reference
   }
 
-  /**
-   * Whether a service with this name has ever been committed, even if it has been removed since.
-   */
+  /** Whether a service with this name was ever committed, even if it was later removed. */
   wasThere(name: string): boolean {
     return this.#serviceNames.has(name)
   }
@@ -225,8 +221,8 @@ export class Checkers {
       for (const entry of log.entries) if (entry.index > view.index) this.#extend(wordsOf(entry))
     } else this.#goBack(log)
     this.#beginEpoch()
-    // The new Raft group knows only the tasks in the surviving log. Its managers cannot be expected
-    // to wait for the containers of any other tasks to stop.
+    // The new Raft group knows only the tasks in the surviving log, so its managers cannot wait for
+    // other tasks' containers to stop.
     const { tasks } = this.#reference.view()
     for (const { runtime } of this.#world.nodes.values()) {
       const running = runtime.listRunning()
@@ -243,9 +239,8 @@ export class Checkers {
   }
 
   /**
-   * Rebuilds the reference store from the surviving manager's log after a permanent loss of the
-   * quorum. Replaying an entry that was committed before the loss must give the same state as it
-   * did then.
+   * Rebuilds the reference store from the surviving manager's log after a permanent loss of quorum.
+   * Replaying a previously committed entry must produce the same state as the first time.
    */
   #goBack({ snapshot, entries }: Surviving): void {
     const before = this.#committed
@@ -341,8 +336,8 @@ export class Checkers {
   }
 
   /**
-   * Records that the host was reset to an earlier snapshot. It now has only the containers from the
-   * time of that snapshot, and none of them is running.
+   * Records that the host was rolled back to a snapshot. Only the containers in that snapshot
+   * exist, and none of them is running.
    */
   containersReplaced(node: SimNode): void {
     this.#seenRunning.delete(node)
@@ -373,7 +368,7 @@ export class Checkers {
     for (const problem of this.#group.appending(node, effects)) this.#violation(problem)
   }
 
-  /** Checks the Raft state of a node after each input that the node has processed. */
+  /** Checks a node's Raft state after every input that it processes. */
   stepped(node: SimNode): void {
     for (const problem of this.#group.stepped(node)) this.#violation(problem)
   }
@@ -393,7 +388,8 @@ export class Checkers {
   }
 
   /**
-   * Checks rule S7: votes and acknowledgements leave a node only after they are safely on its disk.
+   * Checks that a node sends votes and acknowledgements only after they are durable on its disk
+   * (rule S7).
    */
   sent(node: SimNode, message: Message): void {
     const { durable, lastIndex, ends } = this.#seenOf(node)
@@ -443,10 +439,7 @@ export class Checkers {
     }
   }
 
-  /**
-   * Checks rule S8: managers that have applied the log up to the same index have the same digest of
-   * their state.
-   */
+  /** Checks that managers with the same applied index have the same state digest (rule S8). */
   applied(node: SimNode): void {
     const { manager } = node
     if (manager === undefined) return
@@ -456,8 +449,8 @@ export class Checkers {
     const known = this.#committedBy(node)?.get(index)
     if (known === undefined) return
     const digest = hex(manager.digest())
-    // Members of a Raft group that `--force-new-cluster` replaced may still be running. The checker
-    // has no expected state for them, so it only checks that they agree with each other.
+    // Members of a Raft group that was replaced with `--force-new-cluster` may still be running.
+    // There is no expected state for them, so only check that they agree with each other.
     if (known.digest === '') this.#committedBy(node)?.set(index, { ...known, digest })
     else if (digest !== known.digest)
       this.#violation(`S8: ${node.id} has digest ${digest} at index ${index}, not ${known.digest}`)
@@ -503,26 +496,25 @@ export class Checkers {
     const isUnhealthy = node.runtime.ailments.mayEnd(task)
     if (kind === 'stop' && isUnhealthy) this.#world.reached('unhealthy tasks stopped')
     const mark = node.agent?.status().mark ?? ZERO_MARK
-    // After `--force-new-cluster`, an agent still follows the task lists of the former Raft group
-    // until it learns of the new one.
+    // After `--force-new-cluster`, an agent keeps following the former Raft group's task lists
+    // until it learns of the new group.
     const over = this.#over.get(mark.epoch)
     const isLost = over === undefined && this.#lost.isLost(task.id, mark)
-    // The task's assignment to this node was lost together with the quorum. The managers do not
-    // know that the task was started and may assign it again, so a second start of its container is
-    // allowed.
+    // The task's assignment to this node was lost along with the quorum. The managers do not know
+    // that the task started and may assign it again, so allow its container to start a second time.
     if (kind === 'remove' && isLost) node.runtime.startLost(task.id)
     const operation = { kind, taskId: task.id, hasRun, isUnhealthy, isLost }
     const problem = checkEnding(over?.view ?? this.#reference.view(), node.id, operation)
     if (problem !== undefined && node.agent?.status().session !== 'closed') this.#violation(problem)
   }
 
-  /** Records that a manager has received a heartbeat of an agent. */
+  /** Records that a manager received a heartbeat from an agent. */
   heartbeat(agent: SimNode, manager: SimNode): void {
     this.#hearing.heartbeat({ nodeId: agent.id, instance: agent.instance }, manager)
   }
 
   /**
-   * Records that a manager refuses an agent as a clone: a second host with the identity of an
+   * Records that a manager refused an agent as a clone: a second host with the identity of an
    * existing node.
    */
   refusedClone(agent: { nodeId: string; instance: string }, manager: SimNode): void {
@@ -537,9 +529,9 @@ export class Checkers {
   }
 
   /**
-   * Checks a write that was acknowledged to a client. Rule S5: the log entry at the acknowledged
-   * index contains the change, so every later state has it. Rule S10: the change was applied to the
-   * version that the client had seen.
+   * Checks a write that was acknowledged to a client. The log entry at the acknowledged index must
+   * contain the change (rule S5), and the change must have been applied to the version that the
+   * client saw (rule S10).
    */
   acknowledged(
     index: number,
@@ -553,8 +545,8 @@ export class Checkers {
     this.counts.acknowledged++
     const what = `${write.table}/${write.id}`
     const found = this.#foundVersions.get(`${this.#epoch}/${what}/${index}`)
-    // If one log entry both creates and removes an object, no state ever contains the object. The
-    // write then counts as applied if that entry left no object with this name.
+    // If one log entry both creates and removes an object, the object never appears in any state.
+    // Count the write as applied if that entry removed the last object with this name.
     const isGone = this.#goneNames.has(`${this.#epoch}/${write.table}/${write.name}/${index}`)
     if (index > this.#reference.view().index)
       this.#violation(`S5: ${what} was acknowledged at ${index} before it was committed`)
@@ -568,14 +560,14 @@ export class Checkers {
   }
 
   /**
-   * Called when a linearizable read begins. Returns the log index of the last committed entry. The
-   * answer to the read must include the changes up to this index.
+   * Called when a linearizable read begins. Returns the commit index. The read must reflect all
+   * changes up to that index.
    */
   readBegins(): number {
     return this.#reference.view().index
   }
 
-  /** Checks rule S13: a read includes everything that was committed when it began. */
+  /** Checks that a read reflects everything that was committed before it began (rule S13). */
   readAnswered(node: SimNode, index: number, began: number): void {
     if (index < began)
       this.#violation(`S13: a read at ${node.id} saw index ${index}, ${began} was committed before`)
@@ -602,8 +594,8 @@ export class Checkers {
   }
 
   /**
-   * Checks rules S2 and S3: all members must commit the same entry at each index. When an entry is
-   * committed for the first time, it is also applied to the checker's own reference store.
+   * Checks that all members commit the same entry at each index (rules S2 and S3). The first time
+   * an entry is committed, it is also applied to the reference store.
    */
   #commit(
     node: SimNode,
@@ -695,8 +687,8 @@ export class Checkers {
   }
 
   /**
-   * Checks an event in an agent's session with a manager. Events must be passed in the order in
-   * which the manager sees them.
+   * Checks an event in an agent's session with a manager. Events must be passed in the order that
+   * the manager sees them.
    */
   session(held: Held, event: SessionEvent): void {
     const problem = this.#reporters.happened(held, event)
@@ -704,8 +696,8 @@ export class Checkers {
   }
 
   /**
-   * Checks rule T6: an agent reports the ports that the container really has, even if an earlier
-   * process of the agent started the container.
+   * Checks that an agent reports the container's actual ports, even if the agent has restarted
+   * since it started the container (rule T6).
    */
   #checkPorts(node: SimNode, taskId: string, told: readonly PortConfig[]): void {
     const own = node.runtime.portsOf(taskId)
@@ -716,9 +708,9 @@ export class Checkers {
   }
 
   /**
-   * Checks rule H1: an agent reports a task with a health check as running only after a successful
-   * check. Cloned hosts, which share one node identity, are an exception. An agent that has lost
-   * its saved state may repeat the clone's report, which it learns from the managers.
+   * Checks that an agent reports a task with a health check as running only after a check has
+   * passed (rule H1). Cloned hosts, which share one node identity, are exempt: an agent that lost
+   * its saved state may learn its clone's report from the managers and repeat it.
    */
   #checkHealth(node: SimNode, taskId: string): void {
     const task = this.#reference.view().tasks.get(taskId)
@@ -760,7 +752,7 @@ function formatPorts(ports: readonly PortConfig[]): string {
   return `[${ports.map(({ publishedPort, protocol }) => `${protocol}/${publishedPort}`).join(', ')}]`
 }
 
-/** Converts an entry of a member's log to the form that the main thread receives. */
+/** Converts a Raft log entry to the form that the main thread receives. */
 function wordsOf({ index, term, type, data }: Entry): CommittedEntry {
   return { index, term, data: type === 'normal' ? data : NO_BYTES }
 }

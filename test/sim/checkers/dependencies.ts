@@ -1,12 +1,12 @@
 /**
  * Checks the rules for secrets and configs.
- * - K1: a task starts with all existing secrets and configs that it refers to, with the data that
- *   they had when the task was created.
- * - K2: when the cluster is stable, a node has only those secrets and configs that a task still
- *   needs for its start.
+ * - K1: a task starts with every existing secret and config that it refers to, with their data as
+ *   of the task's creation.
+ * - K2: in a stable cluster, a node holds only the secrets and configs that its tasks still need in
+ *   order to start.
  * - K3: no service refers to a removed secret or config.
- * - K4: if the data of a secret or config is replaced, the old version is kept as long as a service
- *   or task needs it, and removed afterwards.
+ * - K4: when the data of a secret or config is replaced, the old version is kept until no service
+ *   or task needs it, and is then removed.
  */
 import type { Contents } from '../../../agent/runtime/runtime.ts'
 import { isEqual } from '../../../lib/equal.ts'
@@ -21,7 +21,7 @@ import { isWanted } from './task-facts.ts'
 
 const KINDS = { secrets: 'secret', configs: 'config' } as const
 
-/** Checks rule K1: returns the secrets and configs that the task needs but does not get. */
+/** Returns the secrets and configs that the task needs but did not receive (rule K1). */
 export function* findLacking(
   view: View,
   nodeId: string,
@@ -39,8 +39,8 @@ export function* findLacking(
 }
 
 /**
- * Checks rule K4: a replaced version of a secret or config is not removed while a service or task
- * needs it.
+ * Checks that an old version of a secret or config is not removed while a service or task needs it
+ * (rule K4).
  */
 export class ReplacedChecker implements StepChecker {
   *check({ before, after, changed }: Step): Iterable<string> {
@@ -50,8 +50,8 @@ export class ReplacedChecker implements StepChecker {
       if (was === undefined || after[table].get(id) !== undefined) continue
       const name = was.spec?.annotations?.name ?? ''
       const newest = listVersions(after, KINDS[table], name).at(-1)
-      // A version that is still in use must be kept only if a newer version has replaced it.
-      // Without a newer version, a user has removed the whole secret or config, which is allowed.
+      // Skip versions that no newer version replaced. In that case a user removed the whole secret
+      // or config, which is allowed.
       if ((newest?.generation ?? 0) <= was.generation) continue
       const user = findUser(after, id)
       if (user !== undefined)
@@ -83,7 +83,8 @@ function isWaiting(task: Task): boolean {
 
 /**
  * Checks that a stable cluster keeps secrets and configs exactly as long as they are needed (rules
- * K2 to K4 in docs/simulator.md). `held` contains the ids of those that the node's agent has.
+ * K2 to K4 in docs/simulator.md). `held` lists the ids of the secrets and configs that the node's
+ * agent holds.
  */
 export function findLeft(view: View, nodeId: string, held: readonly string[]): string | undefined {
   const needed = new Set<string>()

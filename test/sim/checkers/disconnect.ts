@@ -1,13 +1,13 @@
 /**
- * Checks how the managers treat the tasks of nodes that are down (docs/disconnect.md). A task is
- * lost when its node has been down for the time that the task's spec allows.
+ * Checks how the managers treat tasks on nodes that are down (docs/disconnect.md). A task counts as
+ * lost once its node has been down for as long as the task's spec allows.
  * - D1: a task is not replaced before it is lost.
- * - D2: a lost task is replaced soon.
- * - D4: when the node returns, the spec decides whether the original task or its replacement stays.
- *   The other one ends.
- * - D5: a task is not told to end while its node may still return in time.
+ * - D2: a lost task is replaced promptly.
+ * - D4: when the node returns, the spec decides whether the original task or its replacement
+ *   survives.
+ * - D5: a task is not shut down while its node may still return in time.
  *
- * The checker has its own copy of the timeouts, so that it detects a wrong constant in the
+ * The checker has its own copy of the timeouts, so that it can detect a wrong constant in the
  * production code.
  */
 import type { View } from '../../../manager/store/view.ts'
@@ -18,8 +18,8 @@ import type { Step, StepChecker } from './step.ts'
 import { fenceMsOf, isFenced, isMissing, isWanted, keepMsOf, stateOf } from './task-facts.ts'
 
 /**
- * Maximum delay until the leader replaces a lost task. An election and a stalled main thread can
- * delay its decision this long.
+ * How long the leader may take to replace a lost task. This allows for an election and a stalled
+ * main thread.
  */
 const LATE_MAX_MS = 60_000
 const LOOK_EVERY_MS = 5_000
@@ -45,8 +45,8 @@ export class DisconnectChecker implements StepChecker {
 }
 
 /**
- * Returns the cluster time at which the task counts as lost. Returns undefined if its node is not
- * down or is drained.
+ * Returns when the task counts as lost, in cluster time. Returns undefined if its node is drained
+ * or is not down.
  */
 function findLostMs(view: View, task: Task): number | undefined {
   const node = view.nodes.get(task.nodeId)
