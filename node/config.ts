@@ -1,6 +1,6 @@
 /**
- * The daemon's settings. Flags of `tsswarm daemon` override the values of `--config FILE`, and
- * these override the defaults. Invalid values are refused with the flag's name.
+ * The daemon's settings. Flags passed to `tsswarm daemon` override `--config FILE`, which overrides
+ * the defaults. An invalid value causes an error that names the flag.
  */
 
 import { isIP } from 'node:net'
@@ -24,7 +24,7 @@ import { readNamedFile } from './io/named-file.ts'
 
 export type Config = {
   readonly stateDirectory: string
-  /** The addresses of the HTTP API: `unix:///path`, `tcp://…` or `https://…`, at least one. */
+  /** The HTTP API's listen addresses (at least one): `unix:///path`, `tcp://…` or `https://…`. */
   readonly api: readonly string[]
   /** Additional names for the server certificate of the API's HTTPS listener. */
   readonly apiNames: readonly string[]
@@ -39,11 +39,11 @@ export type Config = {
   readonly listen: string
   readonly raftListen: string
   /**
-   * The address that other nodes use. If empty, it is chosen when the node creates or joins a
-   * cluster.
+   * The address that other nodes use to reach this one. If empty, it is chosen when the node
+   * creates or joins a cluster.
    */
   readonly advertiseAddr: string
-  /** Fallback addresses of managers, which the node tries if no known manager answers. */
+  /** Fallback manager addresses, tried if no known manager responds. */
   readonly managerAddrs: readonly string[]
   readonly runtime: 'containerd' | 'process'
   /** The address of an external containerd. If undefined, the daemon starts its own. */
@@ -51,7 +51,7 @@ export type Config = {
   readonly imagesDirectory: string | undefined
   readonly labels: ReadonlyMap<string, string>
   readonly genericResources: readonly GenericResource[]
-  /** Resources of this node that are reserved for other programs, so that tasks cannot use them. */
+  /** The resources set aside for other programs on this node. Tasks cannot use them. */
   readonly reserved: { readonly nanoCpus: number; readonly memoryBytes: number }
   readonly metrics: string | undefined
   /** The first of ten UDP ports that encrypted networks may use. */
@@ -59,14 +59,15 @@ export type Config = {
   readonly logLevel: LogLevel
   readonly registryMirrors: readonly string[]
   readonly insecureRegistries: readonly string[]
-  /** Whether this node may get images from other nodes and send its own images to them. */
+  /** Whether this node may exchange images with other nodes, in both directions. */
   readonly exchangesImages: boolean
-  /** The socket of a Docker Engine on this host, whose images and volumes the node may use. */
+  /**
+   * The socket of a Docker Engine on this host. The node may use that engine's images and volumes.
+   */
   readonly engineSocket: string | undefined
   /**
-   * Whether the manager's Raft log is replaced with a copy from the other managers when the daemon
-   * starts. The configuration file must not contain this setting, because it applies to a single
-   * start.
+   * Whether to replace this manager's Raft log with a copy from the other managers at startup. This
+   * applies to a single start, so it is not allowed in the configuration file.
    */
   readonly isRebuild: boolean
 }
@@ -118,16 +119,16 @@ const OPTIONS = {
 } as const
 
 /**
- * Flags that the configuration file must not contain: the file's own path, and flags for one start
- * only.
+ * Flags that are not allowed in the configuration file: the file's own path, and flags that apply
+ * to a single start.
  */
 const FLAGS_ONLY: readonly string[] = ['config', 'rebuild']
 
 type Values = Readonly<Record<string, string | boolean | readonly string[] | undefined>>
 
 /**
- * Parses the command line and the configuration file. Throws `invalid-argument` with the flag and
- * the value.
+ * Parses the command line and the configuration file. A bad value throws `invalid-argument`, naming
+ * the flag and the value.
  */
 export function parseConfig(args: readonly string[]): Config {
   const flags = parseFlags(args)
@@ -189,8 +190,8 @@ function parseFlags(args: readonly string[]): Values {
 }
 
 /**
- * Reads the configuration file: a JSON object whose keys are the names of flags. A flag that can be
- * repeated may have a list.
+ * Reads the configuration file, a JSON object keyed by flag name. The value of a repeatable flag
+ * may be an array.
  */
 function readConfigFile(path: string): Values {
   const name = `--config ${path}`
@@ -223,8 +224,8 @@ function textOf(values: Values, name: string): string | undefined {
 }
 
 /**
- * Returns the address in a flag. `portDefault` is added if the address has no port. Without
- * `portDefault`, the user must name a port.
+ * Returns the address given in a flag, adding `portDefault` if it has no port. Without
+ * `portDefault`, the port is required.
  */
 function addressOf(values: Values, name: string, portDefault?: number): string | undefined {
   const text = textOf(values, name)
@@ -305,8 +306,8 @@ function checkMirror(address: string): string {
 }
 
 /**
- * Checks the name of a registry as Docker does. The name must be a host with an optional port, or
- * an IP subnet.
+ * Validates a registry name the way Docker does. It must be a host with an optional port, or an IP
+ * subnet.
  */
 function checkRegistry(text: string): string {
   const [address = '', prefix, ...rest] = text.split('/')

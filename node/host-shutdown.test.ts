@@ -71,7 +71,7 @@ test('the host waits for the slowest container, up to a limit', () => {
   expect(getStopMs([withGrace(86_400_000)])).toBe(STOP_MAX_MS)
 })
 
-/** Returns all values that a setting has in a systemd unit file, in order. */
+/** Returns all values of a setting in a systemd unit file, in order. */
 function readSetting(unit: string, name: string): readonly string[] {
   const text = readFileSync(new URL(`../deploy/systemd/${unit}`, import.meta.url), 'utf8')
   return [...text.matchAll(new RegExp(`^${name}=(.*)$`, 'gm'))].flatMap(([, value = '']) =>
@@ -82,11 +82,11 @@ function readSetting(unit: string, name: string): readonly string[] {
 test('systemd stops the daemon first, gives it enough time, and leaves the containers alone', () => {
   const [timeout = ''] = readSetting('tsswarm.service', 'TimeoutStopSec')
 
-  // With systemd's default dependencies, the slice would be stopped early in a shutdown, and all
-  // containers in it would stop too.
+  // With systemd's default dependencies, the slice and all its containers would be stopped early in
+  // a shutdown.
   expect(readSetting('tsswarm.slice', 'DefaultDependencies')).toEqual(['no'])
-  // systemd stops units in the reverse order of their start. The daemon starts after the keeper and
-  // the network, so it is stopped before them.
+  // systemd stops units in reverse start order. The daemon starts after the keeper and the network,
+  // so it stops before them.
   expect(readSetting('tsswarm.service', 'After')).toEqual(
     expect.arrayContaining(['tsswarm-keeper.service', 'network-online.target']),
   )

@@ -1,8 +1,8 @@
 /**
- * Asks systemd whether the whole host is shutting down or only the daemon is stopping. Containers
- * keep running when only the daemon stops. At a host shutdown, the daemon stops them, each with its
- * own signal and grace period, as Docker's daemon does. `deploy/systemd/tsswarm.slice` prevents
- * systemd from stopping the containers earlier.
+ * Asks systemd whether the whole host is shutting down or just the daemon. If only the daemon
+ * stops, containers keep running. On a host shutdown, the daemon stops each container with its own
+ * signal and grace period, as Docker does. `deploy/systemd/tsswarm.slice` keeps systemd from
+ * stopping them first.
  */
 import { existsSync } from 'node:fs'
 import type { Runtime } from '../agent/runtime/runtime.ts'
@@ -13,25 +13,23 @@ import type { KeeperClient } from './host/keeper-client.ts'
 const ANSWER_MS = 2_000
 /** Docker's default grace period, for services that define none. */
 const STOP_GRACE_MS = 10_000
-/**
- * The time that is added to the grace period, because the kernel may need a while to end processes.
- */
+/** Extra time on top of the grace period, because the kernel may take a while to kill processes. */
 const STOP_MARGIN_MS = 10_000
 /**
- * The maximum time for stopping all containers. It is less than the TimeoutStopSec of the daemon's
- * unit. At a shutdown, longer grace periods are cut to this time.
+ * The time limit for stopping all containers, kept below the daemon unit's TimeoutStopSec. During a
+ * shutdown, longer grace periods are capped at this value.
  */
 export const STOP_MAX_MS = 570_000
 
 /**
- * Returns true while systemd stops the host's units. Returns false if it does not, or if its state
+ * Returns true if systemd is shutting the host down. Returns false otherwise, or if systemd's state
  * cannot be read.
  */
 export async function isHostShuttingDown(keeper: Pick<KeeperClient, 'run'>): Promise<boolean> {
   if (!existsSync('/run/systemd/system')) return false
   try {
-    // `systemctl is-system-running` has the exit code 0 only if the state is `running`. The state
-    // is therefore read from its output.
+    // `systemctl is-system-running` exits nonzero for every state except `running`, so read the
+    // state from its output.
     const { stdout } = await keeper.run(['systemctl', 'is-system-running'], {
       timeoutMs: ANSWER_MS,
     })
@@ -42,8 +40,7 @@ export async function isHostShuttingDown(keeper: Pick<KeeperClient, 'run'>): Pro
 }
 
 /**
- * Returns the maximum time for stopping these tasks in parallel, which depends on the task with the
- * longest grace period.
+ * Returns the time limit for stopping these tasks in parallel, based on the longest grace period.
  */
 export function getStopMs(tasks: readonly Task[]): number {
   const graces = tasks.map(({ spec }) => spec?.container?.stopGraceMs ?? STOP_GRACE_MS)
@@ -51,8 +48,8 @@ export function getStopMs(tasks: readonly Task[]): number {
 }
 
 /**
- * Stops the containers of these tasks. Resolves when all of them have ended, or after `withinMs`
- * milliseconds at the latest.
+ * Stops the containers of these tasks. Resolves when all have exited or after `withinMs`
+ * milliseconds, whichever comes first.
  */
 export async function stopContainers(
   runtime: Runtime,

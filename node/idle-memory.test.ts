@@ -1,6 +1,6 @@
 /**
- * Tests that a daemon returns unused memory to the system only if it has little to do, much unused
- * memory, and little memory in use.
+ * Tests that the daemon releases memory to the OS only when it is idle, its live heap is small, and
+ * a lot of memory is unused.
  */
 import { expect, test } from 'vitest'
 import { IdleMemory, type MemoryReading } from './idle-memory.ts'
@@ -8,9 +8,9 @@ import { IdleMemory, type MemoryReading } from './idle-memory.ts'
 const MIB = 2 ** 20
 
 /**
- * Simulates regular checks of the daemon's memory, one for each entry of `looks`. Returns how often
- * unused memory was returned to the system. `held` is the size of the heap and `used` the part in
- * use, in MiB. `cpuMs` is the processor time in the 100 s since the previous check.
+ * Simulates one periodic memory check per entry in `looks`, and returns how many times memory was
+ * released to the OS. `held` is the heap size and `used` is the part in use, both in MiB. `cpuMs`
+ * is the CPU time used in the 100 s since the previous check.
  */
 function countGivenBack(
   looks: readonly { readonly cpuMs: number; readonly held: number; readonly used: number }[],

@@ -1,30 +1,24 @@
 /**
- * Returns the unused memory of an idle daemon to the operating system. V8 runs with a large young
- * generation, which makes a busy manager faster. V8 never shrinks it by itself, so an idle daemon
- * would keep about 40 MB. Only a full garbage collection (`--expose-gc`, docs/cli.md) frees this
- * memory. It blocks the main thread for 60 to 120 ms, so it runs rarely. Daemons with a large live
- * heap skip it, because it would take longer and save relatively little.
+ * Releases an idle daemon's unused memory to the operating system. V8 runs with a large young
+ * generation, which speeds up a busy manager. V8 never shrinks it on its own, so an idle daemon
+ * would hold on to about 40 MB. Only a full garbage collection (`--expose-gc`, docs/cli.md) frees
+ * this memory. That blocks the main thread for 60 to 120 ms, so it runs rarely. Daemons with a
+ * large live heap skip it, because it would take longer and save relatively little.
  */
 import { systemClock } from './io/clock.ts'
 
 const MIB = 2 ** 20
-/** The interval at which the daemon's memory is checked. */
+/** How often the daemon checks its memory use. */
 const LOOK_MS = 5_000
 /**
- * A daemon counts as idle if it used less than this share of a processor since the last check. A
- * manager of an idle cluster uses a fiftieth of a processor.
+ * The daemon counts as idle if it used less than this fraction of a CPU since the last check. A
+ * manager in an idle cluster uses about 2%.
  */
 const QUIET_SHARE = 0.1
-/**
- * The daemon returns unused memory to the system only if it was idle in this number of consecutive
- * checks.
- */
+/** The daemon must be idle for this many consecutive checks before it releases memory to the OS. */
 const QUIET_LOOKS = 2
 const USED_MAX_BYTES = 64 * MIB
-/**
- * Memory is returned to the system only if the unused memory has grown by this much since it was
- * last returned.
- */
+/** Unused memory must grow by at least this much before it is released to the OS again. */
 const SPARE_MIN_BYTES = 8 * MIB
 /**
  * The minimum interval between two forced garbage collections, each of which briefly pauses the
@@ -33,7 +27,7 @@ const SPARE_MIN_BYTES = 8 * MIB
 const GIVE_EVERY_MS = 300_000
 
 export type MemoryReading = {
-  /** The processor time that the main thread has used since its start. */
+  /** The total CPU time used by the main thread. */
   readonly cpuMs: number
   readonly atMs: number
   /** The size of the main thread's heap, and the part of it that is in use. */
@@ -45,7 +39,7 @@ export class IdleMemory {
   readonly #giveBack: () => void
   #last: MemoryReading | undefined
   #quietLooks = 0
-  /** The size of the heap after memory was last returned to the system. */
+  /** The heap size after memory was last released to the OS. */
   #left: MemoryReading | undefined
 
   constructor(giveBack: () => void) {
@@ -80,7 +74,7 @@ function getSpareBytes({ heldBytes, usedBytes }: MemoryReading): number {
 }
 
 /**
- * Checks the memory regularly, as long as the process runs. Does nothing if V8 runs without
+ * Checks memory use periodically for the life of the process. Does nothing if V8 runs without
  * `--expose-gc`.
  */
 export function watchIdleMemory(): void {

@@ -1,7 +1,7 @@
 /**
- * Builds images on this node (`docker build`), with the rules, the output and the build cache of
- * Docker's classic builder. This file prepares a build, and `build.ts` carries it out. The folder
- * `buildkit` lets the docker plugin buildx use the same builder.
+ * Builds images on this node (`docker build`), matching the rules, output and build cache of
+ * Docker's classic builder. This file prepares a build, and `build.ts` runs it. The code in
+ * `buildkit` lets Docker's buildx plugin use the same builder.
  */
 import { parseDockerfile } from '../../lib/dockerfile/parse.ts'
 import type { Log } from '../../lib/log.ts'
@@ -62,7 +62,7 @@ export class NodeBuilds implements LocalBuilds {
     }
   }
 
-  /** The code for buildx is loaded at its first use, so that the daemon starts faster. */
+  /** Loads the buildx support code on first use, so that the daemon starts faster. */
   openBuildKit(): Promise<BuildKitApi> {
     const { images, building, standalone, log } = this.#options
     this.#buildKit ??= import('./buildkit/server.ts').then(

@@ -1,4 +1,4 @@
-/** Creates the builder of this node. It needs the runtime `containerd`. */
+/** Creates this node's image builder, which requires the `containerd` runtime. */
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'

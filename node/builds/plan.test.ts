@@ -1,4 +1,4 @@
-/** Tests how Dockerfiles are divided into stages, and which values build arguments have. */
+/** Tests how Dockerfiles are split into stages and how build arguments get their values. */
 import { expect, test } from 'vitest'
 import { parseDockerfile } from '../../lib/dockerfile/parse.ts'
 import { BuildArgs } from './build-args.ts'

@@ -1,6 +1,6 @@
 /**
- * Divides a Dockerfile into build stages. Stages after the requested one are left out, as with
- * Docker's classic builder. BuildKit also leaves out the stages that the requested one does not use.
+ * Splits a Dockerfile into build stages. Like Docker's classic builder, it drops the stages after
+ * the target stage. BuildKit also drops the stages that the target does not depend on.
  */
 import { type Dockerfile, type Instruction, parseInstruction } from '../../lib/dockerfile/parse.ts'
 import { expandWord } from '../../lib/dockerfile/words.ts'
@@ -11,12 +11,12 @@ export type Plan = {
   readonly globals: readonly Instruction[]
   readonly stages: readonly PlannedStage[]
   readonly escapeChar: string
-  /** The number of instructions in all stages, which the build's output shows as `Step 1/9`. */
+  /** The total number of instructions in all stages, such as the 9 in `Step 1/9`. */
   readonly count: number
 }
 
 export type PlannedStage = {
-  /** The stage's zero-based index in the Dockerfile, by which `COPY --from` can refer to it. */
+  /** The stage's zero-based index in the Dockerfile, as used by `COPY --from`. */
   readonly position: number
   readonly from: Instruction
   /** The image or build stage that the FROM instruction names. The text may contain variables. */
@@ -29,10 +29,7 @@ export type PlannedStage = {
   readonly instructions: readonly Instruction[]
 }
 
-/**
- * Divides a Dockerfile into build stages. The `labels` that the user has set are added to the last
- * one.
- */
+/** Splits a Dockerfile into build stages. The user's `labels` are added to the last stage. */
 export function planStages(
   { instructions, escapeChar }: Dockerfile,
   { target, labels }: { readonly target: string; readonly labels: ReadonlyMap<string, string> },
@@ -63,8 +60,8 @@ export function planStages(
 }
 
 /**
- * Leaves out the stages on which the last one does not depend. `find` returns the value of an
- * argument that is declared before the first FROM.
+ * Drops the stages that the last stage does not depend on. `find` looks up a build argument
+ * declared before the first FROM.
  */
 export function withoutUnusedStages(plan: Plan, find: (name: string) => string | undefined): Plan {
   const { globals, escapeChar } = plan
@@ -85,7 +82,7 @@ export function withoutUnusedStages(plan: Plan, find: (name: string) => string |
   return { ...plan, stages, count: countSteps(globals, stages) }
 }
 
-/** Returns the stages and images from which an instruction takes files. */
+/** Returns the stages and images that an instruction takes files from. */
 function listOrigins({ name, text, flags, line }: Instruction): readonly string[] {
   // Include the instruction inside ONBUILD, because a later stage that is based on this one will
   // run it.
@@ -119,7 +116,7 @@ function parseFrom({ text, line }: Instruction): Pick<PlannedStage, 'base' | 'na
   return { base, name: name.toLowerCase() }
 }
 
-/** Quotes a string so that no variable in it is replaced. */
+/** Quotes a string to prevent variable expansion. */
 function quote(text: string, escapeChar: string): string {
   const isSpecial = (char: string): boolean => char === '"' || char === '$' || char === escapeChar
   return `"${[...text].map((char) => (isSpecial(char) ? escapeChar + char : char)).join('')}"`

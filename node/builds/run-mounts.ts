@@ -1,6 +1,6 @@
 /**
- * Parses `RUN --mount=…` and turns it into mounts of the container that runs the command. Caches are
- * volumes of this node, so they survive the build.
+ * Parses `RUN --mount=…` flags into mounts for the container that runs the command. Cache mounts
+ * are backed by volumes on this node, so they outlive the build.
  */
 import { hash, randomUUID } from 'node:crypto'
 import { chmod, chown, mkdir, rm, writeFile } from 'node:fs/promises'
@@ -27,15 +27,14 @@ export type RunMount = {
   /** Environment variables for the command, as `NAME=value`. */
   readonly env?: readonly string[]
   /**
-   * Calls `run` with the mount in the format of Docker's `HostConfig.Mounts`. The mounted files
-   * exist until `run` has resolved. The mount is undefined for a secret that is not provided as a
-   * file.
+   * Calls `run` with the mount, in Docker's `HostConfig.Mounts` format. The mounted files exist
+   * until `run` resolves. The mount is undefined for a secret that is not exposed as a file.
    */
   readonly use: <T>(run: (mount: JsonObject | undefined) => Promise<T>) => Promise<T>
 }
 
 export type MountParts = {
-  /** The folder in the image to which relative paths refer. */
+  /** The directory in the image that relative paths are resolved against. */
   readonly directory: string
   readonly context: Context
   readonly images: ImageBuild
@@ -86,10 +85,7 @@ export async function planMount(text: string, parts: MountParts): Promise<RunMou
   return type === 'cache' ? planCache(target, options, parts) : planBind(target, options, parts)
 }
 
-/**
- * Waits until no other command uses the caches that need exclusive access, and then calls `run`
- * with all mounts.
- */
+/** Acquires the locks for all exclusive cache mounts, and then calls `run` with all mounts. */
 export function withMounts<T>(
   mounts: readonly RunMount[],
   locks: KeyedLock,

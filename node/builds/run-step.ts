@@ -1,6 +1,6 @@
 /**
- * Runs the command of a RUN instruction in a standalone container, which is created from the result
- * of the previous step. While it runs, `docker ps` shows it like every other container.
+ * Runs a RUN instruction's command in a standalone container created from the previous step's
+ * result. While it runs, the container appears in `docker ps` like any other.
  */
 import { parseImageDetails } from '../../agent/runtime/containerd/image/details.ts'
 import type { BuildImage } from '../../agent/runtime/image-building.ts'
@@ -20,7 +20,7 @@ export type RunTools = {
 
 export type RunWish = {
   readonly image: BuildImage
-  /** The JSON document of the image. It contains the settings with which the command runs. */
+  /** The image's JSON configuration, which supplies the settings for running the command. */
   readonly document: JsonObject
   readonly command: readonly string[]
   readonly env: readonly string[]

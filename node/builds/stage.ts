@@ -23,7 +23,7 @@ export type Stage = {
   image: BuildImage | undefined
   config: JsonObject
   author: string
-  /** Whether the stage has a CMD of its own, which a later ENTRYPOINT does not remove. */
+  /** Whether the stage has set its own CMD. A later ENTRYPOINT clears only an inherited CMD. */
   hasCommand: boolean
 }
 
@@ -43,7 +43,7 @@ export function envOf({ config }: Stage): ReadonlyMap<string, string> {
 }
 
 /**
- * Returns the lookup for expanding variables in a stage's instructions. An ENV variable takes
+ * Returns the variable lookup used to expand a stage's instructions. An ENV variable takes
  * precedence over a build argument of the same name.
  */
 export function expansionOf(stage: Stage, args: BuildArgs, escapeChar: string): Expansion {

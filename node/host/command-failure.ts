@@ -1,7 +1,7 @@
 /**
- * Returns the error for a command that failed on the host. It contains the command and the first
- * line of its error output. The error is retriable, because another program may have changed the
- * host at the same time.
+ * Builds the error for a failed host command, with the command and the first line of its stderr.
+ * The error is retriable, because the command may have raced with another program changing the
+ * host.
  */
 import { SwarmError } from '../../lib/errors.ts'
 

@@ -1,7 +1,4 @@
-/**
- * Tests that config-only networks of a node survive restarts, and cannot be removed while they are
- * in use.
- */
+/** Tests that a node's config-only networks survive restarts and cannot be removed while in use. */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

@@ -1,7 +1,7 @@
 /**
- * Stores the config-only networks of this node (docs/networking.md) and implements the interface
- * `LocalNetworks`. One small file in the state directory contains all of these networks, and each
- * change replaces the whole file. The networks exist whether or not the node is in a swarm.
+ * Implements `LocalNetworks` by storing this node's config-only networks (docs/networking.md). They
+ * are all kept in one small file in the state directory, which is rewritten on every change. They
+ * exist whether or not the node is in a swarm.
  */
 import { randomBytes } from 'node:crypto'
 import { readFileSync, renameSync, writeFileSync } from 'node:fs'
@@ -32,8 +32,9 @@ export class ConfigNetworks implements LocalNetworks {
   #networks: readonly ConfigNetwork[]
 
   /**
-   * Why the file of config-only networks cannot be read, if it is damaged. Its networks are then
-   * unavailable. New ones are refused, because saving them would overwrite the damaged file.
+   * Set if the file of config-only networks is damaged, and says why it cannot be read. The stored
+   * networks are then unavailable, and new ones are refused because saving them would overwrite the
+   * file.
    */
   readonly damage: Damage | undefined
 

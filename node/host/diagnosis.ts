@@ -1,7 +1,7 @@
 /**
- * Examines this host's network for `tsswarm doctor`. It reads the state of the kernel and tests the
- * paths to other nodes, through the keeper. `agent/network` compares the results with the desired
- * state and decides which firewall rules drop traffic.
+ * Examines this host's network for `tsswarm doctor`. It uses the keeper to read kernel state and
+ * test connectivity to other nodes. `agent/network` compares the results with the desired state and
+ * works out which firewall rules drop traffic.
  */
 import { extname } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -148,9 +148,8 @@ function partOf(
 }
 
 /**
- * Returns the settings and the member addresses of the test network. They have the same form as the
- * network tables that managers send for other networks. The test network is marked as internal, so
- * no traffic leaves it.
+ * Returns the test network's settings and member addresses, in the same format that managers use
+ * for other networks. The network is marked internal, so no traffic leaves it.
  */
 function tableOf({ vni, port, mtu, members, subnet }: OpenProbe): NetworkTable {
   const spec = { ...emptyNetworkSpec, internal: true }

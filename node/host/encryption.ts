@@ -44,18 +44,18 @@ export type EncryptionOptions = {
   readonly log: Log
 }
 
-/** The folder in which `wireguard-go` has a socket for each of its network links. */
+/** The directory where `wireguard-go` keeps one socket per interface. */
 const PROGRAMS = '/var/run/wireguard'
 const SLOW =
   'encrypted networks are slow (0.5 Gb/s): a program does what this kernel lacks; load the module wireguard'
 /**
- * During a key rotation, the node checks at this interval whether it can switch its traffic to the
- * new keys.
+ * How often the node checks, during a key rotation, whether it can switch its traffic to the new
+ * keys.
  */
 const LOOK_MS = 1_000
 /**
- * How long an old WireGuard link is kept after this node has stopped sending packets over it, in
- * milliseconds. Other nodes may still send packets over the old link.
+ * How long an old WireGuard interface is kept after this node stops sending on it, in milliseconds.
+ * Other nodes may still be using it.
  */
 const IDLE_MS = 30_000
 
@@ -69,16 +69,13 @@ export class Encryption {
    */
   #isTold = false
   /**
-   * Whether the kernel may contain WireGuard links of this node, created by this daemon or an
-   * earlier one.
+   * Whether any of this node's WireGuard interfaces may exist in the kernel, including those of a
+   * previous daemon.
    */
   #isThere = true
   #keys: readonly PathKey[] = []
   #onKeys: () => void = () => undefined
-  /**
-   * For each network link that this node no longer uses, the time at which it stopped using the
-   * link.
-   */
+  /** When this node stopped using each of its idle WireGuard interfaces. */
   readonly #idleMs: Map<string, number> = new Map()
   #timer: NodeJS.Timeout | undefined
 
@@ -112,8 +109,8 @@ export class Encryption {
   }
 
   /**
-   * Creates the WireGuard links that these networks need. If no network is encrypted, all WireGuard
-   * links are removed. Throws a SwarmError if a link cannot be created.
+   * Creates the WireGuard interfaces that these networks need, or removes them all if no network is
+   * encrypted. Throws a SwarmError if an interface cannot be created.
    */
   async setTables(tables: readonly NetworkTable[], nodeId: string): Promise<void> {
     this.#isTold = true
@@ -170,8 +167,8 @@ export class Encryption {
   }
 
   /**
-   * Creates a WireGuard link in the kernel. If the kernel does not support WireGuard, the program
-   * `wireguard-go` creates the link.
+   * Creates a WireGuard interface. Falls back to `wireguard-go` if the kernel lacks WireGuard
+   * support.
    */
   async #addLink(paths: Paths): Promise<void> {
     const { keeper, hash } = this.#options
@@ -179,8 +176,8 @@ export class Encryption {
     await this.#apply(formatPathLinkRemoval(hash, name))
     const made = await keeper.run(['ip', 'link', 'add', name, 'type', 'wireguard'])
     if (made.exitCode !== 0) {
-      // Run `wireguard-go` directly first, so that a missing program causes an error that names it.
-      // The error from `setsid` in the next line would not.
+      // Run `wireguard-go` directly first, so that the error names it if it is not installed. The
+      // error from `setsid` on the next line would not.
       await this.#run(['wireguard-go', '--version'])
       await this.#run(['setsid', 'wireguard-go', name])
     }
@@ -244,7 +241,7 @@ export class Encryption {
     const found = await Promise.all(
       marked.map(async ({ name, generation }): Promise<PathLink | undefined> => {
         const dump = await keeper.run([...wg, name, 'dump'])
-        // If `wg show` fails, the network link's `wireguard-go` process has crashed.
+        // If `wg show` fails, the interface's `wireguard-go` process has crashed.
         if (dump.exitCode !== 0) return undefined
         const [own = '', ...peers] = dump.stdout.trim().split('\n')
         const [, publicKey = '', port] = own.split('\t')

@@ -1,8 +1,8 @@
 /**
- * Holds the FIFOs that carry the tasks' output open, without reading them. A FIFO loses its
- * contents when no process has it open. So if a task ended while the keeper (the helper process
- * that reads the FIFOs) was down, up to 64 KiB of its last output would be lost. That output often
- * says why the task ended. Each task takes two file descriptors.
+ * Keeps the tasks' output FIFOs open without reading them. A FIFO loses its contents when no
+ * process has it open. If a task exited while the keeper (the helper process that reads the FIFOs)
+ * was down, up to 64 KiB of its final output would be lost, and that output often explains the
+ * exit. This costs two file descriptors per task.
  */
 import { closeSync, constants, existsSync, openSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -39,12 +39,12 @@ export class HeldPipes {
 }
 
 /**
- * Opens a FIFO and returns its file descriptor in a list. The list is empty if the FIFO does not
- * exist. This happens when the keeper has just closed the logs of an ended task.
+ * Opens a FIFO and returns its file descriptor as a one-element list. Returns an empty list if the
+ * FIFO is gone, which happens when the keeper has just closed an exited task's logs.
  */
 function openPipe(path: string): readonly number[] {
   try {
-    // Opening a FIFO for both reading and writing never waits for another process.
+    // Opening a FIFO read-write never blocks waiting for another process.
     return [openSync(path, constants.O_RDWR | constants.O_NONBLOCK)]
   } catch (error) {
     if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return []

@@ -1,8 +1,8 @@
 /**
- * Connects tasks of this node directly to physical networks of the site (macvlan). The settings,
- * such as the subnet, come from config-only networks that the operator has created on this node.
- * Each new task gets the next address after the last assigned one. If a config-only network is
- * missing, the error message tells the operator how to create it.
+ * Connects this node's tasks directly to the site's physical networks (macvlan). Settings such as
+ * the subnet come from config-only networks that the operator creates on this node. Addresses are
+ * assigned to new tasks sequentially. If a config-only network is missing, the error tells the
+ * operator how to create it.
  */
 import { hasParent, type LanLink, newLanLink } from '../../agent/network/lan.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -28,9 +28,8 @@ export class HostLans {
   }
 
   /**
-   * Describes the network link that connects the task to this macvlan network. `place` is the
-   * link's position in the task's list of links. Throws a SwarmError if the task cannot be
-   * connected.
+   * Describes the interface that connects a task to this macvlan network. `place` is its index
+   * among the task's interfaces. Throws a SwarmError if the task cannot be connected.
    */
   newLink(
     { id, spec }: Network,

@@ -1,6 +1,6 @@
 /**
- * Tests that the DNS resolver of the keeper (the daemon's helper process) is opened when tasks need
- * it, and that the resolver receives changed names.
+ * Tests that the DNS resolver in the keeper (the daemon's helper process) is started on demand and
+ * receives name updates.
  */
 import { expect, test } from 'vitest'
 import type { NameTable } from '../../agent/network/name-table.ts'

@@ -1,7 +1,7 @@
 /**
- * Sends the names of services and tasks to the keeper's DNS resolver. The resolver is opened when
- * the first task needs it, and answers from the last table of names that it received.
- * `agent/network/name-table.ts` computes the table.
+ * Sends service and task names to the keeper's DNS resolver. The resolver is started when the first
+ * task needs it, and answers from the latest name table it received. `agent/network/name-table.ts`
+ * computes the table.
  */
 import { planNames } from '../../agent/network/name-table.ts'
 import { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'
@@ -36,8 +36,8 @@ export class HostNames {
   }
 
   /**
-   * Updates the resolver with the names in networks that users created on this node. The names in
-   * the swarm's networks do not change.
+   * Updates the resolver's names for user-created local networks. Names in swarm networks are
+   * unaffected.
    */
   async tellBridges(bridges: BridgeNetworks): Promise<void> {
     this.#bridges = bridges
@@ -45,8 +45,8 @@ export class HostNames {
   }
 
   /**
-   * Sends the resolver the names for all tasks that are attached to networks now. After a restart
-   * of the keeper, the resolver uses the same port again.
+   * Sends the resolver the names for all tasks currently attached to networks. After a keeper
+   * restart, the resolver reuses its previous port.
    */
   settle(): Promise<void> {
     return this.#lock.run('', () => this.#settle())
@@ -57,8 +57,8 @@ export class HostNames {
     const askers = network.listDnsClients()
     if (askers.length === 0 && this.#known === '') return
     await network.redirectDns(await keeper.openResolver(network.gateway))
-    // A newly started daemon has not received the swarm's networks yet. Until it has, the DNS
-    // resolver in its helper process, the keeper, keeps answering from the previous daemon's table.
+    // A newly started daemon does not know the swarm's networks yet. Until they arrive, the
+    // keeper's DNS resolver keeps answering from the previous daemon's table.
     const tables = [...(this.#told?.tables ?? []), ...this.#bridges.tables]
     const known = new Set(tables.map(({ network }) => network.id))
     const isKnown = askers.every(({ networkIds }) => networkIds.every((id) => known.has(id)))

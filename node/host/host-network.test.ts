@@ -1,6 +1,6 @@
 /**
- * Tests the network links and ports of a node's tasks on a simulated kernel: their adoption after a
- * restart, failures, and their removal.
+ * Tests task interfaces and ports against a simulated kernel: adoption after a restart, failure
+ * handling, and removal.
  */
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -44,8 +44,8 @@ function open(kernel: SimKernel, stateDirectory: string = folder): Promise<HostN
 }
 
 /**
- * Returns a network with one task for each number. The number is the last byte of the task's IP
- * address. Tasks with a number from 100 on are on another node.
+ * Returns a network with one task per number, where the number is the last byte of the task's IP
+ * address. Tasks numbered 100 or higher are on another node.
  */
 function table(lasts: readonly number[], id = 'front', internal = false): NetworkTable {
   const spec = { annotations: { name: id }, internal }
@@ -264,8 +264,8 @@ test('removed parts are restored, and the task keeps its namespace', async () =>
 })
 
 /**
- * A simulated kernel in which reads and changes take time, so that a read may see only a part of
- * the changes.
+ * A simulated kernel where reads and changes take time, so a read may see only some of the
+ * concurrent changes.
  */
 class SlowKernel extends SimKernel {
   whileReading: () => Promise<unknown> = () => Promise.resolve()

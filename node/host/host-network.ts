@@ -1,12 +1,12 @@
 /**
- * HostNetwork manages the networking of this node's tasks. It records the network links
- * (interfaces) and published ports of each task, and makes the kernel match these records and the
- * networks that managers describe. `agent/network` computes the desired state, and
- * `known-kernel.ts` applies the changes in batches.
+ * HostNetwork manages networking for this node's tasks. It tracks each task's network links
+ * (interfaces) and published ports, and keeps the kernel in sync with them and with the networks
+ * sent by the managers. `agent/network` computes the desired state, and `known-kernel.ts` applies
+ * the changes in batches.
  *
- * After a restart of the daemon, the links are read from the kernel and the published ports from
- * the keeper. Links and ports of ended tasks are removed only when the daemon knows which tasks
- * still run (`retain`). `mend` restores everything that other programs have removed.
+ * After a daemon restart, links are read back from the kernel and published ports from the keeper.
+ * Those of exited tasks are removed only once the daemon knows which tasks are still running
+ * (`retain`). `mend` restores anything that other programs removed.
  */
 import { formatMark } from '../../agent/network/commands.ts'
 import {
@@ -47,21 +47,21 @@ export type HostNetworkOptions = {
   readonly kernel: Kernel
   readonly hash: string
   /**
-   * The node's state directory. A file in it stores the tasks' address pool, and the interfaces
-   * between which the host must not forward packets.
+   * The node's state directory. A file there stores the task address pool and the interfaces that
+   * the host must not forward packets between.
    */
   readonly stateDirectory: string
   /** The ports that the keeper has open for each task. */
   readonly published: ReadonlyMap<string, readonly PublishedPort[]>
   /**
-   * Opens the keeper's DNS resolver on the address `gateway` of this node. Returns the port of the
-   * resolver.
+   * Starts the keeper's DNS resolver on this node's `gateway` address, and returns the resolver's
+   * port.
    */
   readonly openResolver: (gateway: string) => Promise<number>
   readonly findConfig: (name: string) => ConfigNetwork | undefined
 }
 
-/** The network namespace of a task, and the task's IP address on its network link to the host. */
+/** A task's network namespace, and its IP address on the link to the host. */
 export type Attached = {
   readonly address: string
   readonly namespace: string
@@ -69,11 +69,11 @@ export type Attached = {
   readonly networks: readonly NetworkAddress[]
 }
 
-/** The UDP port that overlay networks use until a manager has sent the swarm's own setting. */
+/** The default UDP port for overlay networks, used until a manager sends the swarm's setting. */
 export const VXLAN_PORT = 4_789
 /**
- * The first number for interfaces that are added to a running container. The interfaces with which
- * a container starts have lower numbers.
+ * Interfaces added to a running container are numbered starting here. The container's initial
+ * interfaces have lower numbers.
  */
 const CHANGED_PLACE = 10
 /**
@@ -84,17 +84,15 @@ const PROBE = 'doctor'
 const NOT_TASKS: readonly string[] = [SANDBOX, PROBE]
 
 export type NetworkSight = {
-  /** The latest description of the swarm's networks that a manager has sent. */
+  /** The latest description of the swarm's networks received from a manager. */
   readonly tables: readonly NetworkTable[]
-  /** The overlay networks that should exist in the kernel of this node. */
+  /** The overlay networks that should exist in this node's kernel. */
   readonly segments: readonly Segment[]
   readonly links: readonly TaskLink[]
   readonly view: KernelView
 }
 
-/**
- * The latest description of the swarm's networks from a manager, and data that is computed from it.
- */
+/** The latest description of the swarm's networks from a manager, plus data derived from it. */
 type Told = {
   readonly tables: readonly NetworkTable[]
   /** The id of this node. It identifies this node's own endpoint in the ingress network. */
@@ -105,16 +103,16 @@ type Told = {
 }
 
 /**
- * Reads the state of the kernel, and creates the gateway for tasks and the host's firewall rules.
- * Existing network links of tasks stay unchanged.
+ * Reads the kernel's network state, and sets up the task gateway and the host's firewall rules.
+ * Existing task interfaces are left alone.
  */
 export async function openHostNetwork(options: HostNetworkOptions): Promise<HostNetwork> {
   const view = await options.kernel.read()
   const stored = findStored(options, view) ?? (await createStored(options, view))
   const network = new HostNetwork(options, view, stored)
-  // Open the DNS resolver before changing anything else. Tasks from before the daemon's restart may
-  // still be running, and the firewall rules that redirect their DNS queries to the resolver must
-  // never be missing.
+  // Start the DNS resolver before changing anything else. Tasks may have kept running through the
+  // daemon restart, and the firewall rules that redirect their DNS queries must stay in place
+  // throughout.
   if (network.listDnsClients().length > 0)
     await network.redirectDns(await options.openResolver(network.gateway))
   throwFirst(await network.settle())
@@ -131,17 +129,17 @@ export class HostNetwork {
   readonly #rounds: Rounds<readonly FailedChange[]> = new Rounds(() => this.#carryOut())
   #segments: readonly Segment[]
   /**
-   * The latest description of the swarm's networks from a manager. Until the first one arrives,
-   * this is undefined, and existing networks stay in the kernel unchanged.
+   * The latest description of the swarm's networks from a manager. Undefined until the first one
+   * arrives, and until then the kernel's existing networks are left alone.
    */
   #told: Told | undefined
   /** The networks that users created on this node with `docker network create`. */
   #bridges: readonly NetworkTable[] = []
-  /** The temporary test network of `tsswarm doctor`. Undefined if no examination is running. */
+  /** The temporary test network for `tsswarm doctor`. Undefined unless a check is running. */
   #probe: NetworkTable | undefined
   /**
-   * The ids of the running tasks. The network links and ports of all other tasks are removed.
-   * Undefined until the daemon knows which tasks run. Until then, nothing is removed.
+   * The ids of the running tasks. The interfaces and ports of all other tasks get removed.
+   * Undefined until the daemon knows which tasks are running, and nothing is removed until then.
    */
   #live: Set<string> | undefined
   #lastAddress: string | undefined
@@ -168,10 +166,10 @@ export class HostNetwork {
   }
 
   /**
-   * Connects a task to the host and to each of its networks, and returns the task's addresses.
-   * Missing network links are created. Managers must have described the networks before.
-   * `isOnBridge` is true for standalone containers on the default network. If one link cannot be
-   * created, the task's other links are removed, and a SwarmError is thrown.
+   * Connects a task to the host and to each of its networks, creating any missing interfaces, and
+   * returns the task's addresses. The networks must already be known from the managers.
+   * `isOnBridge` is true for standalone containers on the default network. If an interface cannot
+   * be created, removes the task's other interfaces and throws a SwarmError.
    */
   async attach(
     taskId: string,
@@ -198,8 +196,8 @@ export class HostNetwork {
   }
 
   /**
-   * Changes the networks of a running standalone container and keeps its network link to the host.
-   * Returns undefined if the container has no links.
+   * Changes the networks of a running standalone container, keeping its link to the host. Returns
+   * undefined if the container has no interfaces.
    */
   async change(
     taskId: string,
@@ -232,7 +230,7 @@ export class HostNetwork {
     return this.#describe(link)
   }
 
-  /** Returns the task's addresses on its networks. The list is empty if the task has no links. */
+  /** Returns the task's addresses on its networks, or an empty list if it has no interfaces. */
   listAddresses(taskId: string): readonly NetworkAddress[] {
     const networks = this.#links.get(taskId)?.networks ?? []
     return networks.map(({ networkId, addresses }) => ({ networkId, addresses }))
@@ -284,9 +282,9 @@ export class HostNetwork {
   }
 
   /**
-   * Configures the networks in `tables` that tasks on this node use. The tables come from the
-   * managers. `nodeId` identifies this node's own endpoint in the ingress network. Throws a
-   * SwarmError if a part cannot be created. The next call tries that part again.
+   * Configures those networks in `tables` (sent by the managers) that local tasks use. `nodeId`
+   * identifies this node's own endpoint in the ingress network. Throws a SwarmError if anything
+   * cannot be created, and retries it on the next call.
    */
   async setTables(
     told: readonly NetworkTable[],
@@ -309,9 +307,9 @@ export class HostNetwork {
   }
 
   /**
-   * Connects this node to a test network (docs/doctor.md) until `closeProbe` is called. Managers do
-   * not describe this network, and no task uses it. Returns the network namespace of this node's
-   * test endpoint.
+   * Connects this node to a test network (docs/doctor.md) until `closeProbe` is called. The network
+   * is not one of the swarm's networks, and no task uses it. Returns the network namespace of this
+   * node's test endpoint.
    */
   async openProbe(table: NetworkTable, address: NetworkAddress): Promise<string> {
     if (this.#probe !== undefined)
@@ -333,10 +331,7 @@ export class HostNetwork {
     await this.detach(PROBE)
   }
 
-  /**
-   * Returns the network configuration that this host should have, and the one that its kernel
-   * really has, so that they can be compared.
-   */
+  /** Returns this host's desired and actual network configuration, for comparison. */
   async observe(): Promise<NetworkSight> {
     await this.#rounds.untilIdle()
     const view = await this.#options.kernel.read()
@@ -349,8 +344,8 @@ export class HostNetwork {
   }
 
   /**
-   * The ingress ports, which are published on every node of the swarm, by id. Each lists the local
-   * tasks to which it forwards. Undefined until a manager has sent the networks.
+   * The ingress ports (those published on every node), keyed by id. Each lists the local tasks it
+   * forwards to. Undefined until a manager sends the networks.
    */
   get ingressPorts(): ReadonlyMap<string, PublishedPort> | undefined {
     if (this.#told === undefined) return undefined
@@ -360,21 +355,21 @@ export class HostNetwork {
   }
 
   /**
-   * Returns the host addresses on which a published port should be open, or undefined for all
-   * addresses. It uses the cached addresses from the last call of `look`.
+   * Returns the host addresses that a published port should listen on, or undefined for all
+   * addresses. Uses the addresses cached by the last call to `look`.
    */
   findOpenOn(port: Omit<PublishedPort, 'openOn'>): readonly string[] | undefined {
     return findOpenOn(port, this.#kernel.view.linkAddresses, this.gateway)
   }
 
-  /** The MTU of the network link with the default route, in bytes. */
+  /** The MTU of the interface that carries the default route, in bytes. */
   get mtu(): number {
     return this.#kernel.view.mtu
   }
 
   /**
-   * The subnets that the host reaches without its default route, including the address pool of its
-   * tasks. The list is cached from the last call of `look`.
+   * The subnets that the host can reach without its default route, including the task address pool.
+   * Cached by the last call to `look`.
    */
   get siteRoutes(): readonly string[] {
     return listSiteRoutes([...this.#kernel.view.routes, this.#stored.pool])
@@ -388,22 +383,19 @@ export class HostNetwork {
     return listSiteRoutes([...(await this.#options.kernel.readRoutes()), this.#stored.pool])
   }
 
-  /**
-   * The subnet of the network links between tasks and this host, and the host's own address in that
-   * subnet.
-   */
+  /** The subnet used for links between tasks and this host, and the host's own address in it. */
   get bridge(): BridgeAddresses {
     return { subnet: this.#stored.pool, gateway: this.gateway }
   }
 
-  /** The address under which tasks reach this host. */
+  /** This host's address as seen from its tasks. */
   get gateway(): string {
     return gatewayOf(this.#stored.pool)
   }
 
   /**
-   * Returns the tasks that are connected to networks, with the IP addresses by which the DNS
-   * resolver recognises them.
+   * Returns the tasks that are attached to networks, with the IP addresses that identify them to
+   * the DNS resolver.
    */
   listDnsClients(): readonly {
     readonly taskId: string
@@ -418,7 +410,7 @@ export class HostNetwork {
   }
 
   /**
-   * Redirects the DNS queries of tasks to the resolver, which listens on this port of the gateway's
+   * Redirects the tasks' DNS queries to the resolver, which listens on `port` at the gateway
    * address.
    */
   async redirectDns(port: number): Promise<void> {
@@ -428,9 +420,8 @@ export class HostNetwork {
   }
 
   /**
-   * The ports that are published on this host, by the id of the task that publishes them. Ports
-   * that are published on every node of the swarm belong to no single task, so they are listed
-   * under ids of their own.
+   * The ports published on this host, keyed by task id. Ingress ports belong to no single task, so
+   * they have their own ids.
    */
   get published(): ReadonlyMap<string, readonly PublishedPort[]> {
     return this.#ports
@@ -455,16 +446,16 @@ export class HostNetwork {
   }
 
   /**
-   * Restores the network settings that other programs have removed from the kernel, and reads the
-   * host's addresses again. This can run at the same time as other changes of the host's network.
-   * Returns the changes that failed.
+   * Restores network settings that other programs removed from the kernel, and rereads the host's
+   * addresses. Safe to run concurrently with other network changes. Returns the changes that
+   * failed.
    */
   look(): Promise<readonly FailedChange[]> {
     return this.#kernel.check(() => this.settle())
   }
 
   /**
-   * Flushes the conntrack entries of removed tasks, so that their UDP clients move to running
+   * Flushes the conntrack entries of removed tasks, so that their UDP clients fail over to running
    * tasks. Call it after all other changes, because it is slow and not urgent.
    */
   flushRemovedBackends(): void {
@@ -481,8 +472,8 @@ export class HostNetwork {
   }
 
   /**
-   * Applies all pending network changes to the kernel, and resolves with those that failed. It does
-   * not flush the conntrack entries of removed tasks, which `flushRemovedBackends` does later.
+   * Applies all pending network changes to the kernel, and returns those that failed. Conntrack
+   * entries of removed tasks are left for `flushRemovedBackends`.
    */
   settle(): Promise<readonly FailedChange[]> {
     return this.#rounds.request()
@@ -616,9 +607,8 @@ function withOptions(
 }
 
 /**
- * Throws the error of the first failed change in one of these network namespaces, if there is one.
- * The empty name stands for the host's own namespace. Without `namespaces`, the changes in all
- * namespaces count.
+ * Throws the error of the first failed change in the given network namespaces, if any. An empty
+ * name means the host's namespace. If `namespaces` is omitted, all namespaces are checked.
  */
 function throwFirst(failed: readonly FailedChange[], namespaces?: readonly string[]): void {
   const first = failed.find(

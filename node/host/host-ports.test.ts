@@ -1,6 +1,6 @@
 /**
- * Tests on which of the host's addresses published ports are opened, and which ports are refused.
- * The kernel is simulated, and a fake keeper only records the requests.
+ * Tests which host addresses published ports listen on, and which ports are refused. The kernel is
+ * simulated, and a fake keeper just records requests.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -26,7 +26,7 @@ let ingressPorts: IngressPorts
 const held = new Map<string, TaskPorts>()
 const said: string[] = []
 let exitCode = 0
-/** Ports that another program uses, each with the line that the command `ss` prints for it. */
+/** Ports in use by another program, each with its line of `ss` output. */
 const taken = new Map<number, string>()
 
 beforeEach(async () => {

@@ -1,9 +1,9 @@
 /**
  * Opens published ports on this host. The keeper (the daemon's helper process) reserves each port,
- * and firewall rules in the kernel forward it. If either step fails, the other is undone. Ports
- * that the node itself needs, and protocols that this host cannot publish, are refused. A port that
- * is published on a network interface is open on the current addresses of this interface.
- * `ingress-ports.ts` decides which of the swarm's ingress ports are open on this node.
+ * and firewall rules forward its traffic. If either step fails, the other is undone. Ports that the
+ * node itself needs are refused, as are protocols that this host cannot publish. A port published
+ * on a network interface listens on that interface's current addresses. `ingress-ports.ts` decides
+ * which of the swarm's ingress ports are open on this node.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { isIngressPortId } from '../../agent/network/ingress.ts'
@@ -16,8 +16,8 @@ import type { HostNetwork } from './host-network.ts'
 import type { KeeperClient } from './keeper-client.ts'
 
 /**
- * This file exists if the kernel can track SCTP connections, which publishing an SCTP port
- * requires.
+ * This file exists if the kernel supports SCTP connection tracking, which is required to publish an
+ * SCTP port.
  */
 const SCTP_TRACKING = '/proc/sys/net/netfilter/nf_conntrack_sctp_timeout_established'
 
@@ -25,7 +25,7 @@ export type HostPortsOptions = {
   readonly keeper: Pick<KeeperClient, 'openPorts' | 'closePorts' | 'run'>
   readonly network: HostNetwork
   /**
-   * Ports that cannot be published, such as `22/tcp`, each with the program that needs it, such as
+   * Maps ports that cannot be published, such as `22/tcp`, to the program that needs them, such as
    * `ssh`.
    */
   readonly refusedPorts: ReadonlyMap<string, string>
@@ -37,8 +37,8 @@ export class HostPorts {
   /** Serialises the operations for the same task or the same ingress port. */
   readonly #lock = new KeyedLock()
   /**
-   * Ids of the tasks whose ports could not be opened on a new address of the host. The failure is
-   * logged only once for each of them.
+   * The ids of tasks whose ports could not be opened on a new host address. Tracked so that each
+   * failure is logged only once.
    */
   #behind: ReadonlySet<string> = new Set()
 
@@ -47,9 +47,8 @@ export class HostPorts {
   }
 
   /**
-   * Opens ports and forwards them to their tasks, replacing any that were opened earlier for `id`.
-   * `id` identifies a task or an ingress port. Returns the ports with the numbers that were chosen
-   * for them.
+   * Opens ports and forwards them to their tasks, replacing any opened earlier for `id`, which
+   * identifies a task or an ingress port. Returns the ports with their assigned numbers.
    */
   open(id: string, ports: readonly PublishedPort[]): Promise<readonly PublishedPort[]> {
     return this.#lock.run(id, async () => {
@@ -69,8 +68,8 @@ export class HostPorts {
   }
 
   /**
-   * After the host's addresses have changed, opens the ports of tasks on the new addresses. If
-   * another program uses the port on a new address, the port stays closed there.
+   * Opens the tasks' ports on any new host addresses. If another program is using a port on a new
+   * address, the port stays closed on that address.
    */
   async follow(): Promise<void> {
     const { network, log } = this.#options

@@ -1,6 +1,6 @@
 /**
- * Gives the containerd runtime access to this host, by implementing the interface `Host`. It
- * combines the keeper, which handles logs, commands and published ports, with the kernel's network.
+ * Implements `Host`, which gives the containerd runtime access to this machine. It combines kernel
+ * networking with the keeper, which handles logs, commands and published ports.
  */
 import { readFileSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
@@ -57,7 +57,7 @@ export type KeeperHostOptions = {
   /** The first of the UDP ports that encrypted networks may use. Default: 51820. */
   readonly wireguardPort?: number
   /**
-   * Ports that cannot be published, such as `22/tcp`, each with the program that needs it, such as
+   * Maps ports that cannot be published, such as `22/tcp`, to the program that needs them, such as
    * `ssh`.
    */
   readonly refusedPorts: ReadonlyMap<string, string>
@@ -65,8 +65,8 @@ export type KeeperHostOptions = {
 }
 
 /**
- * Starts to use the host for containers. Resolves when containerd answers, the host's features were
- * tested, and the network links and ports from an earlier daemon are in use again.
+ * Prepares the host to run containers. Resolves once containerd responds, the host's features have
+ * been probed, and the previous daemon's interfaces and ports have been adopted.
  */
 export async function openKeeperHost(options: KeeperHostOptions): Promise<KeeperHost> {
   const { keeper, paths } = options
@@ -111,8 +111,8 @@ export async function openKeeperHost(options: KeeperHostOptions): Promise<Keeper
 }
 
 /**
- * The host's features are tested again after this many network repair runs. With a run every ten
- * seconds, that is every five minutes.
+ * The number of network repair passes between checks of the host's features. At one pass every ten
+ * seconds, that is five minutes.
  */
 const FEATURE_ROUNDS = 30
 
@@ -128,13 +128,13 @@ export class KeeperHost implements Host {
   readonly #names: HostNames
   readonly #probe: PeerProbe
   readonly #log: Log
-  /** The latest description of the swarm's networks that a manager has sent. */
+  /** The latest description of the swarm's networks received from a manager. */
   #told: ToldNetworks | undefined
   #onChange: () => void = () => undefined
   #mendCount = 0
   /**
-   * The tables of the swarm's networks as they were last configured in the kernel. In these tables,
-   * tasks on unreachable nodes are marked as not accepting connections.
+   * The swarm's network tables as last applied to the kernel. Tasks on unreachable nodes are marked
+   * in them as not accepting connections.
    */
   #tables: readonly NetworkTable[] = []
 
@@ -275,10 +275,7 @@ export class KeeperHost implements Host {
     })
   }
 
-  /**
-   * Continues to use the encryption keys of an earlier daemon, so that other nodes need no new
-   * ones.
-   */
+  /** Reuses the previous daemon's encryption keys, so that other nodes do not need new ones. */
   adoptPaths(): Promise<void> {
     return this.#encryption.adopt()
   }
@@ -319,8 +316,8 @@ export class KeeperHost implements Host {
     try {
       await this.#network.mend()
     } finally {
-      // Network links and routes can change while the daemon runs, for example when a VPN connects.
-      // The MTU and the routes are therefore updated.
+      // Refresh the MTU and routes, because interfaces and routes can change while the daemon runs,
+      // for example when a VPN connects.
       const { mtu, siteRoutes: routes } = this.#network
       this.#changeFacts({ mtu, routes })
     }
@@ -381,8 +378,8 @@ export class KeeperHost implements Host {
   }
 
   /**
-   * Removes the networks of all tasks from the host, because the node leaves the swarm. `kept`
-   * contains the ids of standalone containers, which keep their networks.
+   * Removes all task networking from the host when the node leaves the swarm. The standalone
+   * containers listed in `kept` keep their networks.
    */
   async removeNetwork(kept: ReadonlySet<string> = new Set()): Promise<void> {
     this.#told = undefined
@@ -398,8 +395,8 @@ export class KeeperHost implements Host {
   }
 
   /**
-   * Determines the host addresses on which to open a published port. Throws a SwarmError if the
-   * port is bound to an address or interface that this node lacks.
+   * Determines which host addresses a published port should listen on. Throws a SwarmError if the
+   * port is bound to an address or interface that this node does not have.
    */
   async #place(
     config: PortConfig & { readonly backends: readonly string[] },
@@ -411,8 +408,8 @@ export class KeeperHost implements Host {
     }
     const known = this.#network.findOpenOn(port)
     if (known?.length !== 0) return { ...port, openOn: known }
-    // The cached host addresses do not include the port's address. Read them again, because it may
-    // have been added since.
+    // The port's address is not among the cached host addresses. Refresh the cache in case it was
+    // added recently.
     await this.#network.look()
     const openOn = this.#network.findOpenOn(port)
     if (openOn?.length !== 0) return { ...port, openOn }

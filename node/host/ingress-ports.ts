@@ -1,11 +1,11 @@
 /**
- * Opens the swarm's ingress ports, which are published on every node, on this node. The keeper
- * reserves and forwards each port, as it does for the port of a single task. Traffic goes to a
+ * Opens this node's side of the swarm's ingress ports, which are published on every node. The
+ * keeper reserves and forwards each one, just like a single task's port. Traffic goes to a
  * load-balancing namespace or directly to local tasks (`agent/network/ingress.ts`).
  *
- * If another program uses a port, or the host lacks its address, the port stays closed on this
- * node. The failure is logged once, and each call of `settle` retries. The name of the conflicting
- * program is reported to the managers.
+ * If another program is using a port, or the host does not have its address, the port stays closed
+ * on this node. The failure is logged once, and every call to `settle` retries. The name of the
+ * conflicting program is reported to the managers.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { isIngressPortId } from '../../agent/network/ingress.ts'
@@ -40,7 +40,7 @@ export class IngressPorts {
     this.#options = options
   }
 
-  /** Ports that should be open on this node but are not, at most 64, sorted by number. */
+  /** Up to 64 ports that should be open on this node but are not, sorted by number. */
   get closed(): readonly ClosedPort[] {
     return this.#closed
   }
@@ -50,8 +50,8 @@ export class IngressPorts {
   }
 
   /**
-   * Opens all ports that are published on every node, and closes those that are no longer
-   * published. Does nothing until managers have sent the networks.
+   * Opens all ingress ports and closes those that are no longer published. Does nothing until a
+   * manager has sent the networks.
    */
   settle(): Promise<void> {
     return this.#lock.run('', () => this.#settle())
@@ -91,8 +91,8 @@ export class IngressPorts {
   }
 
   /**
-   * Opens the port. Returns `elsewhere` if only other hosts have the address on which the port
-   * should be open, and a SwarmError if the port cannot be opened for another reason.
+   * Opens the port. Returns `elsewhere` if the port is bound to an address that only other hosts
+   * have, or a SwarmError for any other failure.
    */
   async #open(id: string, port: PublishedPort): Promise<'open' | 'elsewhere' | SwarmError> {
     const { network, ports, log } = this.#options

@@ -1,7 +1,7 @@
 /**
- * A typed client for the daemon's requests to its helper process, the keeper. Each method sends one
- * request (`protocol.ts`). It throws the SwarmError from the keeper's answer, or a retriable
- * `unavailable` if no keeper can be reached (`keeper-connection.ts`).
+ * A typed client for the keeper, the daemon's helper process. Each method sends one request
+ * (`protocol.ts`). It throws the SwarmError from the keeper's reply, or a retriable `unavailable`
+ * if the keeper is unreachable (`keeper-connection.ts`).
  */
 
 import type { NameTable } from '../../agent/network/name-table.ts'
@@ -48,8 +48,8 @@ export class KeeperClient {
   #nextKey = 1
 
   /**
-   * Connects to the keeper, the helper process that continues to run without the daemon. Starts a
-   * keeper if none runs. Methods may be called before the connection exists.
+   * Connects to the keeper, the helper process that outlives the daemon, and starts one if none is
+   * running. Methods may be called before the connection is up.
    */
   constructor(options: ConnectionOptions) {
     this.#connection = new KeeperConnection(options)
@@ -61,8 +61,8 @@ export class KeeperClient {
   }
 
   /**
-   * Returns the features that the host supports. The keeper tests each feature once and remembers
-   * the results. If `isNew` is true, it tests the features again.
+   * Returns the features that the host supports. The keeper probes each feature once and caches the
+   * result. Pass `isNew` to probe again.
    */
   async probe(isNew = false): Promise<ProbeReport> {
     const result = await this.#connection.call({ kind: 'probe', isNew })
@@ -115,8 +115,8 @@ export class KeeperClient {
   }
 
   /**
-   * Opens the output pipes of all tasks that an earlier daemon has started, and holds them open.
-   * This preserves the buffered output if the keeper, which reads the pipes, crashes.
+   * Opens the output pipes of all tasks started by a previous daemon and holds them open. This
+   * preserves buffered output if the keeper, which reads the pipes, crashes.
    */
   adoptLogs(pipeDirectory: string): void {
     this.#pipes.holdAll(pipeDirectory)
@@ -148,53 +148,53 @@ export class KeeperClient {
   }
 
   /**
-   * Gives containers that mount the Docker socket access to the API at the socket `target`. The
-   * keeper, the daemon's helper process, forwards their connections. So the mounted socket still
-   * works after a restart of the daemon.
+   * Gives containers that mount the Docker socket access to the API socket `target`. The keeper
+   * (the daemon's helper process) relays their connections, so the mounted socket keeps working
+   * across daemon restarts.
    */
   async relayApi(target: string): Promise<void> {
     await this.#connection.call({ kind: 'relay-api', target })
   }
 
   /**
-   * Opens the DNS resolver for tasks on this address of the node, over UDP and TCP, and returns its
-   * port. After a restart of the daemon or keeper, the port is the same if it is free. The resolver
-   * takes some memory, so it should be opened only when tasks need it.
+   * Starts the tasks' DNS resolver on the given node address, over UDP and TCP, and returns its
+   * port. After a daemon or keeper restart, it reuses the same port if possible. The resolver uses
+   * memory, so start it only when tasks need it.
    */
   async openResolver(address: string): Promise<number> {
     return (await this.#connection.call({ kind: 'open-resolver', address })).integer('port')
   }
 
   /**
-   * Replaces the DNS resolver's table of names. The resolver keeps answering while no daemon runs.
-   * A newly started daemon must not call this before it has received all of its networks, or it
-   * would replace the previous daemon's complete table with a partial one.
+   * Replaces the DNS resolver's name table. The resolver keeps answering while the daemon is down.
+   * A newly started daemon must wait until it has received all its networks, or it would replace
+   * the previous daemon's complete table with a partial one.
    */
   async setNames(table: NameTable): Promise<void> {
     await this.#connection.call({ kind: 'set-names', names: JSON.stringify(table) })
   }
 
-  /** Starts the task's process, unless it was started before. */
+  /** Starts the task's process, unless it has already been started. */
   async startProcess(request: Omit<StartProcessRequest, 'kind'>): Promise<ProcessStatus> {
     return readProcessStatus(await this.#connection.call({ kind: 'start-process', ...request }))
   }
 
   /**
-   * Sends a signal to all processes of the task. The signal is given as its number. Does nothing if
-   * the task has ended.
+   * Sends a signal, given by number, to all of the task's processes. Does nothing if the task has
+   * exited.
    */
   async signalProcess(taskId: string, signal: number): Promise<void> {
     await this.#connection.call({ kind: 'signal-process', taskId, signal })
   }
 
-  /** Removes the record of a process that has ended. */
+  /** Removes the record of an exited process. */
   async removeProcess(taskId: string): Promise<void> {
     await this.#connection.call({ kind: 'remove-process', taskId })
   }
 
   /**
-   * Runs a command that checks the health of a task. Resolves when the command and all its child
-   * processes have ended.
+   * Runs a task's health check command. Resolves when the command and all its child processes have
+   * exited.
    */
   async probeProcess(probe: ProcessProbe): Promise<ProbeOutcome> {
     return readProbeOutcome(await this.#connection.call({ kind: 'probe-process', ...probe }))
@@ -205,7 +205,7 @@ export class KeeperClient {
   }
 
   /**
-   * Returns the processes of all tasks. Ended processes are included until their record is removed.
+   * Returns the processes of all tasks, including exited ones whose records have not been removed.
    */
   async listProcesses(): Promise<readonly ProcessStatus[]> {
     const result = await this.#connection.call({ kind: 'list-processes' })
@@ -213,24 +213,21 @@ export class KeeperClient {
   }
 
   /**
-   * Calls the listener for each process that ends while the daemon is connected to the keeper. To
-   * find processes that ended at other times, call `listProcesses` after each connection.
+   * Calls the listener for each process that exits while the daemon is connected to the keeper. To
+   * catch missed exits, call `listProcesses` after every reconnect.
    */
   onProcessExit(listener: (process: ProcessStatus) => void): void {
     this.#connection.onProcessExit(listener)
   }
 
-  /**
-   * Calls the listener whenever a connection to the keeper was established, including the first
-   * time.
-   */
+  /** Calls the listener each time the daemon connects to the keeper, including the first time. */
   onConnect(listener: () => void): void {
     this.#connection.onConnect(listener)
   }
 
   /**
-   * Ends the keeper, the daemon's helper process, and closes this client. If `forget` is true, the
-   * keeper also ends its containerd and the processes of all tasks.
+   * Shuts down the keeper (the daemon's helper process) and closes this client. If `forget` is
+   * true, the keeper also stops its containerd and all task processes.
    */
   async end(forget: boolean): Promise<void> {
     await this.#connection.call({ kind: 'end', forget })

@@ -1,6 +1,6 @@
 /**
- * Tests the connection between daemon and keeper over a real socket: answers, a crash of the
- * keeper, and a keeper of another version.
+ * Tests the connection between the daemon and the keeper over a real socket, including replies,
+ * keeper crashes and version mismatches.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { connect } from 'node:net'

@@ -1,9 +1,9 @@
 /**
  * The daemon's connection to its helper process, the keeper. A broken connection is re-established
- * within a second, and if no keeper answers, the daemon starts a new one. Requests wait for a
- * connection. If the connection breaks after a request was sent, the request fails with
- * `unavailable`. The caller may retry it, because all requests are idempotent. A keeper with
- * another protocol version is ended and replaced. Its containers, processes and ports survive this.
+ * within a second, and if no keeper responds, the daemon starts a new one. Requests wait for a
+ * connection. A request that is in flight when the connection breaks fails with `unavailable`, and
+ * can be retried because all requests are idempotent. A keeper with a different protocol version is
+ * replaced. Its containers, processes and ports survive the replacement.
  */
 import type { Socket } from 'node:net'
 import type { ProcessStatus } from '../../agent/runtime/process.ts'
@@ -24,11 +24,11 @@ import { tryConnect } from '../keeper/try-connect.ts'
 
 const ATTEMPT_MS = 50
 /**
- * The daemon starts a new keeper if none has answered for this long. The keeper's supervisor would
- * have restarted it sooner, so the supervisor must have died too.
+ * The daemon starts a new keeper after this long without a response. The keeper's supervisor would
+ * have restarted it by then, so the supervisor must have died too.
  */
 const LAUNCH_AFTER_MS = 500
-/** If a keeper that the daemon started does not answer for this long, another one is started. */
+/** How long to wait for a newly launched keeper to respond before launching another. */
 const LAUNCH_PATIENCE_MS = 5_000
 /** How long a request waits for a connection to the keeper, in milliseconds. */
 const SEND_PATIENCE_MS = 15_000
@@ -47,7 +47,7 @@ export type ConnectionOptions = {
 type Pending = {
   readonly resolve: (result: Fields) => void
   readonly reject: (error: SwarmError) => void
-  /** The encoded request, or undefined after it was sent. */
+  /** The encoded request, or undefined once it has been sent. */
   frame: Uint8Array | undefined
 }
 
@@ -106,23 +106,19 @@ export class KeeperConnection {
   }
 
   /**
-   * Calls the listener for each process that ends while the daemon is connected to the keeper.
-   * Processes can also end while there is no connection, so the caller must ask for ended processes
-   * after each connection.
+   * Calls the listener for each process that exits while the daemon is connected to the keeper.
+   * Exits are missed while disconnected, so the caller must query for them after every reconnect.
    */
   onProcessExit(listener: (process: ProcessStatus) => void): void {
     this.#exitListeners.add(listener)
   }
 
-  /**
-   * Calls the listener whenever a connection to the keeper was established, including the first
-   * time.
-   */
+  /** Calls the listener each time the daemon connects to the keeper, including the first time. */
   onConnect(listener: () => void): void {
     this.#connectListeners.add(listener)
   }
 
-  /** Closes the connection and does not connect again. The keeper continues to run. */
+  /** Closes the connection without reconnecting. The keeper keeps running. */
   close(): void {
     this.#isClosed = true
     this.#socket?.destroy()
@@ -148,9 +144,7 @@ export class KeeperConnection {
     }
   }
 
-  /**
-   * Sends all requests over this connection to the keeper. Resolves when the connection has ended.
-   */
+  /** Uses this socket for all requests to the keeper. Resolves when the connection closes. */
   #use(socket: Socket): Promise<void> {
     const reader = new FrameReader()
     const helloId = this.#nextId++

@@ -1,13 +1,15 @@
 /**
- * Runs `ip` and similar programs, and parses the JSON lists that they print. The result is either a
- * complete list or an error, never a partial list. The daemon recreates whatever a list lacks, so a
- * partial list would make it tear down working interfaces and namespaces.
+ * Runs `ip` and similar programs and parses the JSON lists they print. The result is a complete
+ * list or an error, never a partial list. The daemon recreates anything missing from a list, so a
+ * partial one would make it tear down working interfaces and namespaces.
  */
 import { Fields } from '../../lib/json-fields.ts'
 import { newCommandFailure } from './command-failure.ts'
 import type { KeeperClient } from './keeper-client.ts'
 
-/** The errors of `ip -n` for a namespace that does not exist, or whose file is not mounted. */
+/**
+ * Matches the errors that `ip -n` prints if a namespace does not exist or its file is not mounted.
+ */
 const NO_NAMESPACE = /network namespace "[^"]*"(?:: No such file| failed: Invalid argument)/
 /** The kernel may skip entries if a list changes while it is read. `ip` then prints this warning. */
 const INTERRUPTED = 'Dump was interrupted'

@@ -1,9 +1,8 @@
 /**
- * Reads the state of the host's network from the kernel: network links, routes, and the network
- * namespaces of tasks and overlay networks. It parses the JSON output of `ip`, `bridge` and `nft`.
- * Each link and namespace gets an alias when its configuration is complete. An object without that
- * alias was left incomplete by a crashed process (`agent/network/commands.ts`,
- * `segment-commands.ts`). This file changes nothing in the kernel.
+ * Reads the host's network state from the kernel: interfaces, routes, and the namespaces of tasks
+ * and overlay networks. It parses the JSON output of `ip`, `bridge` and `nft`, and changes nothing.
+ * Each interface and namespace is given an alias once it is fully configured, so a missing alias
+ * means that a crash interrupted its setup (`agent/network/commands.ts`, `segment-commands.ts`).
  */
 import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
@@ -55,7 +54,7 @@ type Link = {
   readonly alias: string
   readonly mtu: number
   readonly group: string
-  /** The type of a virtual network link, for example `bridge`. The string is empty for hardware. */
+  /** The type of a virtual interface, such as `bridge`. Empty for physical interfaces. */
   readonly kind: string
   /** Whether the interface is up and attached to a bridge. */
   readonly isOn: boolean
@@ -70,8 +69,8 @@ type Runner = Pick<KeeperClient, 'run'>
 type Route = { readonly destination: string; readonly link: string }
 
 /**
- * The network namespace of an overlay network and the network links in it. Links of ended tasks may
- * be among them.
+ * An overlay network's namespace and the interfaces in it, possibly including those of exited
+ * tasks.
  */
 type FoundSegment = {
   readonly segment: Segment
@@ -81,8 +80,8 @@ type FoundSegment = {
 }
 
 /**
- * Returns a command runner that limits how many reads of the kernel run at once. It spreads the
- * commands over `READERS` queues of the keeper, each of which runs one command at a time.
+ * Returns a command runner that limits concurrent kernel reads. It spreads commands across
+ * `READERS` queues in the keeper, each of which runs one command at a time.
  */
 function newReader(keeper: KeeperClient): Runner {
   let count = 0
@@ -92,7 +91,7 @@ function newReader(keeper: KeeperClient): Runner {
 export async function readKernel(client: KeeperClient, hash: string): Promise<KernelView> {
   const keeper = newReader(client)
   const [links, routes, namespaces, firewalls, hostTable, forwarding] = await Promise.all([
-    // `ip` prints the aliases of network links only with the option `-details`.
+    // `ip` prints interface aliases only with `-details`.
     listLinks(keeper, ['ip', '-json', '-details', 'address', 'show']),
     listRoutes(keeper),
     listNamespaces(),
@@ -153,10 +152,7 @@ function isTaskLink(hash: string, name: string): boolean {
   return name.startsWith(`${linkPrefix(hash)}-`)
 }
 
-/**
- * Returns the version of the firewall table in the network namespace of each task that has such a
- * table.
- */
+/** Returns the version of the firewall table in each task namespace that has one. */
 export async function readTaskTables(
   client: KeeperClient,
   hash: string,
@@ -202,8 +198,8 @@ function findTaskLinks(
 }
 
 /**
- * Finds macvlan networks whose network link is missing in the namespace of a task that should have
- * it. Returns the ids of these networks for each task.
+ * Returns, for each task, the ids of the macvlan networks whose interface is missing from the
+ * task's namespace.
  */
 async function readLostLans(
   keeper: Runner,
@@ -272,9 +268,9 @@ async function readSegment(
 }
 
 /**
- * Parses the neighbour table into a map from IP address to MAC address. Two interfaces of an
- * overlay network must agree on each entry. If they do not, the MAC address is left empty, so that
- * the entry gets replaced or removed.
+ * Parses the neighbour table into a map from IP address to MAC address. An overlay network keeps
+ * each entry on two interfaces. If they disagree, the MAC address is left empty, so that the entry
+ * gets replaced or removed.
  */
 function readNeighbours(stdout: string): ReadonlyMap<string, string> {
   const entries = parseList(stdout).filter((fields) => fields.has('dst') && fields.has('lladdr'))
@@ -291,8 +287,8 @@ function readNeighbours(stdout: string): ReadonlyMap<string, string> {
 }
 
 /**
- * Parses a command's list of entries into a map from each entry's field `key` to its field `value`.
- * The map is empty if the VXLAN interface that the command examines does not exist.
+ * Parses the entries that a command printed into a map from their `key` field to their `value`
+ * field. The map is empty if the queried VXLAN interface does not exist.
  */
 function readPairs(
   stdout: string,

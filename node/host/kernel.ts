@@ -1,7 +1,7 @@
 /**
- * Changes the host's network by running commands through the keeper. It implements the interface
- * `Kernel`. Independent changes are made in parallel, and those that failed are returned.
- * `agent/network/commands.ts` creates the commands, and `kernel-view.ts` reads the current state.
+ * Implements `Kernel`, which changes the host's network by running commands through the keeper.
+ * Independent changes run in parallel, and the failed ones are returned.
+ * `agent/network/commands.ts` builds the commands, and `kernel-view.ts` reads the current state.
  */
 import type { NetworkCommand } from '../../agent/network/command.ts'
 import {
@@ -40,8 +40,8 @@ async function claimGateway(keeper: KeeperClient, address: string): Promise<bool
   const argv = ['ip', 'address', 'add', `${address}/32`, 'dev', 'lo']
   const result = await keeper.run(argv)
   if (result.exitCode === 0) return true
-  // The kernel's error for an address that is already configured is `File exists` before version
-  // 6.3, and `Address already assigned` since then.
+  // The kernel reports a duplicate address as `File exists` before version 6.3, and as `Address
+  // already assigned` from 6.3 on.
   if (/exists|already assigned/.test(result.stderr)) return false
   throw newCommandFailure(argv, result.stderr)
 }
@@ -75,8 +75,8 @@ async function applyGroup(
 }
 
 /**
- * Creates the veth pairs of several tasks with one command. A failure for one pair does not stop
- * the others. It is detected afterwards, when the task's end of that pair is configured.
+ * Creates the veth pairs for several tasks with one command. If one pair fails, the rest are still
+ * created. The failure surfaces later, when the task's end of that pair is configured.
  */
 async function addLinks(
   keeper: KeeperClient,
@@ -104,10 +104,7 @@ async function addSegmentLinks(
   return withCause([...tasks, ...segments], made)
 }
 
-/**
- * Makes all changes in one network namespace with one command, which applies either all of them or
- * none.
- */
+/** Applies all changes for one network namespace atomically, with a single command. */
 async function applyTogether(
   changes: readonly SegmentLinkChange[],
   key: 'namespace' | 'segment',
@@ -137,8 +134,8 @@ async function applyEach<T extends NetworkChange>(
 }
 
 /**
- * Returns the failed changes, with their errors replaced by `cause` if it is given. `cause` is the
- * root cause: the error from creating the interface that these changes needed.
+ * Returns the failed changes, replacing their errors with `cause` if it is given. `cause` is the
+ * error from creating the interface that these changes depend on.
  */
 function withCause(
   failed: readonly FailedChange[],
@@ -179,8 +176,8 @@ async function applyCommand(keeper: KeeperClient, command: NetworkCommand): Prom
     }
     case 'run':
       if (!command.mayFail) return runWhole(keeper, command.argv, command.input)
-      // Ignore a missing `conntrack` program. The user has already been warned about it when the
-      // host's features were tested.
+      // Ignore a missing `conntrack` program. The host feature check has already warned the user
+      // about it.
       await keeper.run(command.argv, { input: command.input }).catch(ignoreMissingProgram)
       return
     default:

@@ -1,8 +1,9 @@
 /**
- * KnownKernel caches the kernel's network configuration for this node's tasks, so that it need not
- * be read before each change. The cache holds the last reading plus all changes since. A reading is
- * slow on a host with many networks, so it runs concurrently with changes. Changes are applied in
- * rounds, which must not overlap. `host-network.ts` starts the rounds and holds the desired state.
+ * KnownKernel caches the kernel's network configuration for this node's tasks, to avoid rereading
+ * it before each change. The cache holds the result of the last read plus all changes since. Reads
+ * are slow on a host with many networks, so they run concurrently with changes. Changes are applied
+ * in rounds, which must not overlap. `host-network.ts` starts the rounds and holds the desired
+ * state.
  */
 import { isTouched, joinKnown, listTouched } from '../../agent/network/concurrent-changes.ts'
 import {
@@ -18,12 +19,12 @@ import { namespaceName } from '../../agent/network/names.ts'
 import type { NetworkPlan, SegmentLink, TaskLink } from '../../agent/network/plan.ts'
 
 /**
- * Each reading of the kernel's state checks the firewall tables of only some tasks. After this many
- * readings, all tables have been checked.
+ * Each read of the kernel's state checks only some of the tasks' firewall tables. It takes this
+ * many reads to cover them all.
  */
 const READINGS_PER_TABLE = 6
 /**
- * How often one check may read the kernel's network state. It reads again if the network was
+ * The maximum number of times one check reads the kernel's network state. It rereads if the network
  * changed during the first read.
  */
 const LOOKS_MAX = 2
@@ -32,19 +33,19 @@ type Reading = {
   readonly view: KernelView
   readonly taskTables: ReadonlyMap<string, string>
   /**
-   * The network changes that were made since the read of `view` and `taskTables` began. The read
-   * may or may not have seen them.
+   * The network changes made after the read of `view` and `taskTables` began. The read may or may
+   * not have seen them.
    */
   readonly missed: readonly NetworkChange[]
 }
 
 type Names = {
   /**
-   * A hash of the path of the state directory. It is part of the names of this node's network links
-   * and namespaces.
+   * A hash of the state directory's path, used in the names of this node's interfaces and
+   * namespaces.
    */
   readonly hash: string
-  /** The address under which tasks reach this host. */
+  /** This host's address as seen from its tasks. */
   readonly gateway: string
 }
 
@@ -55,10 +56,7 @@ export class KnownKernel {
   /** The latest state that was read from the kernel. It is never modified, only replaced. */
   #view: KernelView
   #known: KnownNetwork
-  /**
-   * The changes that remove incomplete network links and namespaces, which a crashed process left
-   * behind.
-   */
+  /** Pending removals of half-configured interfaces and namespaces left behind by a crash. */
   #remains: readonly NetworkChange[]
   /**
    * Whether the cached network state (`#known`) may be wrong. If so, the kernel is read again
@@ -66,19 +64,18 @@ export class KnownKernel {
    */
   #isInDoubt = false
   /**
-   * The result of the latest read of the kernel by `check`, until the next call of `begin` merges
-   * it into the cache.
+   * The latest kernel state read by `check`, held until the next `begin` merges it into the cache.
    */
   #reading: Reading | undefined
   #readings = 0
-  /** The changes of the host's network that are being made at the moment. */
+  /** The network changes currently in progress. */
   #underWay: readonly NetworkChange[] = []
   /**
-   * Reading the kernel's state takes time, so the result may miss changes that are made meanwhile.
-   * Each read in progress therefore has a list here, which collects these changes.
+   * One list per kernel read in progress. Each collects the changes made during that read, which
+   * the read may miss.
    */
   readonly #missed: Set<NetworkChange[]> = new Set()
-  /** Changes that remove connection-tracking entries and still have to be made. */
+  /** Pending conntrack removals. */
   readonly #flushes: NetworkChange[] = []
   #flushing: Promise<unknown> = Promise.resolve()
 
@@ -101,17 +98,16 @@ export class KnownKernel {
   }
 
   /**
-   * Reads the state of the host's network from the kernel again. This is necessary, for example, if
-   * a network link may have been added.
+   * Rereads the host's network state from the kernel, for example when an interface may have been
+   * added.
    */
   async refresh(): Promise<void> {
     this.#view = await this.#kernel.read()
   }
 
   /**
-   * Reads the state of the host's network from the kernel. Then calls `carryOut`, which corrects
-   * all differences from the desired state. If other changes were made during the reading, both
-   * steps are repeated once. Resolves with the changes that failed.
+   * Reads the host's network state from the kernel and calls `carryOut` to correct any drift. If
+   * other changes raced with the read, repeats both steps once. Returns the changes that failed.
    */
   async check(carryOut: () => Promise<readonly FailedChange[]>): Promise<readonly FailedChange[]> {
     for (let looks = 1; ; looks++) {
@@ -129,9 +125,9 @@ export class KnownKernel {
   }
 
   /**
-   * Must be called before each round of network changes. Updates the cached kernel state from the
-   * latest read by `check`. If the cache may be wrong and that read is missing or outdated, reads
-   * the kernel again.
+   * Updates the cached kernel state from the latest read by `check`. Call it before each round of
+   * network changes. If the cache is suspect and that read is missing or outdated, it rereads the
+   * kernel.
    */
   async begin(): Promise<void> {
     const reading = this.#reading
@@ -142,8 +138,8 @@ export class KnownKernel {
   }
 
   /**
-   * Changes the kernel until it matches the plan, and returns the changes that failed. Interfaces
-   * and namespaces of ended tasks are removed only if it is known which tasks still run. Their
+   * Brings the kernel in line with the plan, and returns the changes that failed. Interfaces and
+   * namespaces of exited tasks are removed only once the set of running tasks is known. Their
    * conntrack entries stay until `flushRemovedBackends` is called.
    */
   async carryOut(
@@ -163,9 +159,9 @@ export class KnownKernel {
   }
 
   /**
-   * Flushes the conntrack entries of removed tasks, so that their UDP clients move to running
-   * tasks. The flush takes as long as all other changes together, so callers do it last and do not
-   * wait for it.
+   * Flushes the conntrack entries of removed tasks, so that their UDP clients fail over to running
+   * tasks. This takes as long as all other changes combined, so callers do it last and do not wait
+   * for it.
    */
   flushRemovedBackends(): void {
     const flushes = this.#flushes.splice(0)
@@ -195,8 +191,8 @@ export class KnownKernel {
   }
 
   /**
-   * Reads the state of the kernel's network. Each call reads the firewall tables of only some
-   * tasks, and the next call reads those of other tasks.
+   * Reads the kernel's network state. Each call covers the firewall tables of only some tasks,
+   * rotating through them.
    */
   async #read(): Promise<Omit<Reading, 'missed'>> {
     const taskIds = [...this.#known.taskTables.keys()].filter(
@@ -250,9 +246,8 @@ export class KnownKernel {
   }
 
   /**
-   * Whether an incomplete network link or namespace that a crashed process left behind may be
-   * removed now. A namespace is removed only if its task has ended or is about to get a new
-   * namespace.
+   * Whether a half-configured interface or namespace left by a crash can be removed now. A
+   * namespace is removed only if its task has exited or is about to get a new one.
    */
   #isDue(part: NetworkChange, plan: NetworkPlan, live: ReadonlySet<string> | undefined): boolean {
     if (part.kind !== 'remove-link' || part.namespace === '') return true
@@ -266,10 +261,7 @@ export class KnownKernel {
   }
 }
 
-/**
- * Returns the network link of each task to the host, together with the task's links to its
- * networks.
- */
+/** Returns each task's link to the host, along with its links to its networks. */
 export function withNetworks(view: KernelView): readonly TaskLink[] {
   return view.links.map((link) => withNetworksOf(view, link))
 }
@@ -279,9 +271,8 @@ function withNetworksOf(view: KernelView, link: Omit<TaskLink, 'networks'>): Tas
 }
 
 /**
- * Leaves out the macvlan interfaces that a task has lost, so that they are created again. The
- * kernel removes them when their parent interface disappears, and they are left out only once the
- * parent is back.
+ * Omits the macvlan interfaces that a task has lost, so that they get recreated. The kernel removes
+ * them when their parent interface disappears. They are omitted only once the parent is back.
  */
 function withoutLost(view: KernelView, link: TaskLink): TaskLink {
   const lost = view.lostLans.get(link.taskId) ?? []
@@ -296,9 +287,8 @@ function withoutLost(view: KernelView, link: TaskLink): TaskLink {
 }
 
 /**
- * Adds a task's macvlan interfaces from the daemon's cache. They can no longer be read from the
- * kernel, because they were described in the alias of the task's interface to the host, which has
- * been removed.
+ * Fills in a task's macvlan interfaces from the daemon's cache. The kernel no longer has this
+ * information, because it was stored in the alias of the task's host link, which has been removed.
  */
 function withBareNetworks(view: KernelView, link: TaskLink): TaskLink {
   const { networks } = withNetworksOf(view, link)

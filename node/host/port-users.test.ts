@@ -1,4 +1,4 @@
-/** Tests how the program that uses a port is found in the output of the command `ss`. */
+/** Tests parsing `ss` output to find out which program is using a port. */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../../lib/errors.ts'
 import { describeClosedPorts, withPortUser } from './port-users.ts'

@@ -1,7 +1,7 @@
 /**
- * Finds the program on this host that uses a port which a service needs, so that users can end the
- * program or choose another port. The command `ss` from the package iproute2 lists the processes
- * behind sockets.
+ * Finds out which program on this host is using a port that a service needs, so that the user can
+ * stop it or pick another port. It runs `ss` from iproute2, which lists the process behind each
+ * socket.
  */
 import type { PublishedPort } from '../../agent/network/published.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -13,14 +13,14 @@ type Port = Pick<PublishedPort, 'protocol' | 'publishedPort'>
 export type FailedPort = { readonly port: Port; readonly error: SwarmError }
 
 /**
- * The socket states, as `ss` prints them, in which a socket is bound to a port. Sockets in other
- * states are only ends of connections.
+ * The `ss` states of sockets that are bound to a port. Sockets in other states are just connection
+ * endpoints.
  */
 const BOUND = ['LISTEN', 'UNCONN']
 
 /**
- * Returns the ports that could not be opened, each with the reason. If another program uses the
- * port, the reason contains the name of this program, if it is known.
+ * Returns the ports that could not be opened, each with a reason. If another program is using a
+ * port, the reason names that program when possible.
  */
 export async function describeClosedPorts(
   keeper: Pick<KeeperClient, 'run'>,
@@ -39,8 +39,8 @@ export async function describeClosedPorts(
 }
 
 /**
- * Returns the error of a task whose port is already in use, together with the name of the program
- * that uses the port. Other errors are returned unchanged.
+ * Adds the name of the conflicting program to a task's port-in-use error. Other errors are returned
+ * unchanged.
  */
 export async function withPortUser(
   keeper: Pick<KeeperClient, 'run'>,
@@ -59,8 +59,8 @@ export async function withPortUser(
 }
 
 /**
- * Returns the programs that use ports, by protocol and port number, such as `tcp 8080`. Ports whose
- * program is unknown are missing.
+ * Returns the program using each port, keyed by protocol and port number, such as `tcp 8080`. Ports
+ * whose program is unknown are omitted.
  */
 async function findUsers(
   keeper: Pick<KeeperClient, 'run'>,
@@ -69,8 +69,8 @@ async function findUsers(
   if (ports.length === 0) return new Map()
   const filter = ports.map(({ publishedPort }) => `sport = :${publishedPort}`).join(' or ')
   const { stdout } = await keeper.run(['ss', '-Hantup', `( ${filter} )`]).catch((error) => {
-    // If `ss` is not installed or the keeper cannot be reached, the port is reported without the
-    // program that uses it.
+    // If `ss` is not installed or the keeper is unreachable, report the port without naming the
+    // program.
     if (!(error instanceof SwarmError)) throw error
     return { stdout: '' }
   })

@@ -14,8 +14,8 @@ export class Rounds<T> {
   }
 
   /**
-   * Requests a new run of the function. A run that is already in progress does not count. Resolves
-   * with the result of the new run.
+   * Requests a fresh run of the function and resolves with its result. A run already in progress
+   * does not count.
    */
   request(): Promise<T> {
     this.#next ??= this.untilIdle().then(() => {

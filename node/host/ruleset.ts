@@ -1,8 +1,8 @@
 /**
- * Parses the firewall rules of the host from the output of `nft --json list ruleset`. It keeps only
- * the parts of each rule that `agent/network/barriers.ts` needs to find out which traffic is
- * dropped. Rules of `iptables` are included. Conditions that only a module of iptables understands
- * appear under the module's name.
+ * Parses the host's firewall rules from the output of `nft --json list ruleset`, including
+ * `iptables` rules. It keeps only what `agent/network/barriers.ts` needs to work out which traffic
+ * is dropped. A condition that only an iptables module understands is listed under that module's
+ * name.
  */
 import type { Chain, Match, Rule, Verdict } from '../../agent/network/barriers.ts'
 import { at, type Json, listAt, textAt } from '../../lib/json.ts'
@@ -14,10 +14,7 @@ const KEYS: ReadonlyMap<string, string> = new Map([
   ...['iifname', 'oifname', 'l4proto', 'state'].map((key) => [key, key] as const),
 ])
 
-/**
- * Returns the firewall's chains, which are lists of rules. Chains of tables for which `isOwn`
- * returns true are left out.
- */
+/** Returns the firewall's chains, skipping tables where `isOwn` returns true. */
 export function readChains(text: string, isOwn: (table: string) => boolean): readonly Chain[] {
   const list: Json = JSON.parse(text)
   const items = listAt(list, 'nftables')
@@ -47,9 +44,8 @@ function placeOf(of: Json, chain: string): string {
 }
 
 /**
- * Converts an nftables rule. In a rule with a verdict map, the map contains a verdict, such as
- * accept or drop, for each value of a packet's field. Such a rule is converted into one rule for
- * each entry of the map.
+ * Converts an nftables rule. A rule with a verdict map, which maps the values of a packet field to
+ * verdicts such as accept or drop, becomes one rule per map entry.
  */
 function readRules(statements: readonly Json[]): readonly Rule[] {
   const matches: Match[] = []
@@ -88,8 +84,8 @@ function readMatches(statement: Json): readonly Match[] {
   if (textAt(module, 'type') === 'match') {
     const name = textAt(module, 'name')
     if (name === 'comment') return []
-    // nft does not print the arguments of these iptables modules. Nearly all rules use them with
-    // `RELATED,ESTABLISHED`, so these arguments are assumed.
+    // nft does not print the arguments of these iptables modules. Assume `RELATED,ESTABLISHED`,
+    // which nearly all rules use.
     const isState = name === 'conntrack' || name === 'state'
     return [isState ? { key: 'state', isNegated: false, values: ['established'] } : UNKNOWN]
   }
@@ -102,9 +98,9 @@ function readMatches(statement: Json): readonly Match[] {
 }
 
 /**
- * Converts the left side of a comparison in an nftables rule to a list of conditions. For example,
- * a comparison of the TCP port also requires the protocol TCP, so it results in two conditions. The
- * caller adds the right side of the comparison to the last condition.
+ * Converts the left side of an nftables comparison to a list of conditions. For example, matching a
+ * TCP port also implies the TCP protocol, so it yields two conditions. The caller adds the right
+ * side to the last one.
  */
 function readKey(left: Json): readonly Match[] {
   const key = KEYS.get(textAt(left, 'meta', 'key') || textAt(left, 'ct', 'key'))

@@ -15,7 +15,7 @@ const CREATE = ['--root', '/r', 'create', '--bundle', '/b c', '--pid-file', '/p'
 let folder: string
 let paths: HostPaths
 
-/** A fake runc that records its arguments and the target of its output. */
+/** A fake runc that records its arguments and where its output goes. */
 const RUNC = `#!/bin/sh
 [ -p /dev/stdout ] && to=$(readlink /proc/$$/fd/1) && echo "$to" >"$FOLDER/out"
 printf '%s\\n' "$@" >>"$FOLDER/out"

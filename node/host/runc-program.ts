@@ -1,8 +1,7 @@
 /**
  * Installs a wrapper script that containerd's shim runs instead of runc. The script lets new
  * containers write their output directly to the keeper's named pipes (`docs/logs.md`). Without it,
- * the shim would copy all output in small blocks, which would slow down containers with much
- * output.
+ * the shim would copy all output in small blocks, slowing down containers that log heavily.
  */
 import { chmodSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -11,10 +10,9 @@ import type { HostPaths } from '../keeper/host-paths.ts'
 import type { KeeperClient } from './keeper-client.ts'
 
 /**
- * The wrapper script for runc. The task's id is the last argument of `runc create`. The script
- * opens the output pipes read-write, so that the container itself holds a read end. Without a
- * reader, SIGPIPE would kill the container if it wrote output while both the daemon and its helper
- * process, the keeper, are down.
+ * The runc wrapper script. The task id is the last argument of `runc create`. The script opens the
+ * output pipes read-write, so the container itself holds a read end. Otherwise SIGPIPE would kill a
+ * container that wrote output while both the daemon and the keeper (its helper process) were down.
  */
 const PROGRAM = `#!/bin/sh
 case " $* " in
@@ -31,9 +29,8 @@ exec runc "$@"
 
 /**
  * Installs the script that containerd's shim runs instead of runc, and returns its path. Returns
- * undefined if the state directory does not allow programs, runc is missing, or the disk is full.
- * The script is written only if its contents have changed, so that a daemon can start on a full
- * disk.
+ * undefined if the state directory does not allow execution, runc is missing, or the disk is full.
+ * An unchanged script is not rewritten, so that the daemon can start on a full disk.
  */
 export async function installRuncProgram(
   paths: HostPaths,

@@ -1,7 +1,7 @@
 /**
- * Stores the network settings of a node that must survive a restart of the daemon. One is the
- * address pool for tasks. The other is the list of interfaces between which packets must not be
- * forwarded, because the host did not route between them before tsswarm enabled forwarding.
+ * Stores the two network settings that must survive a daemon restart. One is the task address pool.
+ * The other lists the interfaces that packets must not be forwarded between, because the host did
+ * not route between them before tsswarm enabled forwarding.
  */
 import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -16,9 +16,9 @@ export type StoredNetwork = { readonly pool: string; readonly closedLinks: Close
 type StoreOptions = { readonly kernel: Kernel; readonly stateDirectory: string }
 
 /**
- * Returns the address pool that this node already uses for the network links of its tasks. The pool
- * is derived from existing links. If there are none, the stored pool is used. Returns undefined if
- * no pool is stored, or if another network of the host uses the same addresses after a reboot.
+ * Returns the address pool that this node is already using for task interfaces. It is derived from
+ * the existing interfaces, or loaded from disk if there are none. Returns undefined if no pool is
+ * stored, or if it conflicts with another host network after a reboot.
  */
 export function findStored(options: StoreOptions, view: KernelView): StoredNetwork | undefined {
   const remembered = readStored(options)
@@ -37,8 +37,8 @@ export function findStored(options: StoreOptions, view: KernelView): StoredNetwo
 
 /**
  * Chooses a free address pool, adds its gateway address to the kernel, and stores the pool. Adding
- * the address claims the pool against other nodes that start on the same machine at the same time.
- * If two nodes shared a pool, the first one to leave would remove the other's gateway.
+ * the address claims the pool, in case other nodes are starting on the same machine. If two nodes
+ * shared a pool, the first to leave would remove the other's gateway.
  */
 export async function createStored(
   options: StoreOptions,

@@ -1,7 +1,7 @@
 /**
- * Encodes the keys that encrypt this manager's Raft log, for the file `raft.key`. Each key has a
- * 4-byte id and a 32-byte value, and the current key comes last. As long as only the first key (id
- * 1) exists, the file contains just its value.
+ * Encodes the `raft.key` file, which holds the keys that encrypt this manager's Raft log. Each key
+ * has a 4-byte id and a 32-byte value, and the current key comes last. If the first key (id 1) is
+ * the only one, the file contains just its value.
  */
 import { randomBytes } from 'node:crypto'
 import { KEY_BYTES } from '../../lib/crypto.ts'
@@ -28,14 +28,14 @@ export function readDataKeys(bytes: Uint8Array): DataKeys {
 }
 
 /**
- * Returns the keys that encrypt the Raft log. They are stored in the vault, which contains this
- * node's secrets. If there are none, the first key is created.
+ * Loads the Raft log's encryption keys from the vault (this node's secret storage), creating the
+ * first key if there is none.
  */
 export function loadDataKeys(vault: Pick<KeyVault, 'loadKey'>): DataKeys {
   return readDataKeys(vault.loadKey('raft.key'))
 }
 
-/** Adds a new key, which encrypts new data from now on. The older keys still decrypt older data. */
+/** Adds a key that encrypts all new data from now on. Older keys are kept to decrypt older data. */
 export function addDataKey(bytes: Uint8Array): Uint8Array {
   const { currentId, keys } = readDataKeys(bytes)
   const all = [...keys, [currentId + 1, randomBytes(KEY_BYTES)] as const]

@@ -1,6 +1,6 @@
 /**
- * Tests the folder with the node's identity. Changes must be atomic, damaged files must be refused,
- * and a removal must be complete, even after crashes at any point.
+ * Tests the node's identity folder. Changes must be atomic, damaged files must be refused, and
+ * removal must be complete, no matter when a crash occurs.
  */
 import {
   copyFileSync,
@@ -44,7 +44,7 @@ afterEach(() => {
 
 async function newIdentity(issuer: KeyAndCertificate): Promise<Identity> {
   const { keyPem, csrPem } = await signer.createRequest()
-  // The time is rounded, because certificates contain only whole seconds.
+  // Round the time, because certificates have one-second resolution.
   const nowMs = Math.floor(Date.now() / 1000) * 1000
   const claims = {
     ...{ nodeId: 'node1', role: 'manager' as const, clusterId: 'cluster1' },
@@ -97,8 +97,7 @@ test('a crash at any write of a renewal leaves a complete identity', () => {
   )
   saveIdentity(new KeyVault(state), renewed)
 
-  // Simulates a crash while an identity was replaced: some files belong to the new identity, and
-  // the others to the old one.
+  // Simulate a crash midway through replacing an identity, which leaves a mix of old and new files.
   const written = ['root.crt', 'node.pem', 'node.json']
   for (let count = 0; count <= written.length; count++) {
     for (const name of written.slice(count)) writeFileSync(file(name), before.get(name) ?? '')

@@ -1,10 +1,9 @@
 /**
- * Stores a node's identity in `STATE/identity/`: its private key and certificate, the root
- * certificate that it trusts, and the data that it needs to find its cluster after a restart. Each
- * file is written completely, synced and then renamed, and has mode 0600. The identity is valid
- * only if `node.json` exists, which is written last and removed first. Key and certificate are in
- * the same file, so that after a crash during a renewal they still match. `own-identity.ts` renews
- * the certificate.
+ * Stores a node's identity in `STATE/identity/`: its private key and certificate, its trusted root
+ * certificate, and the data it needs to find its cluster after a restart. Each file has mode 0600
+ * and is replaced atomically (write, sync, rename). The identity is valid only if `node.json`
+ * exists, so that file is written last and removed first. The key and certificate share a file, so
+ * they still match after a crash during renewal. `own-identity.ts` renews the certificate.
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
@@ -25,16 +24,16 @@ export type Identity = {
 
 /** The data, apart from keys and certificates, that a node needs after a restart. */
 export type NodeRecord = {
-  /** The Raft id to which the log in the folder `raft/` belongs. 0 if there is no log. */
+  /** The Raft id that owns the log in `raft/`, or 0 if there is no log. */
   readonly raftId: number
   /**
-   * The epoch of the Raft group that this node belongs to, or belonged to last. The command
-   * `force-new-cluster` creates a new group, whose epoch is one higher.
+   * The epoch of this node's current or most recent Raft group. Each `force-new-cluster` creates a
+   * new group with the next epoch.
    */
   readonly epoch: number
   /**
-   * Non-zero if a `force-new-cluster` on another manager has replaced this manager's Raft group.
-   * The value is the epoch of the new group. This manager must then no longer use its log.
+   * If a `force-new-cluster` on another manager has replaced this manager's Raft group, this is the
+   * new group's epoch, and this manager must stop using its log. Otherwise 0.
    */
   readonly shutOutBy: number
   readonly listenAddr: string
@@ -46,14 +45,14 @@ export type NodeRecord = {
    */
   readonly advertiseLink: string
   /**
-   * If `init` or `join` was given an explicit address, the value of the daemon's `advertise-addr`
-   * setting at that time. The explicit address overrides the setting until the setting changes.
-   * Undefined in the records of version 0.1.0.
+   * The daemon's `advertise-addr` setting at the time that `init` or `join` was given an explicit
+   * address. The explicit address takes precedence until the setting changes. Undefined in records
+   * written by version 0.1.0.
    */
   readonly overriddenSetting?: string
   /**
-   * The IP address to which other nodes send packets of overlay networks. If empty, other nodes use
-   * the address from which this node connects to managers.
+   * The IP address where other nodes send overlay network traffic. If empty, they use the source
+   * address of this node's connection to the managers.
    */
   readonly dataPathAddr: string
   /** The managers' addresses for control traffic, as `host:port`. */
@@ -62,13 +61,13 @@ export type NodeRecord = {
 
 /**
  * The file in the state directory that records how much of this manager's Raft log is known to be
- * safely on disk (`manager/wal/mark.ts`).
+ * durable (`manager/wal/mark.ts`).
  */
 export const LOG_MARK = 'identity/log.mark'
 
 /**
- * The epoch of a new cluster. Each use of `force-new-cluster` creates a new Raft group, whose epoch
- * is one higher.
+ * The epoch of a new cluster. Each `force-new-cluster` creates a new Raft group with the next
+ * epoch.
  */
 export const EPOCH_FIRST = 1
 
@@ -80,16 +79,15 @@ const REMEDY =
   'restore the folder, or remove it and join again (on a manager: remove the node from the cluster first)'
 
 /**
- * Whether this state directory contains the identity of a node. This can be checked even if the
- * node's secrets are locked.
+ * Whether this state directory contains a node identity. This works even if the node's secrets are
+ * locked.
  */
 export function hasIdentity({ folder }: KeyVault): boolean {
   return existsSync(join(folder, RECORD_FILE))
 }
 
 /**
- * Returns the identity in this state directory. Returns undefined if the node belongs to no
- * cluster.
+ * Loads the identity from this state directory. Returns undefined if the node is not in a cluster.
  */
 export function loadIdentity(vault: KeyVault): Identity | undefined {
   const { folder } = vault
@@ -127,8 +125,8 @@ export function saveIdentity(vault: KeyVault, identity: Identity): void {
 }
 
 /**
- * Removes all keys, logs and tasks of the cluster that the node belonged to. If a crash interrupted
- * an earlier removal, that removal is completed.
+ * Removes all keys, logs and tasks of the node's former cluster. Also finishes an earlier removal
+ * that a crash interrupted.
  */
 export function removeIdentity(stateDirectory: string): void {
   // Remove the file with the Raft id first. If a crash left the id but not the log, the manager
@@ -143,7 +141,7 @@ export function removeIdentity(stateDirectory: string): void {
   rmSync(join(stateDirectory, IDENTITY_FOLDER), { recursive: true, force: true })
 }
 
-/** Returns the keys and certificates that TLS connections of this node use. */
+/** Returns the keys and certificates for this node's TLS connections. */
 export function transportOf({
   certificatePem,
   keyPem,

@@ -109,8 +109,8 @@ test.each([
   ['locked', undefined, KEY],
   ['opened', KEY, undefined],
 ])('a crash while it is being %s loses nothing', (_, before, after) => {
-  // Simulates a crash after each step. Files that were written before the crash have their new
-  // contents, and the other files still have their old contents.
+  // Simulates a crash after each step. Files written before the crash have their new contents, and
+  // the rest keep their old contents.
   const vault = filled()
   vault.setLock(before)
   const from = new Map(listFiles())

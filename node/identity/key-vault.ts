@@ -21,8 +21,8 @@ export type SecretName = 'node.pem' | 'raft.key' | 'agent.key'
 
 /**
  * This secret's file is the commit marker for switching between locked and unlocked storage. If it
- * exists, the unencrypted files are valid, and if not, the encrypted file is. So it is written last
- * and removed first.
+ * exists, the plaintext files are authoritative. Otherwise the encrypted file is. It is therefore
+ * written last and removed first.
  */
 const FIRST: SecretName = 'node.pem'
 const NAMES: readonly SecretName[] = [FIRST, 'raft.key', 'agent.key']
@@ -62,20 +62,18 @@ export class KeyVault {
     const secrets = openSecrets(readFileSync(this.#path(LOCKED_FILE)), key)
     if (secrets === undefined) return false
     this.#lock = { key, secrets }
-    // If the node crashed while it encrypted the secrets, unencrypted files may be left. They are
-    // removed now.
+    // Remove any plaintext files left behind by a crash while the secrets were being encrypted.
     this.#removeFiles()
     return true
   }
 
   /**
-   * Changes how the secrets are stored on disk: encrypted with `key`, or in unencrypted files if
-   * `key` is undefined. Returns false if they were already stored with the same key, or already
-   * unencrypted.
+   * Stores the secrets encrypted with `key`, or as plaintext files if `key` is undefined. Returns
+   * false if they were already stored that way.
    */
   setLock(key: Uint8Array | undefined): boolean {
     if (isEqual(this.#lock?.key, key)) {
-      // A crash may have left an encrypted file that is no longer valid, so that file is removed.
+      // Remove any stale encrypted file left behind by a crash.
       if (key === undefined) removeFileSafely(this.#path(LOCKED_FILE))
       return false
     }
@@ -128,8 +126,8 @@ export class KeyVault {
   }
 
   /**
-   * Forgets the unlock key and the decrypted secrets. This is called when the node's identity is
-   * removed from the disk.
+   * Drops the unlock key and the decrypted secrets from memory. Called when the node's identity is
+   * removed from disk.
    */
   forget(): void {
     this.#lock = undefined

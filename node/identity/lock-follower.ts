@@ -1,7 +1,7 @@
 /**
  * LockFollower applies the swarm's autolock setting to this manager's secrets on disk
- * (docs/certificates.md). It encrypts them with the unlock key, or decrypts them when autolock is
- * disabled, whenever the setting changes. `key-vault.ts` does the encryption.
+ * (docs/certificates.md). Whenever the setting changes, it encrypts them with the unlock key, or
+ * decrypts them if autolock was turned off. `key-vault.ts` does the encryption.
  */
 import type { Log } from '../../lib/log.ts'
 import { getUnlockKey } from '../../manager/model/unlock-key.ts'
@@ -20,8 +20,8 @@ export type LockFollowerOptions = {
 export class LockFollower {
   readonly #options: LockFollowerOptions
   /**
-   * The local manager whose autolock setting is being followed. Undefined until that manager has
-   * caught up with the cluster's current state.
+   * The local manager that supplies the autolock setting. Undefined until it has caught up with the
+   * cluster's current state.
    */
   #followed: ManagerRole | undefined
 
@@ -30,10 +30,9 @@ export class LockFollower {
   }
 
   /**
-   * Starts to apply the autolock setting of this manager's cluster, unless this was already
-   * started. First waits until the manager has received the cluster's current state, because the
-   * state on its own disk may be old. If there is no leader, this method throws an error and must
-   * be called again later.
+   * Starts following the cluster's autolock setting, if it has not started already. First waits for
+   * the manager to catch up, because its state on disk may be stale. Throws if there is no leader,
+   * in which case the caller must retry later.
    */
   async begin(role: ManagerRole): Promise<void> {
     if (role === this.#followed) return
@@ -44,8 +43,8 @@ export class LockFollower {
   }
 
   /**
-   * Encrypts the keys on disk if autolock is on in this state of the cluster, and otherwise stores
-   * them unencrypted. Does nothing before `begin` has succeeded.
+   * Encrypts the keys on disk if autolock is on in `view`, and stores them unencrypted otherwise.
+   * Does nothing until `begin` has succeeded.
    */
   follow(view: View): void {
     const { vault, log, manager } = this.#options
@@ -56,8 +55,7 @@ export class LockFollower {
     if (!vault.setLock(key)) return
     log.info({ isLocked: key !== undefined }, 'keys on disk sealed anew')
     if (!wasOpen) return
-    // Rotate the key of the Raft log, because it has been on disk unencrypted and may have been
-    // copied.
+    // Rotate the Raft log's key, because it was stored unencrypted and may have been copied.
     vault.write('raft.key', addDataKey(vault.loadKey('raft.key')))
     role.setDataKeys(loadDataKeys(vault))
   }

@@ -1,8 +1,8 @@
 /**
- * OwnIdentity: the certificate, keys and cluster data that this node uses now. Each change is saved
- * to disk before the node uses it. After a crash, the node therefore still has all data that it has
- * sent to other nodes. This class also renews the certificate, and trusts new root certificates of
- * the cluster. `identity.ts` defines the files.
+ * OwnIdentity holds this node's current certificate, keys and cluster data. Each change is saved to
+ * disk before the node uses it, so a crash never loses anything that the node has sent to others.
+ * This class also renews the certificate and updates the trusted root certificates. `identity.ts`
+ * defines the files.
  */
 
 import type { Log } from '../../lib/log.ts'
@@ -26,11 +26,10 @@ export type OwnIdentityOptions = {
   readonly signer: Signer
   readonly loop: Pick<MainLoop, 'now'>
   readonly log: Log
-  /** Called after an identity was loaded or saved. */
+  /** Called after an identity is loaded or saved. */
   readonly onSaved: (claims: CertificateClaims) => void
   /**
-   * Called after the certificate or the trusted roots have changed, so that new connections use
-   * them.
+   * Called when the certificate or the trusted roots change, so that new connections can use them.
    */
   readonly onRenewed: () => void
 }
@@ -43,7 +42,7 @@ export class OwnIdentity {
     this.#options = options
   }
 
-  /** The current identity. Undefined while the node belongs to no cluster. */
+  /** The current identity, or undefined if the node is not in a cluster. */
   get present(): Identity | undefined {
     return this.#present
   }
@@ -59,7 +58,7 @@ export class OwnIdentity {
     this.#use(identity)
   }
 
-  /** Changes fields of the saved cluster data. Does nothing if the node belongs to no cluster. */
+  /** Updates fields of the saved cluster data. Does nothing if the node is not in a cluster. */
   record(change: Partial<NodeRecord>): void {
     const identity = this.#present
     if (identity !== undefined)
@@ -67,14 +66,14 @@ export class OwnIdentity {
   }
 
   /**
-   * Forgets the identity in memory. This must happen before the identity's files are removed,
-   * because a later change of the identity would otherwise create the files again.
+   * Drops the identity from memory. Call this before removing its files, or a later update would
+   * recreate them.
    */
   forget(): void {
     this.#present = undefined
   }
 
-  /** Removes all files of the cluster from this node, including its identity. */
+  /** Removes all cluster files from this node, including its identity. */
   remove(): void {
     this.forget()
     removeIdentity(this.#options.stateDirectory)
@@ -82,8 +81,8 @@ export class OwnIdentity {
   }
 
   /**
-   * Gets a new certificate from one of these managers and saves it. The certificate contains the
-   * role that the cluster currently wants for this node.
+   * Gets a new certificate from one of the given managers and saves it. The certificate carries the
+   * node's current desired role.
    */
   async renew(
     identity: Identity,
@@ -110,8 +109,8 @@ export class OwnIdentity {
   }
 
   /**
-   * Trusts these root certificates of the cluster from now on. While the cluster replaces its root
-   * certificate, `rootPem` contains both the old and the new one.
+   * Replaces the trusted root certificates. During a root rotation, `rootPem` contains both the old
+   * and the new root.
    */
   trust(rootPem: string): void {
     const { log, onRenewed } = this.#options

@@ -1,7 +1,6 @@
 /**
- * Tests how a node gets images from another node, over real TLS on loopback: the data, waiting for
- * a download, limits and refusals. The sending node has a fake image store and gets fake answers
- * from a manager.
+ * Tests image transfers between nodes over real TLS on loopback, covering the data, waiting for a
+ * download, limits and refusals. The sending node uses a fake image store and a fake manager.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { afterEach, expect, test } from 'vitest'
@@ -111,8 +110,8 @@ async function withReader<T>(
   )
   await listener.listen()
   const reader = new ImageReader({
-    // The fake manager's certificate comes from the swarm. The node must therefore trust the
-    // swarm's root, even if its own certificate comes from elsewhere.
+    // The fake manager's certificate is signed by the swarm's root, so the node must trust that
+    // root even if its own certificate has a different issuer.
     identity: () => ({ ...identity, rootPem: root.certificatePem }),
     listManagers: () => [`${HOST}:${MANAGER_PORT}`],
     log: silentLog,

@@ -1,7 +1,7 @@
 /**
- * ImageExchange: sends images of this node to other nodes of the swarm, and gets images from them.
- * It exists as long as the node belongs to the swarm. A manager sends images through its listener
- * for control traffic. A worker has a separate port for them (`image-port.ts`).
+ * ImageExchange sends this node's images to other nodes and fetches images from them. It exists as
+ * long as the node is in the swarm. A manager serves images through its control traffic listener. A
+ * worker has a separate port for them (`image-port.ts`).
  */
 import type { ImageSharing } from '../../agent/runtime/image-sharing.ts'
 import type { Log } from '../../lib/log.ts'
@@ -18,8 +18,8 @@ export type ImageExchangeOptions = {
   readonly sharing: ImageSharing
   readonly identity: () => Identity
   /**
-   * Returns the addresses of the managers. This node asks them, in this order, which other nodes
-   * have an image.
+   * Returns the managers' addresses, in the order to try them when asking which nodes have an
+   * image.
    */
   readonly listManagers: () => readonly string[]
   readonly log: Log
@@ -55,22 +55,22 @@ export class ImageExchange {
     sharing.connect(new ImageReader({ identity, listManagers, log }))
   }
 
-  /** Whether this node's own port for images is open. A manager does not need it. */
+  /** Whether this node's dedicated image port is open. Managers do not need one. */
   get isOpen(): boolean {
     return this.#port.isOpen
   }
 
   /**
-   * Opens the port on which a worker sends images to other nodes. Does nothing if the port is
-   * already open, or if it is reserved for a manager on this node.
+   * Opens the port that a worker uses to serve images to other nodes. Does nothing if the port is
+   * already open or is reserved for a manager on this node.
    */
   open(): Promise<void> {
     return this.#port.open()
   }
 
   /**
-   * Closes the port on which this node sends images while it is a worker. A manager on this node
-   * can then listen on the port. It stays closed until `reclaimPort` is called.
+   * Closes the worker's image port so that a manager on this node can listen on it. It stays closed
+   * until `reclaimPort` is called.
    */
   yieldPort(): Promise<void> {
     return this.#port.yield()

@@ -1,7 +1,7 @@
 /**
- * ImagePort: the port on which a worker sends images to other nodes. It has the same number as a
- * manager's port for control traffic. A manager sends images through its own listener, so this port
- * is closed while the node is a manager. If another program uses the port, the worker runs anyway,
+ * ImagePort is the port that a worker uses to serve images to other nodes. It has the same number
+ * as a manager's control port. A manager serves images through its own listener, so this port is
+ * closed while the node is a manager. If another program is using the port, the worker runs anyway,
  * and other nodes get their images elsewhere.
  */
 import type { Log } from '../../lib/log.ts'
@@ -20,7 +20,7 @@ export type ImagePortOptions = {
   readonly log: Log
 }
 
-/** The minimum time between two attempts to open the port if another program uses it. */
+/** The minimum time between attempts to open the port while another program is using it. */
 const RETRY_MS = 60_000
 
 export class ImagePort {
@@ -76,7 +76,7 @@ export class ImagePort {
     this.#isYielded = false
   }
 
-  /** Uses the node's renewed certificate for new connections. */
+  /** Switches new connections to the node's renewed certificate. */
   renewed(): void {
     this.#listener?.renewed()
   }

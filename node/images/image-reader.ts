@@ -1,7 +1,7 @@
 /**
- * ImageReader gets images for this node's tasks from other nodes. A manager tells it which nodes
- * may have an image. Connections use mutual TLS, and the other node must prove with its certificate
- * that it is the node that the manager named.
+ * ImageReader fetches images for this node's tasks from other nodes. A manager says which nodes may
+ * have an image. Connections use mutual TLS, and the peer's certificate must match the node that
+ * the manager named.
  */
 import type {
   ImagePartRequest,
@@ -29,11 +29,9 @@ export type ImageReaderOptions = {
 }
 
 type Timeouts = {
-  /** The maximum time until the other node has sent its first message. */
+  /** How long to wait for the peer's first message. */
   readonly answerMs: number
-  /**
-   * The maximum time for which the node that sends the image may be silent between two messages.
-   */
+  /** How long to wait between messages from the node that is sending the image. */
   readonly silenceMs: number
   /**
    * The peer may still be downloading the image itself. This node waits for it, but gives up if the
@@ -45,13 +43,12 @@ type Timeouts = {
 const TIMEOUTS: Timeouts = { answerMs: 5_000, silenceMs: 20_000, stallMs: 15_000 }
 const FIND_MS = 5_000
 /**
- * The flow-control window for image data from another node. It permits 1 Gbit/s on a connection
- * with a delay of 30 ms.
+ * The flow-control window for image data from another node. It allows 1 Gbit/s at 30 ms of latency.
  */
 const WINDOW_BYTES: number = 4 * 1024 * 1024
 const KEEPALIVE_MS = 10_000
 /**
- * For how long an unreachable node is used as a source of images only if the registry fails. A
+ * How long an unreachable node is avoided as an image source, unless the registry also fails. A
  * firewall may block its port permanently, and later pulls should not wait for it again.
  */
 const SILENT_MS = 300_000
@@ -60,8 +57,8 @@ export class ImageReader implements ImagePeers {
   readonly #options: ImageReaderOptions
   readonly #timeouts: Timeouts
   /**
-   * The nodes that recently could not be reached, each with the time until which it is avoided as a
-   * source of images.
+   * The recently unreachable nodes, each mapped to the time when it stops being avoided as an image
+   * source.
    */
   readonly #silent = new Map<string, number>()
 
@@ -72,8 +69,8 @@ export class ImageReader implements ImagePeers {
 
   async find(image: string, signal: AbortSignal): Promise<readonly ImagePeer[]> {
     const { identity, listManagers, log } = this.#options
-    // If no manager answers within this time, the image is downloaded from its registry. The time
-    // limit applies to all managers together.
+    // If no manager answers in time, the image is pulled from its registry. One timeout covers all
+    // managers.
     const limited = AbortSignal.any([signal, AbortSignal.timeout(FIND_MS)])
     try {
       const { peers } = await askManagers(listManagers(), identity(), (channel) =>
@@ -86,8 +83,8 @@ export class ImageReader implements ImagePeers {
       }))
     } catch (error) {
       if (signal.aborted) throw error
-      // Managers of an older version cannot say which nodes have an image. The image is then
-      // downloaded from its registry.
+      // Managers running an older version cannot say which nodes have an image, so fall back to the
+      // registry.
       log.debug({ image, error: String(error) }, 'no manager names nodes with the image')
       return []
     }

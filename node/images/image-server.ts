@@ -1,7 +1,7 @@
 /**
- * ImageServer sends images of this node to other nodes. The other node must have a certificate of
- * this swarm, and a manager must confirm that it has a task with the image. The number of
- * simultaneous transfers is limited, because each needs memory.
+ * ImageServer sends this node's images to other nodes. The requester must have a certificate from
+ * this swarm, and a manager must confirm that it has a task that uses the image. Concurrent
+ * transfers are limited, because each needs memory.
  */
 import type { ImagePartEvent, ImageSharing } from '../../agent/runtime/image-sharing.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -27,14 +27,13 @@ export type ImageServerOptions = {
 }
 
 /**
- * The maximum number of simultaneous transfers of images to other nodes. Each transfer needs a few
- * MiB of memory. If the limit is reached, further nodes wait, or request the image from another
- * node.
+ * The maximum number of concurrent image transfers to other nodes. Each needs a few MiB of memory.
+ * At the limit, other nodes wait or try a different source.
  */
 const TRANSFERS_MAX = 12
 /**
- * A node requests an image in several parts, and a manager must permit the transfer. The permission
- * is reused for this time in milliseconds, so that the manager need not be asked for each part.
+ * How long a manager's permission for an image transfer is cached, in milliseconds. An image is
+ * requested in several parts, and the cache avoids asking the manager for each one.
  */
 const CHECKED_MS = 10_000
 const CHECKED_MAX = 1_000
@@ -69,8 +68,8 @@ export class ImageServer {
     call: CallContext,
   ): Promise<void> {
     const nodeId = this.#getCaller(call)
-    // The first message shows that this node is reachable. It is sent at once, because the check
-    // and the search can take longer on a busy node than the other node waits for a first message.
+    // Send an empty message right away to show that this node is reachable. On a busy node, the
+    // permission check and image lookup can outlast the peer's timeout for the first message.
     await stream.send(emptyImagePart)
     const { allowed, credentials } = await this.#check(nodeId, request.image)
     if (!allowed)
@@ -91,7 +90,7 @@ export class ImageServer {
     stream: ServerStream<ImagePart>,
   ): Promise<void> {
     if (this.#transfers >= TRANSFERS_MAX) {
-      // End the generator `chunks`, so that it closes the image's file.
+      // Close the `chunks` generator so that it closes the image file.
       await chunks.return()
       throw new SwarmError('resource-exhausted', 'this node sends images to too many others', {
         retriable: true,
@@ -130,8 +129,8 @@ export class ImageServer {
     const reader = this.#options.checkReader(nodeId, image)
     if (this.#checked.size >= CHECKED_MAX) this.#checked.clear()
     this.#checked.set(key, { reader, untilMs: nowMs + CHECKED_MS })
-    // Cache only a manager's permission for the transfer. After a refusal or an error, the next
-    // request asks the manager again.
+    // Cache only successful permission checks. After a refusal or an error, the next request asks
+    // the manager again.
     const forget = (): void => void this.#checked.delete(key)
     reader.then(({ allowed }) => {
       if (!allowed) forget()

@@ -1,6 +1,5 @@
 /**
- * Tests in which order TLS connections may do their handshakes, and which connections are closed
- * when too many wait.
+ * Tests the order of TLS handshakes, and which connections are closed when too many are waiting.
  */
 import { expect, test } from 'vitest'
 import { type Arrival, Arrivals } from './arrivals.ts'

@@ -1,17 +1,17 @@
 /**
- * Arrivals is the admission control for handshakes on a TLS port. A new connection passes through
- * three stages: it is silent until its ClientHello arrives, then waits for a turn, and then does
- * its handshake. Each stage has a limit. If a stage is full, the address with the most connections
- * loses its oldest one, so idle connections and unfinished handshakes cannot lock out the cluster's
- * nodes. These nodes send a manager's server name (SNI), and half of the turns are reserved for
- * such connections. `tls-gate.ts` handles sockets and TLS.
+ * Arrivals is the admission control for handshakes on a TLS port. A new connection goes through
+ * three stages: silent until its ClientHello arrives, waiting for a turn, and handshaking. Each
+ * stage has a limit. When a stage is full, the address with the most connections loses its oldest
+ * one, so idle connections and unfinished handshakes cannot lock out the cluster's nodes. Those
+ * nodes send a manager's server name (SNI), and half of the turns are reserved for connections that
+ * do. `tls-gate.ts` handles sockets and TLS.
  */
 
 /** A connection that sends nothing is closed after this time. */
 const SILENT_MS = 5_000
 /**
- * The maximum time for which a connection waits until its TLS handshake may begin, in milliseconds.
- * Agents give up after the same time (`agent/session.ts`).
+ * How long a connection may wait to start its TLS handshake, in milliseconds. Agents use the same
+ * timeout (`agent/session.ts`).
  */
 const WAITING_MS = 30_000
 const HANDSHAKE_MS = 5_000
@@ -24,8 +24,8 @@ const WAITING_MAX = 4_096
  */
 const HANDSHAKES_MAX = 512
 /**
- * The maximum number of connections that may have a turn, the permission to do their TLS handshake,
- * at the same time. With more, each handshake would take too long.
+ * The maximum number of concurrent TLS handshake slots (turns). With more, each handshake would
+ * take too long.
  */
 const TURNS_MAX = 128
 const UNNAMED_TURNS_MAX: number = TURNS_MAX / 2
@@ -35,10 +35,7 @@ export type Arrival<T> = {
   /** The IP address of the client. */
   readonly from: string
   stage: 'silent' | 'waiting' | 'handshake'
-  /**
-   * The time at which the connection entered its current `stage`, in milliseconds of the monotonic
-   * clock.
-   */
+  /** When the connection entered its current `stage`, in monotonic milliseconds. */
   sinceMs: number
   /**
    * Whether the ClientHello carries a manager's server name (SNI), as connections from the
@@ -55,17 +52,15 @@ export class Arrivals<T> {
     handshake: new Crowd<Arrival<T>>(),
   }
   /**
-   * The connections that have a turn, which is the permission to do a TLS handshake. If a handshake
-   * takes too long, the connection loses its turn and is removed from this list, but the handshake
-   * may continue.
+   * The connections that hold a handshake slot (a turn). A handshake that takes too long loses its
+   * slot and leaves this list, but may continue.
    */
   readonly #turns: Crowd<Arrival<T>> = new Crowd()
   #unnamedTurns = 0
 
   /**
-   * `turnMs` is the time in milliseconds after which a connection loses its turn, which is the
-   * permission to do a TLS handshake. The next connection then gets the turn, but the slow
-   * handshake may still finish.
+   * `turnMs` is how long a connection may hold a handshake slot (a turn), in milliseconds. After
+   * that, the slot goes to the next connection, but the slow handshake may still finish.
    */
   constructor(turnMs: number) {
     this.#turnMs = turnMs
@@ -77,8 +72,8 @@ export class Arrivals<T> {
   }
 
   /**
-   * Registers a new connection. The result's `given` lists the connections that were evicted to
-   * make room, which the caller must close.
+   * Registers a new connection. Any connections evicted to make room are returned in `given`, and
+   * the caller must close them.
    */
   add(connection: T, from: string, nowMs: number): { arrival: Arrival<T>; given: Arrival<T>[] } {
     const arrival: Arrival<T> = {
@@ -126,9 +121,9 @@ export class Arrivals<T> {
   }
 
   /**
-   * Ends the turns (permissions to do a TLS handshake) of connections that have taken too long, so
-   * that other connections get a turn. Returns the connections that must be closed: they have sent
-   * nothing, have waited too long for a turn, or have not finished their handshake in time.
+   * Frees the slots (turns) held by slow TLS handshakes, so that other connections can proceed.
+   * Returns the timed-out connections, which the caller must close: those that sent nothing, waited
+   * too long for a slot, or did not finish their handshake in time.
    */
   expire(nowMs: number): Arrival<T>[] {
     for (const arrival of this.#turns) {
@@ -170,10 +165,7 @@ export class Arrivals<T> {
   }
 }
 
-/**
- * A set of connections in the order of their arrival. It also counts the connections of each
- * address.
- */
+/** A set of connections in arrival order, with a count per client address. */
 class Crowd<A extends { readonly from: string; readonly sinceMs: number }> {
   readonly #members: Set<A> = new Set()
   readonly #counts: Map<string, number> = new Map()
@@ -212,7 +204,7 @@ class Crowd<A extends { readonly from: string; readonly sinceMs: number }> {
     return older
   }
 
-  /** Returns the oldest connection of the address that has the most connections. */
+  /** Returns the oldest connection from the address with the most connections. */
   oldestOfLargest(): A | undefined {
     let largest: readonly [string, number] = ['', 0]
     for (const entry of this.#counts) if (entry[1] > largest[1]) largest = entry

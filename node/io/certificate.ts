@@ -1,7 +1,7 @@
 /**
- * Reads certificates: their names, lifetime and digest, and whether a private key belongs to a
- * certificate. This file does not load the large library that creates certificates, so workers and
- * the consensus thread stay small. `signer.ts` creates certificates.
+ * Inspects certificates: their names, lifetime and digest, and whether a private key matches. This
+ * file avoids loading the large library that creates certificates, which keeps memory use low on
+ * workers and in the consensus thread. `signer.ts` creates certificates.
  */
 import { createHash, createPublicKey, X509Certificate } from 'node:crypto'
 import { SwarmError } from '../../lib/errors.ts'
@@ -60,24 +60,21 @@ function claimsOf(parsed: X509Certificate): CertificateClaims {
 }
 
 /**
- * Returns the node's role as its certificate contains it, in the field organisational unit (OU).
+ * Returns the organisational unit (OU) value that represents the node's role in its certificate.
  */
 export function unitOf({ role }: Pick<CertificateClaims, 'role'>): string {
   return `swarm-${role}`
 }
 
 /**
- * Returns the DNS names that a node's certificate must contain. With these names, TLS clients can
- * check the node's id and role.
+ * Returns the DNS names that a node's certificate must contain. TLS clients use them to verify the
+ * node's id and role.
  */
 export function namesOf(claims: CertificateClaims): readonly string[] {
   return [unitOf(claims), claims.nodeId, ...(claims.role === 'manager' ? ['swarm-ca'] : [])]
 }
 
-/**
- * Returns the SHA-256 hash of a certificate as 50 characters in base 36. Join tokens contain it in
- * this form.
- */
+/** Returns a certificate's SHA-256 hash as 50 base-36 characters, the form used in join tokens. */
 export function digestOf(certificate: Uint8Array | string): string {
   const hash = createHash('sha256').update(parse(certificate).raw).digest('hex')
   return BigInt(`0x${hash}`).toString(36).padStart(DIGEST_LENGTH, '0')
@@ -101,8 +98,8 @@ export function splitCertificates(pem: string): readonly string[] {
 }
 
 /**
- * Whether one of the root certificates has signed the first certificate in the text. The signature
- * may also be indirect, through an intermediate certificate in the same text.
+ * Whether the first certificate in the PEM text chains to one of the roots, either directly or
+ * through an intermediate in the same text.
  */
 export function isIssuedBy(certificatePem: string, rootsPem: string): boolean {
   const roots = splitCertificates(rootsPem)

@@ -22,8 +22,8 @@ test('the fine wall clock stays within 6 ms of the wall clock and does not go ba
     last = time
   }
 
-  // The process may be interrupted between reading the two clocks, so only the smallest of many
-  // differences is checked.
+  // The process can be preempted between reading the two clocks, so check only the smallest of many
+  // differences.
   const differences = Array.from({ length: 100 }, () => Math.abs(now() - Date.now()))
   expect(Math.min(...differences)).toBeLessThan(6)
 })

@@ -1,16 +1,16 @@
 /**
- * Implements the interface `Clock` with the process's monotonic clock and the host's wall clock,
- * which may jump. This file has two more clocks. One is a precise wall clock for timestamps of log
- * lines, because their order within a millisecond matters. The other is the time since the host
- * booted. It is the same for all processes and continues while the host is suspended.
+ * Implements `Clock` with the process's monotonic clock and the host's wall clock, which may jump.
+ * This file also provides two more clocks. One is a high-resolution wall clock for log line
+ * timestamps, where ordering within a millisecond matters. The other is the time since boot, which
+ * is the same for all processes and keeps running while the host is suspended.
  */
 import { uptime } from 'node:os'
 import { performance } from 'node:perf_hooks'
 import type { Clock } from '../../lib/clock.ts'
 
 /**
- * The maximum difference between the precise wall clock and the host's clock. If the difference is
- * greater, somebody has set the host's clock, and the precise clock is corrected.
+ * How far the high-resolution wall clock may deviate from the host's clock. A larger gap means that
+ * the host's clock was set, and triggers a resync.
  */
 const JUMP_MS = 5
 
@@ -20,16 +20,16 @@ export const systemClock: Clock = {
 }
 
 /**
- * How long a reading of the uptime is reused. A reading takes 0.08 ms, and a busy loop needs the
- * uptime thousands of times a second.
+ * How long the uptime is cached. Reading it takes 0.08 ms, and a busy loop needs it thousands of
+ * times a second.
  */
 const BOOT_READ_MS = 50
 
 let boot = { bootMs: 0, readMs: Number.NEGATIVE_INFINITY }
 
 /**
- * Returns the milliseconds since the host booted, at most 50 ms old. All processes of the host get
- * the same value.
+ * Returns the milliseconds since the host booted, a time base that all its processes share. The
+ * value may be up to 50 ms stale.
  */
 export function readBootMs(): number {
   const readMs = performance.now()
@@ -38,8 +38,8 @@ export function readBootMs(): number {
 }
 
 /**
- * Returns a wall clock in milliseconds with a resolution of about a microsecond. Its time decreases
- * only if the host's clock is set back.
+ * Returns a wall clock in milliseconds, with about microsecond resolution. It goes backwards only
+ * if the host's clock is set back.
  */
 export function newFineWallClock(): () => number {
   let offsetMs = Date.now() - performance.now()

@@ -1,6 +1,6 @@
 /**
- * Detects full disks. It recognises the errors of a full disk, and checks whether enough space is
- * left for a new task.
+ * Detects full disks. It recognises out-of-space errors and checks whether there is enough room for
+ * a new task.
  */
 import { statfs } from 'node:fs/promises'
 

@@ -1,8 +1,8 @@
 /**
- * Implements the interface `Disk` with synchronous `node:fs` calls. Files have mode 0600 and
- * directories 0700, so that only this node's user can read them. A written file stays open until it
- * is synced, because Linux reports a failed write only to descriptors that were open at that time.
- * Failed operations are not retried.
+ * Implements `Disk` with synchronous `node:fs` calls. Files have mode 0600 and directories 0700, so
+ * only the daemon's user can read them. A written file stays open until it is synced, because Linux
+ * reports a failed write only to descriptors that were open at the time. Failed operations are not
+ * retried.
  */
 import {
   closeSync,
@@ -43,7 +43,7 @@ const KIND_BY_CODE: Readonly<Record<string, DiskErrorKind>> = {
   EROFS: 'denied',
 }
 
-/** Gives access to the files below the folder `root`, which is created if it does not exist. */
+/** Provides access to the files under `root`, creating that folder if needed. */
 export class NodeDisk implements Disk, Disposable {
   readonly #root: string
   /** Open file descriptors by path. The least recently used one comes first. */
@@ -185,8 +185,8 @@ export class NodeDisk implements Disk, Disposable {
 }
 
 /**
- * Runs a disk operation and returns its result. Errors of the system are converted to disk errors.
- * Unknown error codes count as a failed device.
+ * Runs a disk operation and returns its result. System errors are converted to disk errors, and
+ * unknown error codes are treated as device failures.
  */
 function attempt<T>(operation: string, path: string, call: () => T): T {
   try {

@@ -1,6 +1,6 @@
 /**
- * Tests the client for an external certificate authority (CA), over real TLS: the request that it
- * sends, and the answers that it refuses.
+ * Tests the external certificate authority (CA) client over real TLS: the request it sends and the
+ * responses it rejects.
  */
 import { once } from 'node:events'
 import { createServer, type Server } from 'node:https'

@@ -1,7 +1,7 @@
 /**
- * Lets an external certificate authority sign certificates. It implements the interface
- * `ExternalSigner` with the protocol of CFSSL, as Docker Swarm does. The request uses mutual TLS
- * with this manager's certificate. Signed certificates are verified before they are used.
+ * Implements `ExternalSigner`, which has an external certificate authority sign certificates using
+ * the CFSSL protocol, as Docker Swarm does. Requests use mutual TLS with this manager's
+ * certificate. Signed certificates are verified before use.
  */
 import { request } from 'node:https'
 import { SwarmError } from '../../lib/errors.ts'

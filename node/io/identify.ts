@@ -39,8 +39,8 @@ function findClaims(socket: TLSSocket): CertificateClaims | undefined {
   try {
     return readClaims(socket.getPeerX509Certificate()?.raw ?? '')
   } catch {
-    // The certificate is not a node's certificate. This can happen, because the cluster's CA may
-    // also sign certificates for other purposes.
+    // This is not a node certificate. The cluster's CA may also sign certificates for other
+    // purposes.
     return undefined
   }
 }

@@ -1,7 +1,7 @@
 /**
- * Loads the library for creating certificates on first use. It is needed only when a node creates
- * or joins a cluster, renews its certificate, or signs certificates as a manager. If it were loaded
- * at every start, even idle nodes would need memory for it.
+ * Loads the certificate creation library on first use. It is needed only when a node creates or
+ * joins a cluster, renews its certificate, or signs certificates as a manager. Loading it at
+ * startup would cost memory even on idle nodes.
  */
 import type { ApiSigner } from '../../manager/api/http/api-signer.ts'
 import type { Signer } from '../../manager/ca/signer.ts'

@@ -1,6 +1,4 @@
-/**
- * Tests the log of the daemon, in particular that it contains no secrets.
- */
+/** Tests the daemon's log, in particular that it contains no secrets. */
 import { expect, test } from 'vitest'
 import { newLog } from './log.ts'
 

@@ -1,7 +1,6 @@
 /**
- * Implements the interface `Log` with the library pino. Each message is one JSON object per line on
- * stderr. If a field has a name such as `token` or `key`, its value is replaced. This is only a
- * safeguard, and callers must not log secrets.
+ * Implements `Log` with pino, writing one JSON object per line to stderr. Fields with names such as
+ * `token` or `key` are redacted. This is only a safeguard, and callers must still not log secrets.
  */
 import { type DestinationStream, destination, type Logger, pino, stdSerializers } from 'pino'
 import type { Log } from '../../lib/log.ts'
@@ -10,10 +9,7 @@ export const LOG_LEVELS = ['error', 'warn', 'info', 'debug', 'trace'] as const
 
 export type LogLevel = (typeof LOG_LEVELS)[number]
 
-/**
- * Fields with these names may contain secrets. Their values are replaced, down to the third level
- * of nesting.
- */
+/** Fields with these names may contain secrets, so they are redacted, up to three levels deep. */
 const SECRET_NAMES = [
   'password',
   'secret',
@@ -45,8 +41,8 @@ export type LogOptions = {
 }
 
 /**
- * Returns a Log that writes messages of `level` and of more severe levels. For errors in the fields
- * `error` and `cause`, the stack is written too.
+ * Returns a Log that writes messages at `level` or above. Errors in the `error` and `cause` fields
+ * are logged with their stack traces.
  */
 export function newLog(options: LogOptions): Log {
   return wrap(

@@ -1,4 +1,4 @@
-/** Reads files whose paths the administrator has written in the settings. */
+/** Reads files that the administrator named in the daemon's settings. */
 import { readFileSync } from 'node:fs'
 import { SwarmError } from '../../lib/errors.ts'
 import { describeReadError } from '../../lib/text-file.ts'

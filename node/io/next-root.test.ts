@@ -38,7 +38,7 @@ test.each<[string, Made]>([
 
 test('a root that names another issuer is signed again with its own key', async () => {
   // A self-signed root whose authority key identifier differs from its subject key identifier, as
-  // `openssl req -x509 -addext subjectKeyIdentifier=…` creates it.
+  // produced by `openssl req -x509 -addext subjectKeyIdentifier=…`.
   const given = await makeRoot({ keyId: OWN_KEY_ID, issuerKeyId: 'ff'.repeat(20) })
 
   const next = await rotate(given)

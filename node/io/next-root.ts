@@ -1,10 +1,10 @@
 /**
- * Creates or checks the next root certificate of the cluster, before any node gets a certificate
- * from it. A valid root can still be unsuitable: it may restrict names, uses or path lengths. It
- * may also have the same name as the current root, which confuses OpenSSL. Nodes would then refuse
- * each other's connections, and this could not be repaired over the network. Therefore this file
- * does TLS handshakes in memory, with every combination of roots and certificates that occurs while
- * the root is replaced.
+ * Creates or validates the cluster's next root certificate before it signs any node certificates. A
+ * valid root can still be unsuitable: it may restrict names, usages or path lengths, or have the
+ * same name as the current root, which confuses OpenSSL. Nodes would then reject each other's
+ * connections, and that could not be repaired over the network. To rule this out, this file runs
+ * in-memory TLS handshakes with every combination of roots and certificates that occurs during a
+ * root rotation.
  */
 import { duplexPair } from 'node:stream'
 import { connect, createServer } from 'node:tls'
@@ -23,17 +23,16 @@ type Side = { readonly cert: string; readonly ca: string }
 type Rotation = {
   readonly present: KeyAndCertificate
   /**
-   * The root certificate that the user supplied. If undefined, a new one is created. If it has no
-   * private key, an external CA signs certificates with it.
+   * The user-supplied root certificate. If undefined, a new one is created. If it comes without a
+   * private key, an external CA does the signing.
    */
   readonly given: KeyAndCertificate | undefined
   readonly nowMs: number
 }
 
 /**
- * Returns the next root certificate. Throws an error if this certificate would prevent connections
- * between nodes, either during the change to it or during a later change to another root
- * certificate.
+ * Returns the next root certificate. Throws if it would break connections between nodes, either
+ * during this root rotation or during a later one.
  */
 export async function planNextRoot(
   signer: Signer,
@@ -104,8 +103,7 @@ async function tryOut(signer: Signer, { present, next, nowMs }: Trial): Promise<
 }
 
 /**
- * Does a TLS handshake in memory. Returns the reason why one end refuses the other, or undefined if
- * they accept each other.
+ * Runs a TLS handshake in memory. Returns why one side rejected the other, or undefined on success.
  */
 async function shakeHands(key: string, server: Side, client: Side): Promise<string | undefined> {
   const [near, far] = duplexPair()
@@ -116,8 +114,8 @@ async function shakeHands(key: string, server: Side, client: Side): Promise<stri
   const fail = ({ message }: Error): void => resolve(reasonOf(message))
   accepting.on('tlsClientError', fail)
   connecting.on('error', fail)
-  // The server sends a byte after it has accepted the client's certificate. When the client
-  // receives this byte, both ends have accepted each other's certificate.
+  // The server sends one byte after accepting the client's certificate. Once the client receives
+  // it, both sides have accepted each other.
   accepting.on('secureConnection', (socket) => socket.write('.'))
   connecting.on('data', () => resolve(undefined))
   const timer = setTimeout(() => resolve('no answer in time'), HANDSHAKE_MS)
@@ -131,10 +129,7 @@ async function shakeHands(key: string, server: Side, client: Side): Promise<stri
   }
 }
 
-/**
- * Shortens an error message. It removes the advice that Node.js adds, and the positions in
- * OpenSSL's source code.
- */
+/** Shortens an error message by stripping Node.js's advice and OpenSSL's source locations. */
 function reasonOf(message: string): string {
   const [reason = ''] = message.split(';')
   return reason.includes(':error:') ? 'certificate signature failure' : reason

@@ -1,4 +1,4 @@
-/** Tests the error messages if another program uses a port that a manager needs. */
+/** Tests the error messages shown when another program is using a port that a manager needs. */
 import { once } from 'node:events'
 import { type AddressInfo, createServer, type Server } from 'node:net'
 import { afterEach, expect, test } from 'vitest'

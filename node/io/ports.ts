@@ -1,6 +1,6 @@
 /**
- * Explains why this host cannot listen on a TCP port. If another program uses the port, the message
- * names that program, provided that this process may see it.
+ * Explains why this host cannot listen on a TCP port. If another program is using the port, the
+ * message names it, as long as this process has permission to see it.
  */
 import { readdir, readFile, readlink } from 'node:fs/promises'
 import { createServer } from 'node:net'
@@ -11,8 +11,8 @@ const TCP_LISTEN = '0A'
 const TABLES = ['/proc/net/tcp', '/proc/net/tcp6']
 
 /**
- * Checks that this host can listen on all of these addresses. Throws an error with the reason if it
- * cannot listen on one of them.
+ * Checks that this host can listen on all of these addresses, and throws a descriptive error if
+ * not.
  */
 export async function requirePorts(addresses: readonly Address[]): Promise<void> {
   for (const address of addresses) {
@@ -71,8 +71,7 @@ async function findHolder(port: number): Promise<string | undefined> {
 }
 
 /**
- * Returns the sockets that listen on the port, in the form in which the symlinks in `/proc/PID/fd`
- * name them.
+ * Returns the sockets listening on the port, formatted like the symlink targets in `/proc/PID/fd`.
  */
 async function findSockets(port: number): Promise<ReadonlySet<string>> {
   const suffix = `:${port.toString(16).toUpperCase().padStart(4, '0')}`

@@ -1,6 +1,6 @@
 /**
- * Tests the connections between managers for Raft messages, over real TLS on loopback: which
- * managers and messages are accepted, and when a connection is closed.
+ * Tests the Raft transport between managers over real TLS on loopback: which peers and messages are
+ * accepted, and when connections are closed.
  */
 import { once } from 'node:events'
 import { connect as connectTcp, createServer, type Socket } from 'node:net'
@@ -43,8 +43,8 @@ class End {
   /** Whether this manager accepts other managers that are not in its list of members. */
   isAdmitting = true
   /**
-   * The epochs (generation numbers) of the newer Raft groups that the transport has reported as
-   * replacing this manager's group.
+   * The epochs (generation numbers) of newer Raft groups that replaced this manager's group, as
+   * reported by the transport.
    */
   readonly epochs: number[] = []
   readonly transport: RaftTransport
@@ -394,10 +394,7 @@ test('the connections of one node are limited, and the oldest is closed', async 
   expect(sockets.filter((socket) => socket.destroyed)).toHaveLength(1)
 })
 
-/**
- * Returns the first message that a TLS client sends (ClientHello), so that a test can send it and
- * then be silent.
- */
+/** Captures a TLS ClientHello, so that a test can send it and then go silent. */
 async function recordHello(): Promise<Buffer> {
   const server = createServer()
   server.listen(0, '127.0.0.1')

@@ -1,13 +1,12 @@
 /**
- * RaftTransport sends Raft messages between managers, as length-prefixed frames over mutual TLS.
- * Two managers have one connection in each direction. Each snapshot gets its own connection, so
- * that it does not delay heartbeats. The transport checks that a peer's certificate, its Raft id
- * and the sender of each message belong together. If a peer reads too slowly, messages for it are
- * dropped, and Raft sends them again. It reports when the connection to a peer is established or
- * lost.
+ * RaftTransport sends Raft messages between managers as length-prefixed frames over mutual TLS.
+ * Each pair of managers has one connection in each direction. Each snapshot gets its own
+ * connection, so that it does not delay heartbeats. The transport checks that a peer's certificate,
+ * its Raft id and each message's sender all match. If a peer reads too slowly, messages to it are
+ * dropped, and Raft resends them. The transport also reports when a peer connects or disconnects.
  *
- * The transport runs in the consensus thread. It does not use gRPC, because a second copy of
- * grpc-js in this thread would need 10 MB and double the time for a message (docs/raft.md).
+ * It runs in the consensus thread. It does not use gRPC, because a second copy of grpc-js in that
+ * thread would cost 10 MB and double the time per message (docs/raft.md).
  */
 import { connect, createServer, type Server, type TLSSocket } from 'node:tls'
 import { Fields } from '../../lib/json-fields.ts'
@@ -23,22 +22,22 @@ import { TlsGate } from './tls-gate.ts'
 const FRAME_BYTES_MAX = 64 * 1024 * 1024
 const SNAPSHOT_BYTES_MAX = 1024 * 1024 * 1024
 /**
- * The maximum amount of data that may wait to be sent to one manager, in bytes. Further messages to
- * this manager are dropped until some of the data was sent.
+ * The send queue limit per manager, in bytes. While the queue is full, new messages to that manager
+ * are dropped.
  */
 const QUEUE_BYTES_MAX = 32 * 1024 * 1024
 const RECONNECT_MIN_MS = 50
 const RECONNECT_MAX_MS = 1_000
 const PING_MS = 500
-/** If the other manager does not answer for this time, the connection is closed. */
+/** The connection is closed if the peer does not respond for this long. */
 const SILENCE_MS = 2_000
 const HELLO_BYTES_MAX = 1_024
 /**
- * How long one TLS handshake may hold up the next queued connection. The time is short, because
- * managers are few and close to each other.
+ * How long one TLS handshake may hold up the next queued connection. The limit is short, because
+ * managers are few and close together.
  */
 const TURN_MS = 250
-/** The server name that managers ask for in TLS. Every manager's certificate contains it. */
+/** The TLS server name (SNI) that managers request. Every manager's certificate contains it. */
 const SERVER_NAME = 'swarm-manager'
 /**
  * How long connections to a removed member stay open, so that the member still learns of its
@@ -46,8 +45,8 @@ const SERVER_NAME = 'swarm-manager'
  */
 const FAREWELL_MS = 500
 /**
- * The maximum number of connections from one node. A node may have one connection for messages,
- * some for snapshots, and some that were not closed when the network failed.
+ * The maximum number of connections from one node. It allows for one message connection, several
+ * snapshot connections, and stale ones left over from a network failure.
  */
 const CONNECTIONS_PER_NODE_MAX = 8
 
@@ -61,8 +60,8 @@ export type TransportConfig = {
   readonly raftId: number
   readonly clusterId: string
   /**
-   * The epoch of this manager's Raft group. The command `force-new-cluster` creates a new group,
-   * whose epoch is one higher.
+   * The epoch of this manager's Raft group. Each `force-new-cluster` creates a new group with the
+   * next epoch.
    */
   readonly epoch: number
   readonly listen: string
@@ -70,8 +69,8 @@ export type TransportConfig = {
   readonly readClaims: (certificate: Uint8Array) => CertificateClaims
   readonly log: Log
   /**
-   * Returns whether to accept messages from a Raft id that is not in the list of members. They are
-   * accepted only while this manager knows no leader, because the unknown sender may be the leader.
+   * Returns whether to accept messages from a Raft id that is not a known member. They are accepted
+   * only while this manager has no known leader, because the sender may be the leader.
    */
   readonly admits: (raftId: number) => boolean
   readonly onMessage: (message: Message) => void
@@ -79,8 +78,8 @@ export type TransportConfig = {
   readonly onUnreachable: (raftId: number) => void
   readonly onSnapshotSent: (raftId: number, outcome: 'finished' | 'failed') => void
   /**
-   * Called when another manager of this cluster belongs to a newer Raft group, which has a later
-   * epoch. The newer group has replaced the group of this manager.
+   * Called on discovering that this manager's Raft group has been replaced, because a peer in the
+   * same cluster has a later epoch.
    */
   readonly onShutOut: (epoch: number) => void
 }
@@ -98,9 +97,7 @@ type Peer = {
 /** A connection that another manager has opened to this one. */
 type Incoming = {
   readonly claims: CertificateClaims
-  /**
-   * The Raft id that the other manager has sent in its first frame. 0 until this frame has arrived.
-   */
+  /** The Raft id from the peer's first frame, or 0 until that frame arrives. */
   raftId: number
 }
 
