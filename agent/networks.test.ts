@@ -1,6 +1,6 @@
 /**
- * Scenarios of an agent whose tasks are on networks: which networks the kernel should have, and
- * when tasks start and stop accepting connections.
+ * Scenario tests for an agent with networked tasks: which networks should be configured in the
+ * kernel, and when tasks start and stop accepting connections.
  */
 import { expect, test } from 'vitest'
 import { emptyEndpoint, emptyNetworkChange, type NetworkChange } from '../proto/gen/dispatcher.ts'

@@ -1,9 +1,9 @@
 /**
- * Networks: holds the table (tasks and services with their addresses) of every network that this
- * node needs. Managers send the tables together with the node's task list (docs/overlay.md). After
- * each change, the full set of tables is handed on to be applied to the kernel. Until the managers
- * have sent a complete list, nothing is handed on, and the kernel keeps the configuration of the
- * previous daemon.
+ * Networks: holds the table (tasks and services with their addresses) for every network that this
+ * node needs. Managers send the tables along with the node's task list (docs/overlay.md). After
+ * each change, the agent outputs the full set of tables to be applied to the kernel. It outputs
+ * nothing until the managers have sent a complete list, so until then the kernel keeps the previous
+ * daemon's configuration.
  */
 import { ZERO_MARK } from '../proto/assignment-mark.ts'
 import type { AssignmentMark, Assignments } from '../proto/gen/dispatcher.ts'
@@ -14,8 +14,8 @@ import { changeTable } from './network/network-table.ts'
 import type { ToldNetworks } from './runtime/runtime.ts'
 
 /**
- * An update of the networks that the kernel should have (`told`). `mark` is the version of the
- * managers' message from which the update comes. Newer messages have higher marks.
+ * An update to the desired set of networks in the kernel (`told`). `mark` is the version of the
+ * manager message that caused the update. Newer messages have higher marks.
  */
 export type NetworkNews = { readonly told: ToldNetworks; readonly mark: AssignmentMark }
 
@@ -32,7 +32,7 @@ export class Networks {
     this.#nodeId = nodeId
   }
 
-  /** Applies the network changes that the managers have sent together with the node's tasks. */
+  /** Applies the network changes that the managers sent along with the node's tasks. */
   accept({ full, networks, removedNetworkIds, mark = ZERO_MARK }: Assignments): void {
     if (!full && networks.length + removedNetworkIds.length === 0) return
     const tables = new Map(full ? [] : this.#tables)
@@ -49,7 +49,7 @@ export class Networks {
     return [...this.#tables.values()].map(({ network }) => network)
   }
 
-  /** Removes all networks, because the node leaves the cluster. */
+  /** Removes all networks when the node leaves the cluster. */
   leave(): void {
     this.#tables = new Map()
     this.#news = ZERO_MARK

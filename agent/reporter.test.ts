@@ -1,4 +1,4 @@
-/** Scenarios of task statuses that the agent reports to the managers. */
+/** Scenario tests for how the agent reports task statuses to the managers. */
 import { expect, test } from 'vitest'
 import { emptyTaskStatus, type TaskStatus } from '../proto/gen/objects.ts'
 import type { TaskState } from '../proto/gen/types.ts'
@@ -51,8 +51,8 @@ test('a status that is queued again during its transfer is sent again', () => {
   reporter.note('t1', running)
   reporter.take(0, 2_000)
 
-  // The status is queued again, because the managers have ignored the first report: the task was
-  // not assigned to this node yet.
+  // Queue the status again. The managers ignored the first report because the task was not yet
+  // assigned to this node.
   reporter.note('t1', running)
   reporter.acknowledge(1)
   const again = reporter.take(1, 2_000)

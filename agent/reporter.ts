@@ -1,8 +1,8 @@
 /**
- * Reporter: the queue of task statuses that no manager has acknowledged yet. It keeps the newest
- * status of each task and sends the statuses in batches, one batch at a time. A batch is sent again
- * if it is not acknowledged in time or before the session ends. So the queue never has more entries
- * than there are tasks, and each task's newest status arrives at least once.
+ * Reporter: the queue of task statuses that no manager has acknowledged yet. It keeps only the
+ * newest status of each task, so it never has more entries than there are tasks. Statuses are sent
+ * in batches, one batch at a time. A batch is resent if it times out or if the session ends before
+ * it is acknowledged, so each task's newest status is delivered at least once.
  */
 import type { StatusBatch } from '../proto/gen/dispatcher.ts'
 import type { TaskStatus } from '../proto/gen/objects.ts'
@@ -29,26 +29,20 @@ export class Reporter {
   }
 
   /**
-   * Queues a status, which replaces an older one of the same task. It is sent even if the same
-   * status was sent before, because the managers may have lost it.
+   * Queues a status, replacing any older status for the same task. It is sent even if it is a
+   * duplicate, because the managers may have lost the earlier one.
    */
   note(taskId: string, status: TaskStatus): void {
     this.#sent?.statuses.delete(taskId)
     this.#waiting.set(taskId, status)
   }
 
-  /**
-   * Removes the task's status from the queue, because the managers have removed the task from this
-   * node.
-   */
+  /** Drops a task's queued status after the managers remove the task from this node. */
   forget(taskId: string): void {
     this.#waiting.delete(taskId)
   }
 
-  /**
-   * Starts a new session. Statuses that were not acknowledged in the earlier session are sent
-   * again.
-   */
+  /** Starts a new session. Unacknowledged statuses from the previous session are resent. */
   restart(): void {
     this.#sent = undefined
   }

@@ -25,7 +25,7 @@ export type Segment = {
   readonly mtu: number
   /** The VXLAN tunnel. Undefined if it is missing or incomplete in the kernel. */
   readonly tunnel: Tunnel | undefined
-  /** The VXLAN forwarding entries: for the MAC of each remote endpoint, the address of its node. */
+  /** The VXLAN forwarding entries. They map each remote endpoint's MAC to its node's address. */
   readonly forwards: ReadonlyMap<string, string>
   /**
    * The neighbour (ARP) table: the MAC for every address on the network. It includes local tasks,
@@ -34,18 +34,18 @@ export type Segment = {
    */
   readonly neighbours: ReadonlyMap<string, string>
   /**
-   * Digest of the configuration of the network's namespace (`segment-setup.ts`). Empty if the
-   * namespace was not configured.
+   * A digest of the network namespace's configuration (`segment-setup.ts`). Empty if the namespace
+   * is not configured.
    */
   readonly setup: string
   /**
-   * The network's subnets, each with its gateway address. Set only in a plan, and empty in a state
-   * that was read from the kernel.
+   * The network's subnets, each with its gateway address. Set only in a plan, and empty when the
+   * segment is read from the kernel.
    */
   readonly subnets: readonly SegmentSubnet[]
   /**
-   * The inputs from which this plan was computed: the managers' table of the network, and this
-   * node's address. Absent in a state that was read from the kernel.
+   * The inputs that produced this plan: the managers' network table and this node's address. Absent
+   * when the segment is read from the kernel.
    */
   readonly source?: { readonly table: NetworkTable; readonly nodeAddr: string }
 }
@@ -70,13 +70,13 @@ export type SegmentsInput = {
    */
   readonly links: readonly TaskLink[]
   /**
-   * The networks' namespaces from the previous plan. If the managers have removed a network that a
-   * local task still uses, its namespace is kept as it was in that plan.
+   * The network namespaces from the previous plan. If the managers remove a network that a local
+   * task still uses, its namespace is carried over unchanged.
    */
   readonly known: readonly Segment[]
   readonly vxlanPort: number
   /**
-   * This node's id. It is also the id of the node's own entry in the table of the ingress network.
+   * This node's id, which is also the key of the node's own entry in the ingress network's table.
    */
   readonly nodeId: string
   readonly hostAddresses: readonly string[]
@@ -99,8 +99,8 @@ export function planSegments(input: SegmentsInput): readonly Segment[] {
 }
 
 /**
- * Plans the namespace of one network. If nothing has changed, the result of the last plan is
- * returned, because a new calculation takes a long time for networks with thousands of tasks.
+ * Plans one network's namespace. If nothing has changed, it reuses the previous result, because
+ * recomputing is slow for networks with thousands of tasks.
  */
 function planSegment(
   table: NetworkTable,
@@ -119,8 +119,7 @@ function planSegment(
   for (const endpoint of endpoints.values()) {
     const node = findNodeAddr(network, endpoint)
     const mac = findMac(endpoint.addresses)
-    // A tunnel uses either IPv4 or IPv6 and cannot reach nodes that have only an address of the
-    // other family.
+    // A tunnel is either IPv4 or IPv6, and cannot reach nodes whose address is in the other family.
     const isReachable = node === own || (node !== '' && isIpv6(node) === isIpv6(local))
     if (mac === undefined || !isReachable) continue
     if (node !== own) forwards.set(mac, node)
@@ -137,19 +136,18 @@ function planSegment(
 }
 
 /**
- * Returns the address of the node to which packets for this task must be sent. On an encrypted
- * network, it is the node's address inside the encrypted tunnels.
+ * Returns the node address to use for sending packets to a task. On an encrypted network, this is
+ * the node's WireGuard tunnel address.
  */
 export function findNodeAddr(network: Network, { nodeAddr, path }: Endpoint): string {
   return isEncrypted(network) ? pathAddressOf(path?.nodeId ?? '') : nodeAddr
 }
 
 /**
- * Chooses the source address of the VXLAN tunnel. An empty result lets the kernel choose an IPv4
- * address, which is needed behind NAT, where the host does not own its advertised address. An IPv6
- * tunnel always needs an explicit address, or the kernel would create an IPv4 tunnel. The tunnel
- * keeps its current address as long as the host has it, even if the host gains others, because a
- * change interrupts traffic.
+ * Chooses the VXLAN tunnel's source address. An empty result lets the kernel pick an IPv4 address,
+ * which is needed behind NAT, where the host does not own its advertised address. An IPv6 tunnel
+ * always needs an explicit address, or the kernel would create an IPv4 tunnel. Changing the address
+ * interrupts traffic, so the tunnel keeps its current one as long as the host has it.
  */
 function findTunnelAddress(
   own: string,
@@ -165,8 +163,8 @@ function findTunnelAddress(
 }
 
 /**
- * Returns the address under which other nodes know this node. Every local endpoint in the network's
- * table carries this address, so the first one found is used.
+ * Returns this node's address as seen by other nodes. Every local endpoint in the network table has
+ * this address, so the first match is used.
  */
 function findOwnAddress(
   { endpoints }: NetworkTable,

@@ -14,9 +14,8 @@ const ROUTES_MAX = 256
 const NO_SITE = ['127.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3'].map(findSubnet)
 
 /**
- * Returns the destination IPv4 subnets of these routes, largest first. It leaves out the default
- * route, subnets that lie inside another one in the result, and subnets that every host has, such
- * as loopback.
+ * Returns the routes' IPv4 destination subnets, largest first. It leaves out the default route,
+ * subnets contained in a larger one, and subnets that every host has, such as loopback.
  */
 export function listSiteRoutes(routes: readonly string[]): readonly string[] {
   const subnets = [...new Set(routes)]

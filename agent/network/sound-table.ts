@@ -27,8 +27,8 @@ const PORT_MAX = 65_535
  */
 const results: WeakMap<NetworkTable, NetworkTable> = new WeakMap()
 /**
- * Entries of network tables that were already found to be valid. They are not checked again,
- * because a network may have thousands of entries, of which only a few change at a time.
+ * Network table entries that have already passed validation. They are not rechecked, because a
+ * network may have thousands of entries and only a few change at a time.
  */
 const sound: WeakSet<Endpoint | NetworkService> = new WeakSet()
 
@@ -63,8 +63,8 @@ function soundMap<T extends Endpoint | NetworkService>(
 }
 
 /**
- * Returns a task's entry in the network table without invalid addresses and keys. The address of
- * the task's node can be empty, because the node was removed or has just joined.
+ * Returns a task's network table entry with invalid addresses and keys removed. The node address
+ * may be empty if the task's node was removed or has just joined.
  */
 function soundEndpoint(endpoint: Endpoint): Endpoint {
   const nodeAddr = findHostAddress(endpoint.nodeAddr) ?? ''
@@ -88,8 +88,8 @@ function soundService(service: NetworkService): NetworkService {
 }
 
 /**
- * Removes repeated virtual IPs and published ports. If two services have the same one, only the
- * first service keeps it, because a map in nftables cannot contain the same key twice.
+ * Removes duplicate virtual IPs and published ports, because keys in an nftables map must be
+ * unique. If two services have the same one, the first service keeps it.
  */
 function withoutRepeats(
   services: ReadonlyMap<string, NetworkService>,

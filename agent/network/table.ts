@@ -1,9 +1,9 @@
 /**
- * Generates the host's nftables table. It allows outgoing connections of tasks and connections to
+ * Generates the host's nftables table. It allows outgoing connections from tasks and connections to
  * published ports, and drops all other connections to tasks. Outgoing packets are masqueraded.
- * Connections to published ports keep the client's address. VXLAN packets of an overlay network are
+ * Connections to published ports keep the client's address. An overlay network's VXLAN packets are
  * accepted only from nodes on that network, and never from a task, which could forge them. This
- * table cannot override the tables of other programs: packets that they drop stay dropped.
+ * table cannot override other programs' tables: packets that they drop stay dropped.
  */
 import { formatClosedLinks } from './closed-links.ts'
 import { isOnLan } from './lan.ts'
@@ -13,14 +13,13 @@ import type { NetworkInput } from './plan.ts'
 import { formatLeads, formatPublishedMap, formatRefusals } from './published.ts'
 
 /**
- * The position of the VXLAN network id (VNI) in a packet, in the syntax of nftables: it starts 96
- * bits after the start of the UDP header and is 24 bits long.
+ * The nftables expression for a packet's VXLAN network id (VNI): 24 bits, at an offset of 96 bits
+ * from the start of the UDP header.
  */
 const VNI = '@th,96,24'
 /**
- * The rate limit for the DNS queries of one task: the average per second and the burst size. Normal
- * programs stay below it. Excess queries are dropped, so that one task cannot fill the queue of the
- * host's resolver.
+ * The per-task DNS rate limit: average queries per second, and burst size. Normal programs stay
+ * below it. Excess queries are dropped, so that one task cannot flood the host's resolver.
  */
 const [QUESTIONS_PER_SECOND, QUESTIONS_AT_ONCE] = [1_000, 100] as const
 /**
@@ -126,9 +125,9 @@ function limitAskers({ dnsPort }: HostTableInput, links: string): readonly strin
 }
 
 /**
- * Returns rules that accept the VXLAN packets of a swarm network only from nodes that belong to the
- * network. Packets with an unknown VXLAN id pass, because they may belong to another program, such
- * as Docker.
+ * Returns rules that accept a swarm network's VXLAN packets only from nodes on that network.
+ * Packets with an unknown VXLAN id pass, because they may belong to another program, such as
+ * Docker.
  */
 function guardTunnels({ segments, vxlanPort }: HostTableInput): readonly string[] {
   // Only unencrypted networks need rules that filter VXLAN packets on the host. VXLAN packets of
@@ -147,8 +146,8 @@ function guardTunnels({ segments, vxlanPort }: HostTableInput): readonly string[
 }
 
 /**
- * Returns the rule that drops VXLAN packets from tasks. Otherwise a task could send forged packets
- * into networks to which it does not belong.
+ * Returns the rule that drops VXLAN packets from tasks. Without it, a task could inject forged
+ * packets into networks that it is not attached to.
  */
 function refuseForging({ vxlanPort }: HostTableInput): string {
   return `iifname ${ANY_TASK} udp dport ${vxlanPort} drop`
@@ -189,8 +188,8 @@ function hideCallers({ links, gateway }: HostTableInput): readonly string[] {
 }
 
 /**
- * Returns the rule that lets standalone containers on the default network reach each other at their
- * addresses.
+ * Returns the rule that lets standalone containers on the default network reach each other by IP
+ * address.
  */
 function acceptNeighbours({ links }: HostTableInput): readonly string[] {
   const neighbours = listNeighbours(links)
@@ -233,8 +232,7 @@ function listConfined(links: HostTableInput['links']): string | undefined {
 }
 
 /**
- * Returns the text of an nftables chain that other chains call. Returns an empty string if the
- * chain has no rules.
+ * Formats a regular (non-base) nftables chain. Returns an empty string if the chain has no rules.
  */
 function formatChain(name: string, rules: readonly string[]): string {
   return rules.length === 0 ? '' : `\n  chain ${name} {\n${lines(rules)}  }\n`

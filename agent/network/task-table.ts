@@ -1,5 +1,5 @@
 /**
- * Creates the nftables table in the namespace of a task that is on networks of the swarm. The table
+ * Creates the nftables table inside the namespace of a task that is on swarm networks. The table
  * redirects the task's DNS queries from 127.0.0.11 to the host's DNS resolver. It is the same for
  * all tasks and stays valid when networks change.
  */
@@ -8,8 +8,8 @@ import { type NftTable, newNftTable } from './nft-table.ts'
 import { RESOLVER_ADDRESS } from './resolver.ts'
 
 /**
- * Creates the nftables table of a task. `resolver` is the address of the host's DNS resolver, which
- * answers at port 53.
+ * Creates a task's nftables table. `resolver` is the address of the host's DNS resolver, which is
+ * reached on port 53.
  */
 export function newTaskTable(resolver: string): NftTable {
   const leads = ['udp', 'tcp'].map(

@@ -20,8 +20,7 @@ export type ContainerFile = {
 }
 
 /**
- * Returns the paths of the files for the container's secrets and configs. `listFiles` returns the
- * files themselves in the same order.
+ * Returns the file paths of the container's secrets and configs, in the same order as `listFiles`.
  */
 export function listFileTargets(
   spec: Pick<ContainerSpec, 'secrets' | 'configs'>,
@@ -30,9 +29,9 @@ export function listFileTargets(
 }
 
 /**
- * Returns the files with the secrets and configs of this task's container. Templates in the files
- * are expanded. Throws SwarmError `failed-precondition` if a secret or config was removed from the
- * swarm, and `invalid-argument` if a template is invalid.
+ * Returns the secret and config files for a task's container, with templates expanded. Throws
+ * SwarmError `failed-precondition` if a secret or config was removed from the swarm, and
+ * `invalid-argument` if a template is invalid.
  */
 export function listFiles(
   task: Task,

@@ -1,5 +1,5 @@
 /**
- * Tests how the AppArmor profile of containers is loaded, and the warning that users get if loading
+ * Tests how the container AppArmor profile is loaded, and the warning that users get if loading
  * fails.
  */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'

@@ -1,9 +1,9 @@
 /**
- * Loads the AppArmor profile of containers on hosts with AppArmor (Debian, Ubuntu). It protects the
- * host in addition to masked paths, capabilities and seccomp. The profile is loaded when the daemon
- * starts, and again before a container starts if it is missing, because an upgrade of the package
- * apparmor unloads it. If it can never be loaded, containers run without it and the node reports a
- * warning.
+ * Loads the container AppArmor profile on hosts with AppArmor (Debian, Ubuntu). The profile is an
+ * extra layer of host protection on top of masked paths, capabilities and seccomp. It is loaded
+ * when the daemon starts. Upgrading the `apparmor` package unloads it, so it is reloaded if it is
+ * missing when a container starts. If it cannot be loaded at all, containers run without it and the
+ * node reports a warning.
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
@@ -16,8 +16,8 @@ export type AppArmor = {
   readonly profile: string | undefined
   readonly warnings: readonly string[]
   /**
-   * Loads the profile again if the kernel has lost it. Throws SwarmError `failed-precondition` if
-   * that fails.
+   * Reloads the profile if it has been unloaded from the kernel. Throws SwarmError
+   * `failed-precondition` on failure.
    */
   readonly ensure: () => Promise<void>
 }
@@ -26,7 +26,9 @@ export type AppArmorPaths = {
   readonly enabled: string
   /** The file in which the kernel lists the loaded profiles, one per line. */
   readonly loaded: string
-  /** The file with the feature set of AppArmor 3.0. It belongs to the package apparmor. */
+  /**
+   * The file that defines the AppArmor 3.0 feature set. It is installed by the `apparmor` package.
+   */
   readonly abi: string
 }
 
@@ -37,16 +39,16 @@ const PATHS: AppArmorPaths = {
   abi: '/etc/apparmor.d/abi/3.0',
 }
 /**
- * Selects the feature set of AppArmor 3.0. Newer feature sets do not treat Unix sockets as
- * `network` and would refuse them.
+ * Pins the profile to the AppArmor 3.0 feature set. In newer feature sets, `network` does not cover
+ * Unix sockets, so they would be denied.
  */
 const ABI_LINE = 'abi <abi/3.0>,\n'
 
 /**
- * The AppArmor profile of containers. It denies access to sensitive resources of the host and
- * allows everything else. Host processes and container runtimes may send signals to the container.
- * `runc` and `crun` are listed explicitly, because newer distributions confine them with profiles
- * of their own.
+ * The AppArmor profile for containers. It denies access to sensitive host resources and allows
+ * everything else. Host processes and container runtimes may send signals to the container. `runc`
+ * and `crun` are listed explicitly, because newer distributions confine them with their own
+ * profiles.
  */
 const PROFILE_TEXT = `profile ${PROFILE} flags=(attach_disconnected,mediate_deleted) {
   network,
@@ -78,7 +80,7 @@ const PROFILE_TEXT = `profile ${PROFILE} flags=(attach_disconnected,mediate_dele
 `
 
 /**
- * Loads the AppArmor profile of containers if the kernel has AppArmor. The text of the profile is
+ * Loads the container AppArmor profile if the kernel supports AppArmor. The profile's text is
  * stored in `directory`.
  */
 export async function loadAppArmor(
@@ -120,8 +122,8 @@ function readText(path: string): string {
 }
 
 /**
- * Loads the AppArmor profile. Returns undefined on success, and the reason if it fails. It fails,
- * for example, if the program that loads profiles is not installed.
+ * Loads the AppArmor profile. Returns undefined on success, or the reason for the failure, such as
+ * a missing profile loader.
  */
 async function tryLoad(host: Host, path: string): Promise<string | undefined> {
   try {

@@ -1,9 +1,8 @@
 /**
- * Attaches clients to a container's first process (`docker attach`). The output is read from the
- * log files that the keeper, a helper process, writes. So any number of clients can attach, and
- * none of them can block the container. The input is a named pipe (FIFO). containerd's shim, the
- * process that supervises the container, keeps it open, so the container does not notice when
- * clients come and go.
+ * Attaches clients to a container's main process (`docker attach`). Output is read from the log
+ * files written by the keeper, a helper process, so any number of clients can attach and none can
+ * block the container. Input goes through a named pipe (FIFO). The containerd shim keeps the pipe
+ * open, so the container does not notice when clients come and go.
  */
 import type { Socket } from 'node:net'
 import { join } from 'node:path'
@@ -32,10 +31,7 @@ export type AttachmentOptions = {
   readonly attach: Attach
 }
 
-/**
- * The interval at which an attached client checks whether the container still exists, in
- * milliseconds.
- */
+/** How often an attached client checks that the container still exists, in milliseconds. */
 const LOOK_MS = 5_000
 
 /**
@@ -80,15 +76,15 @@ export class Attachment implements Session {
   }
 
   /**
-   * Ends the container's input if the container accepts input from only one client (`StdinOnce`).
-   * Otherwise the input stays open for later clients.
+   * Closes the container's stdin if it accepts input from only one client (`StdinOnce`). Otherwise
+   * stdin stays open for later clients.
    */
   async endInput(): Promise<void> {
     const { client, taskId, attach } = this.#options
     if (attach.isInputOnce !== true) return
     this.#input?.destroy()
-    // containerd's shim, the process that supervises the container, also keeps the container's
-    // input open. The container sees the end of the input only after the shim has closed it too.
+    // The containerd shim also holds the container's stdin open. The container sees EOF only after
+    // the shim closes it too.
     const request = { containerId: taskId, execId: '', stdin: true }
     await client.tasks.closeIO(request, inNamespace()).catch(() => undefined)
   }

@@ -24,7 +24,7 @@ const write = (name: string, text: string | object): void =>
 const read = (...names: readonly string[]): Promise<DeviceEdits> =>
   readCdiDevices(names, { uid: 7, gid: 8 }, [join(root, 'etc'), join(root, 'run'), '/no/folder'])
 
-/** Returns the content of a CDI file that describes one device of the kind acme.com/gpu. */
+/** Returns the contents of a CDI file that describes one device of kind acme.com/gpu. */
 const gpu = (containerEdits: object, common: object = {}): object => ({
   ...{ cdiVersion: '0.6.0', kind: 'acme.com/gpu' },
   ...{ devices: [{ name: '0', containerEdits }], containerEdits: common },

@@ -1,9 +1,9 @@
 /**
- * Finds devices by name in the files of the Container Device Interface (CDI 0.3 to 1.0) in /etc/cdi
- * and /run/cdi. Tools of the hardware vendors write these files (`nvidia-ctk cdi generate`). They
- * list the device nodes, mounts, variables, groups and hooks that a container needs. If two files
- * describe the same device, the one in /run/cdi takes precedence. Unknown settings are refused,
- * because a device that works only partly is worse than none.
+ * Looks up devices by name in the Container Device Interface files (CDI 0.3 to 1.0) in /etc/cdi and
+ * /run/cdi. Vendor tools such as `nvidia-ctk cdi generate` write these files, which list the device
+ * nodes, mounts, environment variables, groups and hooks that a container needs. If two files
+ * describe the same device, the one in /run/cdi takes precedence. Unknown settings are rejected,
+ * because a partly working device is worse than none.
  */
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -24,19 +24,16 @@ import { ALL_ACCESS, type DeviceEdits, joinEdits, newRule } from './spec/device-
 import type { OciDevice, OciHook, OciMount } from './spec/oci.ts'
 
 /**
- * The user of the container's first process. This user owns the device nodes for which the CDI file
- * sets no owner.
+ * The user that runs the container's main process. This user owns any device nodes that have no
+ * owner in the CDI file.
  */
 export type CdiOwner = { readonly uid: number; readonly gid: number }
 
 type CdiFile = {
   readonly kind: string
-  /** The devices in a CDI file by their names. */
+  /** The devices in a CDI file, by name. */
   readonly devices: ReadonlyMap<string, JsonPlace>
-  /**
-   * The settings in a CDI file that apply to each container with at least one device from this
-   * file.
-   */
+  /** The settings in a CDI file that apply to any container using one of the file's devices. */
   readonly common: JsonPlace
 }
 
@@ -53,8 +50,8 @@ const HOOK_NAMES = [
 ]
 
 /**
- * Returns the changes to a container's settings for the devices with these CDI names. Throws
- * SwarmError `failed-precondition` if no CDI file describes one of the devices.
+ * Returns the container spec edits for the named CDI devices. Throws SwarmError
+ * `failed-precondition` if a device is not in any CDI file.
  */
 export async function readCdiDevices(
   names: readonly string[],
@@ -155,8 +152,8 @@ async function readEdits(place: JsonPlace, owner: CdiOwner): Promise<DeviceEdits
 }
 
 /**
- * Returns the device node that the CDI file describes. If the file does not contain the device's
- * type and numbers, they are taken from the host's device node.
+ * Returns the device node that a CDI file describes. If the file omits the device type and major
+ * and minor numbers, they are taken from the host's device node.
  */
 async function readNode(
   place: JsonPlace,

@@ -1,6 +1,6 @@
 /**
- * Tests the code for cgroups with both cgroup versions and both cgroup drivers. Folders with text
- * files imitate the cgroup file system.
+ * Tests cgroup handling with both cgroup versions and both cgroup drivers. Folders of text files
+ * stand in for the cgroup file system.
  */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,8 +1,7 @@
 /**
- * The cgroups of containers, for cgroup v1 and v2 and for the drivers cgroupfs and systemd. This
- * file builds the cgroups' paths and detects whether the kernel killed a container for lack of
- * memory. It also kills all processes in a cgroup if containerd's shim, which supervises the
- * container, no longer exists.
+ * Manages container cgroups for cgroup v1 and v2, with either the cgroupfs or the systemd driver.
+ * This file builds cgroup paths and detects OOM kills. It also kills all processes in a cgroup if
+ * the container's containerd shim is gone.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { readFile, writeFile } from 'node:fs/promises'
@@ -17,8 +16,8 @@ export type CgroupOptions = {
   readonly root: string
   readonly driver: 'cgroupfs' | 'systemd'
   /**
-   * The parent cgroup of all containers. For cgroupfs it is a path like `/tsswarm/HASH`, for
-   * systemd `tsswarm.slice:tsswarm-HASH`.
+   * The parent cgroup of all containers: a path like `/tsswarm/HASH` with cgroupfs, or
+   * `tsswarm.slice:tsswarm-HASH` with systemd.
    */
   readonly parent: string
 }
@@ -35,7 +34,7 @@ export class Cgroups {
     this.version = existsSync(join(options.root, 'cgroup.controllers')) ? 2 : 1
   }
 
-  /** Returns the path of the container's cgroup in the format of the OCI runtime specification. */
+  /** Returns the container's cgroup path in OCI runtime spec format. */
   specPath(taskId: string): string {
     const { driver, parent } = this.#options
     return driver === 'systemd' ? `${parent}:${taskId}` : `${parent}/${taskId}`
@@ -57,8 +56,8 @@ export class Cgroups {
   }
 
   /**
-   * Returns the CPUs to which containers can be bound, in the kernel's list format such as `0-3`.
-   * Returns undefined if containers cannot be bound to CPUs.
+   * Returns the CPUs that containers can be pinned to, in the kernel's list format, such as `0-3`.
+   * Returns undefined if CPU pinning is unavailable.
    */
   findCpus(): string | undefined {
     const isUnified = this.version === 2
@@ -93,7 +92,7 @@ export class Cgroups {
     }
   }
 
-  /** Whether containers can have a limit for memory and swap together. */
+  /** Whether containers can have a combined memory and swap limit. */
   hasSwapLimit(): boolean {
     const { root } = this.#options
     if (this.version === 1) return existsSync(join(root, 'memory/memory.memsw.limit_in_bytes'))
@@ -106,14 +105,16 @@ export class Cgroups {
   }
 
   /**
-   * Returns whether each container can have its own swappiness. This setting determines how early
-   * the kernel moves the container's memory to the swap space. It exists only in cgroup v1.
+   * Whether swappiness can be set per container. This setting controls how readily the kernel swaps
+   * out the container's memory, and exists only in cgroup v1.
    */
   hasSwappiness(): boolean {
     return this.version === 1 && existsSync(join(this.#options.root, 'memory/memory.swappiness'))
   }
 
-  /** Whether the kernel killed a process of the container because its memory limit was exceeded. */
+  /**
+   * Whether the kernel OOM-killed one of the container's processes for exceeding the memory limit.
+   */
   async wasOomKilled(taskId: string): Promise<boolean> {
     const [folder] = this.#folders(taskId, 'memory')
     if (folder === undefined) return false
@@ -124,7 +125,7 @@ export class Cgroups {
 
   /**
    * Kills all processes in the container's cgroup. Throws SwarmError `unavailable` if one of them
-   * does not end.
+   * does not exit.
    */
   async killAll(taskId: string): Promise<void> {
     const folders = this.#folders(taskId)
@@ -144,9 +145,8 @@ export class Cgroups {
   }
 
   /**
-   * Kills all processes in one process session (see `setsid`) of the container. `sessionId` is the
-   * process ID of the session's leader. Throws SwarmError `internal` if a process does not end in
-   * time.
+   * Kills all container processes in one session (see `setsid`). `sessionId` is the session
+   * leader's PID. Throws SwarmError `internal` if a process does not exit in time.
    */
   async killSession(taskId: string, sessionId: number, timeoutMs: number): Promise<void> {
     for (let waitedMs = 0; waitedMs <= timeoutMs; waitedMs += ROUND_MS) {
@@ -163,8 +163,8 @@ export class Cgroups {
   }
 
   /**
-   * Returns the IDs of all processes in the container, including those of health checks and of
-   * `docker exec`.
+   * Returns the PIDs of all processes in the container, including health checks and `docker exec`
+   * commands.
    */
   listPids(taskId: string): readonly number[] {
     const [folder] = this.#folders(taskId)

@@ -1,7 +1,7 @@
 /**
- * The gRPC client of containerd. It has one connection, the generated services, and the options
- * that all calls share: namespace, lease and deadline. If several tsswarm nodes run on a host, each
- * has its own containerd, and all use the same namespace name.
+ * The gRPC client for containerd. It holds one connection, the generated service stubs, and the
+ * options that all calls share: namespace, lease and deadline. If several tsswarm nodes run on one
+ * host, each has its own containerd, and all use the same namespace name.
  */
 
 import { containersService } from '../../../proto/gen/containerd/containers.ts'

@@ -1,4 +1,4 @@
-/** Tests in which states of a container its processes can be reached. */
+/** Tests which container states allow access to the container's processes. */
 import { expect, test } from 'vitest'
 import { ContainerdInspection, type InsideOptions } from './container-inspection.ts'
 

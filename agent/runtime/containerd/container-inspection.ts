@@ -1,8 +1,8 @@
 /**
- * Reads the files, resource usage and processes of containers. The files of a running container are
- * reached through its first process, so they include its mounts. If the container has ended, its
- * own files and the contents of those mounts that still exist can be read. The code in `files/`
- * resolves the paths safely.
+ * Inspects a container's files, resource usage and processes. A running container's files are
+ * accessed through its main process, so they include its mounts. For an exited container, only its
+ * own files and the mounts that still exist can be read. The code in `files/` resolves paths
+ * safely.
  */
 import { constants, existsSync, readFileSync, readlinkSync } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
@@ -41,7 +41,7 @@ import type { VolumeStore } from './volume/volume-store.ts'
 
 export type InsideOptions = {
   readonly client: ContainerdClient
-  /** The directory with the tasks' files. It contains one folder per task. */
+  /** The parent directory of the per-task folders. */
   readonly taskDirectory: string
   readonly processes: ExecProcesses
   readonly lifecycle: Lifecycle
@@ -210,8 +210,8 @@ export class ContainerdInspection implements ContainerInspection {
   }
 
   /**
-   * Finds a file by its path in the container, calls `use` with it, and returns the result of
-   * `use`.
+   * Looks up a path in the container, passes the file to the `use` callback, and returns the
+   * callback's result.
    */
   async #look<T>(
     taskId: string,
@@ -230,8 +230,8 @@ export class ContainerdInspection implements ContainerInspection {
     await lifecycle.settle(taskId)
     const record = await processes.getRecord(taskId).catch(ignoreNotFound)
     if (record === undefined) throw new SwarmError('not-found', `No such container: ${taskId}`)
-    // Refuse access to the files of a service's container that has never run, because its file
-    // system is not complete yet.
+    // Refuse file access to a service container that has never run, because its file system is not
+    // complete yet.
     if (!record.labels.has(EXIT_LABEL) && !isStandaloneId(taskId)) throw notRunning(taskId)
     const mounts = new EndedMounts({ store, taskDirectory })
     const { find: findMounted } = mounts
@@ -251,7 +251,7 @@ export class ContainerdInspection implements ContainerInspection {
 
   /**
    * Opens the container's root directory as its own processes see it. Returns undefined if the
-   * container does not run.
+   * container is not running.
    */
   async #openRunning(taskId: string): Promise<FileHandle | undefined> {
     const pid = await this.#findPid(taskId)
@@ -294,16 +294,15 @@ async function newFileStat({ handle, target }: Found, path: string): Promise<Fil
 }
 
 /**
- * Returns the network counters of a process as text. Returns an empty string for a container on the
- * host's network, because those counters would be the host's.
+ * Returns a process's network counters as text. Returns an empty string if the container uses host
+ * networking, because the counters would be the host's.
  */
 function readInterfaces(pid: number): string {
   try {
     const isHost = readlinkSync(`/proc/${pid}/ns/net`) === readlinkSync('/proc/self/ns/net')
     return isHost ? '' : readFileSync(`/proc/${pid}/net/dev`, 'utf8')
   } catch {
-    // Reading fails if the container's process has ended, because its network counters then no
-    // longer exist.
+    // The read fails if the container's process has exited, because its network counters are gone.
     return ''
   }
 }

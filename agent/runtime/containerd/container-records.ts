@@ -1,7 +1,7 @@
 /**
- * Lists containerd's container records as a stream. A list in a single message would fail with more
- * than about 1,400 containers, because each record contains all settings of the container and
- * containerd sends at most 16 MiB in a message.
+ * Streams containerd's container records. A single list response would fail beyond about 1,400
+ * containers, because each record holds the container's full spec and containerd limits messages to
+ * 16 MiB.
  */
 import type { Container } from '../../../proto/gen/containerd/containers.ts'
 import { type ContainerdClient, inNamespace } from './client.ts'

@@ -1,7 +1,6 @@
 /**
- * Reads the root file systems of containers without the volumes and other mounts in them, for
- * `docker export` and `docker diff`. The root of a running container is read where containerd has
- * mounted it on the host.
+ * Reads a container's root file system, excluding volumes and other mounts, for `docker export` and
+ * `docker diff`. A running container's root is read from its containerd mount point on the host.
  */
 import { constants } from 'node:fs'
 import { open, readFile } from 'node:fs/promises'
@@ -35,7 +34,7 @@ export class ContainerRoot {
     this.#options = options
   }
 
-  /** Passes a tar archive with all files of the container to `take`. */
+  /** Streams a tar archive of all the container's files to the `take` callback. */
   async export(taskId: string, take: (data: Uint8Array) => Promise<void>): Promise<void> {
     await this.#look(taskId, await this.#getKey(taskId), async (root) => {
       await using folder = await open(root, O_PATH | constants.O_DIRECTORY)
@@ -58,9 +57,7 @@ export class ContainerRoot {
     )
   }
 
-  /**
-   * Returns the key under which containerd stores the container's snapshot (its root file system).
-   */
+  /** Returns containerd's snapshot key for the container's root file system. */
   async #getKey(taskId: string): Promise<string> {
     const record = await this.#options.processes.getRecord(taskId).catch(ignoreNotFound)
     if (record !== undefined) return record.snapshotKey
@@ -78,7 +75,7 @@ export class ContainerRoot {
   }
 }
 
-/** Returns the folder on which containerd has mounted the root of a running container. */
+/** Returns the host mount point of a running container's root file system. */
 async function findLiveRoot(taskId: string): Promise<string | undefined> {
   const table = parseMountTable(await readFile('/proc/self/mountinfo', 'utf8'))
   return table.find(({ point }) => point.endsWith(`/${NAMESPACE}/${taskId}/rootfs`))?.point

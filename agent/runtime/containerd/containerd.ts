@@ -79,15 +79,14 @@ export type ContainerdOptions = {
   readonly stateDirectory: string
   readonly log: Log
   /**
-   * The mirrors of each registry. The key is the registry's name as in image references
-   * (`docker.io`). The values are the addresses of the mirrors, in the order in which they are
-   * tried.
+   * Registry mirrors, keyed by the registry name used in image references (`docker.io`). Each value
+   * lists the mirror addresses in the order to try them.
    */
   readonly mirrors?: ReadonlyMap<string, readonly string[]>
   /** Registries that may use an invalid certificate or plain HTTP. */
   readonly insecureRegistries?: readonly string[]
   /**
-   * Folders with the certificates and mirrors of each registry. They replace the default folders in
+   * Folders with per-registry certificates and mirror settings. They replace the default folders in
    * `/etc`.
    */
   readonly registryFolders?: readonly string[]
@@ -97,15 +96,15 @@ export type ContainerdOptions = {
    */
   readonly imagesDirectory?: string
   /**
-   * The path of a socket with the API of this node's daemon. If a container mounts Docker's socket,
-   * it gets this socket instead.
+   * The path to a socket that serves this daemon's API. If a container mounts the Docker socket, it
+   * gets this socket instead.
    */
   readonly apiSocket?: string
   /** The socket of a Docker Engine on this host, whose images and volumes the node may use. */
   readonly engineSocket?: string | undefined
   readonly imageLimits?: Partial<ImageLimits>
   readonly imageRetention?: Partial<Retention>
-  /** Sends logs to log servers. If it is absent, logs are only kept in files. */
+  /** Sends logs to log servers. If absent, logs are only written to files. */
   readonly logShipping?: LogShipping
   readonly cgroupRoot?: string
 }
@@ -187,8 +186,8 @@ export class ContainerdRuntime implements Runtime {
     const engine = engineSocket === undefined ? undefined : new DockerEngine(engineSocket)
     const engineImages: EngineImages | undefined =
       engine && new EngineImages({ client, engine, store: imageStore, log })
-    // The folder in which the node's own containerd stores the contents of images. It does not
-    // exist if the node uses an external containerd.
+    // The content store of the node's own containerd, which holds image data. It does not exist if
+    // the node uses an external containerd.
     const content = join(stateDirectory, 'containerd', 'io.containerd.content.v1.content')
     this.sharing = new SharedImages(client, images, content)
     const views = join(stateDirectory, 'views')
@@ -250,8 +249,8 @@ export class ContainerdRuntime implements Runtime {
     this.standalone = new ContainerdStandalone({
       ...{ client, host, lifecycle, taskDirectory, specHost: machine.specHost },
       preparation: this.#preparation,
-      // Containers are started through `this.start`, which first loads the AppArmor profile again
-      // if the kernel has lost it.
+      // Start containers through `this.start`, which first reloads the AppArmor profile if it has
+      // been unloaded.
       processes: { start: (task) => this.start(task) },
     })
     const processes = new ExecProcesses(client, cgroups)
@@ -346,8 +345,8 @@ export class ContainerdRuntime implements Runtime {
     try {
       await this.#execs.endLeftovers()
     } catch (error) {
-      // If the `docker exec` processes left by a previous daemon cannot be killed, a warning is
-      // enough, because they end with their containers anyway.
+      // A warning is enough if leftover `docker exec` processes cannot be killed, because they exit
+      // with their containers anyway.
       this.#options.log.warn({ error }, 'commands of an earlier daemon not ended')
     }
   }
@@ -382,8 +381,8 @@ export class ContainerdRuntime implements Runtime {
   }
 
   /**
-   * Returns whether the container's log is complete. This is the case if the container has ended or
-   * does not exist.
+   * Whether the container's log is complete, meaning that the container has exited or does not
+   * exist.
    */
   async #isOver(taskId: string): Promise<boolean> {
     if (this.#lifecycle.isLive(taskId)) return false
@@ -402,12 +401,12 @@ export class ContainerdRuntime implements Runtime {
  */
 export async function openContainerd(options: ContainerdOptions): Promise<ContainerdRuntime> {
   const { stateDirectory } = options
-  // Removes image archives that an earlier daemon was loading when it ended.
+  // Remove image archives that a previous daemon was still loading when it exited.
   await rm(join(stateDirectory, 'loading'), { recursive: true, force: true })
   await mkdir(join(stateDirectory, 'loading'), { recursive: true, mode: 0o700 })
   for (const name of ['tasks', 'views', 'volumes']) {
-    // Mode 0711: container processes, whatever their user, must be able to reach their own files
-    // below the task and volume folders, but must not list these folders.
+    // Use mode 0711: container processes running as any user must be able to reach their own files
+    // under the task and volume folders, but must not be able to list those folders.
     await mkdir(join(stateDirectory, name), { recursive: true, mode: 0o711 })
   }
   const client = newContainerdClient(options.host.facts.containerdAddress)

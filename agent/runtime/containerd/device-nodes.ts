@@ -1,20 +1,17 @@
 /**
- * Reads device nodes of the host with their numbers, permissions and owners, so that containers can
- * get the same device nodes.
+ * Reads the host's device nodes, including their numbers, permissions and owners, so that they can
+ * be recreated in containers.
  */
 import { lstat, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { OciDevice } from './spec/oci.ts'
 
-/**
- * Devices of the host that containers do not get, because each container has its own version of
- * them.
- */
+/** Host devices that are not passed to containers, because each container has its own. */
 const OWN = ['/dev/pts', '/dev/shm', '/dev/mqueue', '/dev/console']
 
 /**
- * Returns the device node for a container that corresponds to the host's device at `path`. `target`
- * is its path in the container. Returns undefined if the host has no such device.
+ * Returns a container device node that mirrors the host device at `path`. `target` is its path in
+ * the container. Returns undefined if the host has no such device.
  */
 export async function findNode(path: string, target: string): Promise<OciDevice | undefined> {
   const stat = await lstat(path).catch(() => undefined)
@@ -32,12 +29,12 @@ export async function findNode(path: string, target: string): Promise<OciDevice 
 }
 
 /**
- * Returns device nodes for all devices in this folder of the host and in its subfolders. In the
- * container, they are below the path `target`. Symbolic links are left out.
+ * Returns device nodes for all devices in a host folder and its subfolders. In the container, they
+ * appear under `target`. Symbolic links are skipped.
  */
 export async function listNodes(folder: string, target: string): Promise<readonly OciDevice[]> {
   const nodes: OciDevice[] = []
-  // A device can be unplugged while its folder is read, so errors are ignored.
+  // Ignore errors, because a device can be unplugged while its folder is being read.
   for (const entry of await readdir(folder, { withFileTypes: true }).catch(() => [])) {
     const path = join(folder, entry.name)
     if (OWN.includes(path)) continue

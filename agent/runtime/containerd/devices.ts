@@ -1,7 +1,7 @@
 /**
- * Finds the host devices that a container gets. Devices are given by path, by folder (all devices
- * in it) or by the name in a CDI file. A privileged container gets all devices. Symbolic links are
- * followed, so /dev/disk/by-id/… works. The rules are those of `docker run --device`.
+ * Finds the host devices to pass to a container. Devices are specified by path, by folder (all
+ * devices in it) or by CDI name. A privileged container gets all devices. Symbolic links are
+ * followed, so /dev/disk/by-id/… works. The rules are the same as for `docker run --device`.
  */
 import { realpath } from 'node:fs/promises'
 import { SwarmError } from '../../../lib/errors.ts'
@@ -11,8 +11,8 @@ import { findNode, listNodes } from './device-nodes.ts'
 import { ALL_ACCESS, type DeviceEdits, joinEdits, NO_EDITS, newRule } from './spec/device-edits.ts'
 
 /**
- * Returns the changes to the container's settings for its devices. Throws SwarmError
- * `failed-precondition` if the host does not have one of the devices.
+ * Returns the container spec edits for the container's devices. Throws SwarmError
+ * `failed-precondition` if a device is missing on the host.
  */
 export async function readDevices(
   { devices, privileged }: Pick<ContainerSpec, 'devices' | 'privileged'>,
@@ -21,8 +21,8 @@ export async function readDevices(
   const isPath = ({ pathOnHost }: Device): boolean => pathOnHost.startsWith('/')
   const names = devices.filter((device) => !isPath(device)).map(({ pathOnHost }) => pathOnHost)
   return joinEdits([
-    // A privileged container gets all devices without individual access rules, because one general
-    // rule permits all of them.
+    // A privileged container needs no per-device access rules, because one wildcard rule allows all
+    // devices.
     { ...NO_EDITS, devices: privileged ? await listNodes('/dev', '/dev') : [] },
     ...(await Promise.all(devices.filter(isPath).map(readPath))),
     ...(names.length === 0 ? [] : [await readCdiDevices(names, owner)]),

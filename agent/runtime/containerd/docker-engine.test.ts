@@ -1,4 +1,4 @@
-/** Tests how the volumes of a Docker Engine are read, with a scripted Engine. */
+/** Tests reading volumes from a Docker Engine, using a mock Engine. */
 import { afterAll, expect, test } from 'vitest'
 import type { Json } from '../../../lib/json.ts'
 import { ScriptedDaemon } from '../../../test/cli-world.ts'

@@ -1,6 +1,6 @@
 /**
- * Reads the images and volumes of a Docker Engine on the same host (the setting `docker-engine`).
- * It sends only GET requests, so it never changes anything in the Engine. `image/engine-images.ts`
+ * Reads images and volumes from a Docker Engine on the same host (the `docker-engine` setting). It
+ * sends only GET requests, so it never changes anything in the Engine. `image/engine-images.ts`
  * imports the images, and `volume/volume-store.ts` mounts the volumes.
  */
 import { get, type IncomingMessage } from 'node:http'
@@ -10,7 +10,7 @@ import { readDocument } from './image/document.ts'
 
 export type EngineVolume = {
   readonly labels: ReadonlyMap<string, string>
-  /** The options of the driver `local` with which the volume's files can be mounted. */
+  /** The `local` driver options needed to mount the volume's files. */
   readonly options: ReadonlyMap<string, string>
 }
 

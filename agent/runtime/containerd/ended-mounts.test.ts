@@ -1,6 +1,6 @@
 /**
- * Tests access to the files in the mounts of an ended container. These files can be read, but no
- * other files of the node.
+ * Tests file access to an exited container's mounts. Their files can be read, but no other files on
+ * the node can.
  */
 import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
@@ -85,7 +85,7 @@ test.each([
   ['/srv/page', { it: 'of the node' }],
   ['/etc/hosts', { it: 'names' }],
   // These paths go through symbolic links that the container created. The first link points to a
-  // mount point, and the second one points out of a mount.
+  // mount point, and the second points outside a mount.
   ['/run/app', { 'it/pid': '7' }],
   ['/data/out', { it: 'of the node' }],
   ['/data/../data/../../data/deep/row', { it: 'in a volume' }],

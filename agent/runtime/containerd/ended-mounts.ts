@@ -1,7 +1,7 @@
 /**
- * Finds the mounted files of an ended container. Nothing is mounted again: if a path leads into a
- * volume or a bind mount, the mounted folder on the node is opened directly. The contents of tmpfs
- * mounts and secrets are lost when the container ends. See docs/exec.md.
+ * Gives access to the files in an exited container's mounts. Nothing is remounted: if a path leads
+ * into a volume or a bind mount, the source folder on the node is opened directly. The contents of
+ * tmpfs mounts and secrets are lost when the container exits. See docs/exec.md.
  */
 import { type FileHandle, open, readlink } from 'node:fs/promises'
 import { SwarmError } from '../../../lib/errors.ts'
@@ -21,11 +21,11 @@ export type EndedMountsOptions = {
 
 export class EndedMounts {
   readonly #options: EndedMountsOptions
-  /** The container's mounts by their path in the container. The paths contain no symbolic links. */
+  /** The container's mounts, keyed by their path in the container with symbolic links resolved. */
   readonly #mounts = new Map<string, OciMount>()
   /**
-   * Mount points whose contents cannot be read any more, because the container has ended. A mount
-   * point is added when a client first tries to read it.
+   * Mount points whose contents were lost when the container exited. Each is added the first time a
+   * client tries to read it.
    */
   readonly #lost = new Set<string>()
 
@@ -34,9 +34,8 @@ export class EndedMounts {
   }
 
   /**
-   * Registers the container's mounts. If one mount is inside another, the outer one must come first
-   * in `mounts`. The path of a mount point can contain symbolic links. They are followed to find
-   * the real place of the mount.
+   * Registers the container's mounts. If mounts are nested, the outer one must come first in
+   * `mounts`. Symbolic links in a mount point's path are resolved to find its real location.
    */
   async place(root: string, mounts: readonly OciMount[]): Promise<void> {
     for (const mount of mounts) {
@@ -83,9 +82,9 @@ export class EndedMounts {
 }
 
 /**
- * Opens the folder or file on the node that was bind-mounted into the container. Symbolic links are
- * followed only in the node's own folder for tasks. Elsewhere, a container with write access to the
- * parent folder could have replaced the source with a link.
+ * Opens the source of a bind mount on the node. Symbolic links are followed only inside the node's
+ * own task directory. Elsewhere, a container with write access to the parent folder could have
+ * replaced the source with a link.
  */
 async function openSource(path: string, isOwn: boolean): Promise<FileHandle | undefined> {
   const handle = await open(path, O_PATH).catch(() => undefined)

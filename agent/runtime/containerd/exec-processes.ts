@@ -1,7 +1,7 @@
 /**
- * Creates additional processes in containers through containerd, starts them, waits for their end
- * and kills them. Each process has its own ID within its container. `probes.ts` uses such processes
- * for health checks, and `execs.ts` for `docker exec`.
+ * Manages exec processes in containers through containerd: creates, starts, waits for and kills
+ * them. Each process has an ID that is unique within its container. `probes.ts` uses exec processes
+ * for health checks, and `execs.ts` uses them for `docker exec`.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../../lib/errors.ts'
@@ -20,7 +20,7 @@ import { encodeProcess, type OciProcess } from './spec/oci.ts'
 export type ExecNames = { readonly containerId: string; readonly execId: string }
 
 const PROCESS_TYPE = 'types.containerd.io/opencontainers/runtime-spec/1/Process'
-/** The time limit for a process to end after SIGKILL. */
+/** How long to wait for a process to exit after SIGKILL. */
 const KILLED_MS = 5_000
 const GONE_ATTEMPTS = 50
 const GONE_MS = 100
@@ -49,7 +49,7 @@ export class ExecProcesses {
   }
 
   /**
-   * Waits until the process ends and returns its exit code. Returns undefined if `signal` was
+   * Waits for the process to exit and returns its exit code. Returns undefined if `signal` is
    * aborted first.
    */
   async waitForExit(names: ExecNames, signal: AbortSignal): Promise<number | undefined> {
@@ -78,7 +78,7 @@ export class ExecProcesses {
     if (pid > 0) await this.#cgroups.killSession(names.containerId, pid, KILLED_MS)
   }
 
-  /** Removes containerd's record of an ended process. */
+  /** Removes containerd's record of an exited process. */
   async forget(names: ExecNames): Promise<void> {
     for (let attempt = 1; ; attempt++) {
       try {
@@ -104,8 +104,8 @@ export class ExecProcesses {
 }
 
 /**
- * Returns the request that creates the process. Its input and output are given as paths of named
- * pipes (FIFOs). /dev/null replaces a missing one.
+ * Builds the request that creates an exec process. Its stdio streams are given as paths to named
+ * pipes (FIFOs), and default to /dev/null.
  */
 export function newExecRequest(
   names: ExecNames,

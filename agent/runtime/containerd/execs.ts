@@ -26,7 +26,7 @@ export type ExecsOptions = {
   readonly processes: ExecProcesses
   readonly lifecycle: Lifecycle
   readonly host: Host
-  /** The directory with the tasks' files. It contains one folder per task. */
+  /** The parent directory of the per-task folders. */
   readonly taskDirectory: string
   /** The capabilities of a command that runs with `--privileged`. */
   readonly capabilities: readonly string[]
@@ -88,8 +88,8 @@ export class Execs {
   }
 
   /**
-   * Returns the settings for a new process in the container. They are copied from the container's
-   * first process. The request can set another user and other capabilities.
+   * Returns the spec for a new process in the container, copied from the container's main process.
+   * The request can override the user and the capabilities.
    */
   async #baseOf(record: ContainerRecord, exec: Exec, pid: number): Promise<OciProcess> {
     const first = decodeProcess(record.spec?.value ?? new Uint8Array())
@@ -141,8 +141,8 @@ class ExecSession implements Session {
   async endInput(): Promise<void> {
     const { client, names, pipes } = this.#options
     pipes.closeInput()
-    // containerd's shim, the process that supervises the container, also keeps the command's input
-    // open. It must close its end too, or the command does not see the end of its input.
+    // The containerd shim also holds the command's stdin open. It must close its end too, or the
+    // command never sees EOF.
     await client.tasks.closeIO({ ...names, stdin: true }, inNamespace()).catch(ignoreEnded)
   }
 
@@ -183,8 +183,8 @@ class ExecSession implements Session {
         this.#exited.abort()
         return exitCode ?? NO_EXIT_CODE
       } catch (error) {
-        // If containerd is only restarting, the exit code is not lost: the shim, which supervises
-        // the container, keeps it until containerd is back.
+        // If containerd is just restarting, the exit code is not lost: the container's shim keeps
+        // it until containerd is back.
         if (!isCode(error, 'unavailable')) {
           this.#exited.abort()
           return NO_EXIT_CODE
@@ -214,8 +214,8 @@ function newProcess(base: OciProcess, exec: Exec): OciProcess {
 }
 
 /**
- * Shortens an error message of runc (the program that starts containers) to the part that Docker
- * shows. The kind of the error determines the exit code that the client gets.
+ * Trims a runc error message to the part that Docker shows. The type of error determines the exit
+ * code that the client gets.
  */
 function translate(error: unknown): unknown {
   if (!(error instanceof SwarmError)) return error
@@ -228,7 +228,7 @@ function translate(error: unknown): unknown {
 }
 
 /**
- * Ignores errors that occur because the process has already ended, so that its input, output and
+ * Ignores errors caused by a process that has already exited, so that its stdio streams and
  * terminal no longer exist.
  */
 function ignoreEnded(error: unknown): void {

@@ -1,10 +1,9 @@
 /**
- * The interface `Host`: operations that the container runtime delegates to the keeper, a separate
- * process. The keeper is needed because the daemon starts no processes itself, and because the
- * pipes for a container's output must outlive the daemon (docs/containers.md). The keeper's client
- * in `node/keeper/` implements this interface. Most calls concern one task. They are idempotent,
- * even across a restart of the daemon or the keeper, because the task ID identifies work that is
- * already done.
+ * The `Host` interface: operations that the container runtime delegates to the keeper, a separate
+ * process. The keeper is needed because the daemon starts no processes itself, and because a
+ * container's output pipes must outlive the daemon (docs/containers.md). The keeper client in
+ * `node/keeper/` implements this interface. Most calls apply to one task. They are idempotent, even
+ * across a daemon or keeper restart, because the task ID identifies work that is already done.
  */
 import type { ClosedPort, NetworkAddress, PathKey } from '../../../proto/gen/objects.ts'
 import type { PortConfig } from '../../../proto/gen/types.ts'
@@ -15,34 +14,30 @@ export interface Host {
   readonly facts: HostFacts
   readonly diagnosis: Diagnosis
   /**
-   * Creates named pipes (FIFOs) for a container's standard output and error output, and starts to
-   * copy them into log files in `facts.logDirectory`. `limits` restricts the size of these files.
-   * If the method is called again for the same task, the new `limits` are ignored. See
-   * `agent/runtime/log-file.ts`.
+   * Creates named pipes (FIFOs) for a container's stdout and stderr, and starts copying them to log
+   * files in `facts.logDirectory`. `limits` caps the size of these files. Repeated calls for the
+   * same task ignore the new `limits`. See `agent/runtime/log-file.ts`.
    */
   openLogs(taskId: string, limits: LogLimits): Promise<LogPipes>
   /**
-   * Resolves when all output of the container is in the task's log files and the named pipes are
-   * removed. The log files are kept. It is called after the container's process has ended, and it
-   * is safe to call it again.
+   * Resolves once all of the container's output is in the task's log files and the named pipes are
+   * removed. The log files are kept. Called after the container's process exits. Idempotent.
    */
   closeLogs(taskId: string): Promise<void>
   /** Creates the container's network namespace. Returns its path and the container's addresses. */
   attachNetwork(taskId: string, options: NetworkOptions): Promise<NetworkAttachment>
   /**
-   * Configures the networks of the host's tasks, and the ports that are published on every node.
+   * Configures the networks used by this host's tasks, and the ingress ports (those published on
+   * every node).
    */
   setNetworks(told: ToldNetworks): Promise<void>
   /**
-   * Returns the address that the managers assigned to a standalone container on a network of the
-   * swarm. `id` is the container's id, and `network` is the network's id or name. Returns undefined
-   * if the managers have not assigned an address yet.
+   * Returns the address that the managers assigned to a standalone container on a swarm network, or
+   * undefined if there is none yet. `id` is the container's id, and `network` is the network's id
+   * or name.
    */
   findAddress(id: string, network: string): NetworkAddress | undefined
-  /**
-   * Returns the addresses that a running standalone container has on networks of the swarm and of
-   * this node.
-   */
+  /** Returns a running standalone container's addresses on both swarm and local networks. */
   listAddresses(id: string): readonly NetworkAddress[]
   /** Returns the container's address on its network link to the host, if it has such a link. */
   findLinkAddress(id: string): string | undefined
@@ -50,7 +45,7 @@ export interface Host {
   setBridges(networks: BridgeNetworks): Promise<void>
   /**
    * Connects a container to the networks in `options`, and disconnects it from all others. Returns
-   * undefined if the container has no network namespace that `attachNetwork` has created.
+   * undefined if `attachNetwork` has not created a network namespace for the container.
    */
   changeNetwork(taskId: string, options: NetworkOptions): Promise<NetworkAttachment | undefined>
   /**
@@ -63,21 +58,21 @@ export interface Host {
   /** Returns the swarm's published ports that could not be opened here, each with the reason. */
   listClosedPorts(): readonly ClosedPort[]
   /**
-   * Reads the routing table from the kernel, and returns the IPv4 subnets to which the host has a
-   * route other than the default route.
+   * Reads the kernel's routing table and returns the IPv4 destination subnets, excluding the
+   * default route.
    */
   readSiteRoutes(): Promise<readonly string[]>
-  /** Removes the network namespace that `attachNetwork` created. It is safe to call it again. */
+  /** Removes the network namespace that `attachNetwork` created. Idempotent. */
   detachNetwork(taskId: string): Promise<void>
   /**
    * Reserves the published ports on the host and forwards their connections to the task. Returns
-   * the ports with `publishedPort` filled in. If one port is in use, none is opened, and a
-   * SwarmError `already-exists` names that port.
+   * the ports with `publishedPort` filled in. If any port is in use, opens none of them and throws
+   * SwarmError `already-exists`, naming that port.
    */
   openPorts(taskId: string, options: PortOptions): Promise<readonly PortConfig[]>
-  /** Closes the ports that `openPorts` opened. It is safe to call it again. */
+  /** Closes the ports that `openPorts` opened. Idempotent. */
   closePorts(taskId: string): Promise<void>
-  /** Runs a command without a shell and resolves when it has ended, whatever its exit code. */
+  /** Runs a command without a shell and resolves when it exits, regardless of the exit code. */
   run(argv: readonly string[], options?: RunOptions): Promise<RunResult>
 }
 
@@ -88,25 +83,20 @@ export interface Host {
 export type HostFacts = {
   /** containerd's gRPC address, such as `unix:///run/tsswarm/HASH/containerd.sock`. */
   readonly containerdAddress: string
-  /**
-   * The folder in which runc, the program that creates containers, keeps its state. It is below
-   * `/run/tsswarm/HASH`.
-   */
+  /** The runc state directory, under `/run/tsswarm/HASH`. */
   readonly runtimeRoot: string
   /**
-   * A program that containerd's shim (the process that supervises a container) runs in place of
-   * runc, so that containers write their output directly into their log FIFOs. If undefined, the
-   * shim runs runc.
+   * A program that the containerd shim runs instead of runc, so that containers write directly to
+   * their log FIFOs. If undefined, the shim runs runc.
    */
   readonly runtimeProgram: string | undefined
   /**
-   * The directory for the log files of the containers' output. It contains one folder per task.
-   * `log-file.ts` describes the files.
+   * The directory for container logs, with one folder per task. `log-file.ts` describes the files.
    */
   readonly logDirectory: string
   /**
-   * The containerd plugin that creates the file systems of containers. It is normally `overlayfs`.
-   * If overlay file systems do not work in the state directory, it is `native`, which copies all
+   * The containerd snapshotter, which creates container file systems. Normally `overlayfs`. If
+   * overlayfs does not work in the state directory, the fallback is `native`, which copies all
    * files.
    */
   readonly snapshotter: 'overlayfs' | 'native'
@@ -115,7 +105,7 @@ export type HostFacts = {
    */
   readonly cgroupDriver: 'cgroupfs' | 'systemd'
   /**
-   * The parent cgroup of the containers. With the driver cgroupfs, it is the path `/tsswarm/HASH`.
+   * The parent cgroup of all containers. With the cgroupfs driver, it is the path `/tsswarm/HASH`.
    * With systemd, it is a slice and a prefix, `tsswarm.slice:tsswarm-HASH`.
    */
   readonly cgroupParent: string
@@ -126,15 +116,15 @@ export type HostFacts = {
    */
   readonly bridge: BridgeAddresses
   /**
-   * The IPv4 subnets that the host's routes already use, as found at the last check of the kernel.
-   * New networks of the swarm must not overlap with them.
+   * The IPv4 subnets used by the host's routes, as of the last kernel scan. New swarm networks must
+   * not overlap them.
    */
   readonly routes: readonly string[]
   /** Whether tasks on this node can use encrypted networks. */
   readonly hasWireGuard: boolean
   /**
-   * Warnings about features that the host lacks, each with advice on how to get them. The node's
-   * description contains them.
+   * Warnings about features that the host lacks, each with advice on how to enable the feature.
+   * They are included in the node's description.
    */
   readonly warnings: readonly string[]
 }
@@ -158,9 +148,9 @@ export type NetworkOptions = {
    */
   readonly mode: 'host' | 'link' | 'none'
   /**
-   * Whether the container is on the default network for standalone containers. All containers on
-   * this network can reach each other directly. The field is only used if the container has its own
-   * network link to the host (mode `link`).
+   * Whether the container is on the default network for standalone containers, where all containers
+   * can reach each other directly. Used only if the container has its own link to the host (mode
+   * `link`).
    */
   readonly isOnBridge?: boolean
   readonly hostname: string
@@ -179,18 +169,18 @@ export type NetworkAttachment = {
    */
   readonly netnsPath: string | undefined
   /**
-   * The address at which the host reaches the container, without prefix length. Undefined if the
-   * container has no network link of its own, which is the case in all modes except `link`.
+   * The address that the host uses to reach the container, without a prefix length. Defined only in
+   * mode `link`, where the container has its own link to the host.
    */
   readonly address: string | undefined
   /**
-   * The container's address in its own /etc/hosts. This is the address on the container's first
-   * network. If the container is on no network, it is the same as `address`.
+   * The container's address in its own /etc/hosts. This is its address on its first network, or
+   * `address` if it has no networks.
    */
   readonly ownAddress: string | undefined
   /**
-   * The networks that the container was connected to, with its addresses. On macvlan networks, the
-   * node has chosen these addresses.
+   * The networks that the container was connected to, with its address on each. On macvlan
+   * networks, the node chooses the address.
    */
   readonly networks: readonly NetworkAddress[]
   /** The contents of the container's /etc/resolv.conf. */
@@ -198,7 +188,7 @@ export type NetworkAttachment = {
 }
 
 export type PortOptions = {
-  /** The task's address, which `attachNetwork` has returned. */
+  /** The task's address, as returned by `attachNetwork`. */
   readonly address: string
   readonly ports: readonly PortConfig[]
 }
@@ -207,8 +197,8 @@ export type RunOptions = { readonly timeoutMs?: number }
 
 export type RunResult = {
   /**
-   * The command's exit code. If a signal ended the command, it is 128 plus the signal number, as in
-   * shells.
+   * The command's exit code. If the command was killed by a signal, this is 128 plus the signal
+   * number, as in a shell.
    */
   readonly exitCode: number
   readonly stdout: string

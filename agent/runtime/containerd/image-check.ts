@@ -1,7 +1,6 @@
 /**
- * Stores the health check and the shell of a container's image in the container's record. This is
- * necessary because the image can be removed, or its tag can move, while the container runs. The
- * shell is needed if the health check is a command line.
+ * Copies the image's health check and shell into the container's record, because the image can be
+ * removed or retagged while the container runs. The shell is needed for shell-form health checks.
  */
 
 import { parseJsonObject, textAt, textsAt } from '../../../lib/json.ts'

@@ -1,4 +1,4 @@
-/** Tests which files of a container are reported as added, changed and removed. */
+/** Tests which container files are reported as added, changed or removed. */
 import { chmod, cp, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -16,7 +16,7 @@ test('only files that the container has written are changes', async () => {
   await writeFile(join(whole, 'etc/deep/changed'), 'longer than before')
   await chmod(join(whole, 'top'), 0o600)
   await mkdir(join(whole, 'new/inner'), { recursive: true })
-  // The node creates these files and folders for each container, so they are not changes.
+  // The node creates these files and folders in every container, so they do not count as changes.
   await mkdir(join(whole, 'proc'))
   await writeFile(join(whole, 'etc/hosts'), '')
 

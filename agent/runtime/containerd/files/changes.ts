@@ -1,6 +1,6 @@
 /**
- * Finds the files that a container has added, changed or removed compared with its image (`docker
- * diff`). It reads only folders in which the container has written. Each folder is opened relative
+ * Finds the files that a container has added, changed or removed relative to its image (`docker
+ * diff`). It reads only folders that the container has written to. Each folder is opened relative
  * to its parent's handle, so a running container cannot use a symbolic link to make the scan escape
  * its root.
  */
@@ -10,9 +10,9 @@ import type { FileChange } from '../../../../proto/gen/container-streams.ts'
 import { entryOf, itself, O_PATH } from './open-in-root.ts'
 
 export type ComparedFolders = {
-  /** The container's root file system: the files of its image merged with its own changes. */
+  /** The container's root file system: the image's files merged with the container's changes. */
   readonly whole: string
-  /** The folder with the files of the container's image. */
+  /** The folder that holds the unpacked container image. */
   readonly image: string
   /**
    * The container's writable layer, which holds only the files that it has written. If undefined,
@@ -22,24 +22,21 @@ export type ComparedFolders = {
 }
 
 /**
- * How much the modification time of a copied file may differ from that of the original, in
- * milliseconds.
+ * The tolerance, in milliseconds, for comparing a copied file's modification time with the
+ * original's.
  */
 const COPY_MS = 1
 
 type Folders = {
   readonly whole: FileHandle
   readonly written: FileHandle
-  /**
-   * A handle of the image's counterpart of the container folder that is being compared. Undefined
-   * if the image has no such folder.
-   */
+  /** A handle to the matching folder in the image, or undefined if the image has no such folder. */
   readonly image: FileHandle | undefined
 }
 
 /**
- * Empty files and folders that are created in every container. They do not count as changes that
- * the container has made.
+ * Empty files and folders that are created in every container. They do not count as changes made by
+ * the container.
  */
 const OWN: ReadonlySet<string> = new Set([
   ...['/.dockerenv', '/dev', '/dev/console', '/dev/mqueue', '/dev/pts', '/dev/shm', '/etc'],
@@ -93,8 +90,8 @@ async function compareEntry(
     await using inner = await openEntry(written, name)
     await using all = await openEntry(whole, name)
     await using old = wasFolder && image ? await openEntry(image, name) : undefined
-    // A process of the container can remove or replace the folder while the changes are being
-    // listed. The changes in this folder are then left out.
+    // A container process may remove or replace the folder during the scan. In that case, skip the
+    // folder.
     if (inner === undefined || all === undefined) return
     await compare({ written: inner, whole: all, image: old }, { ...search, path })
   }

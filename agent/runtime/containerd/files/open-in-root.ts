@@ -1,34 +1,34 @@
 /**
- * Opens a path in a container safely, even while the container's processes change that path. Each
- * folder is opened relative to the handle of the previous one, so swapping a folder for a symbolic
- * link cannot redirect the lookup. Links are resolved as the container sees them, and `..` never
- * leads above the container's root.
+ * Safely opens a path in a container, even while the container's processes are modifying that path.
+ * Each folder is opened relative to its parent's handle, so swapping a folder for a symbolic link
+ * cannot redirect the lookup. Links are resolved as the container sees them, and `..` never leads
+ * above the container's root.
  */
 import { constants } from 'node:fs'
 import { type FileHandle, open, readlink } from 'node:fs/promises'
 import { SwarmError } from '../../../../lib/errors.ts'
 
 /**
- * The flag O_PATH of the system call `open`, with its value on x86 and ARM. A handle that is opened
- * with it only identifies a file, and cannot read or write it. Node.js does not define this flag.
+ * The O_PATH flag for open(2), which Node.js does not define. This is its value on x86 and ARM. An
+ * O_PATH handle only identifies a file, and cannot read or write it.
  */
 export const O_PATH = 0o10000000
 const LINKS_MAX = 40
 
 export type Found = {
   /**
-   * An `O_PATH` handle of the file or folder that was found, which cannot be used to read or write.
-   * If the lookup ended at a symbolic link, the handle refers to the link itself.
+   * An `O_PATH` handle to the file or folder. It cannot be used for reading or writing. If the
+   * lookup ended at a symbolic link, the handle refers to the link itself.
    */
   readonly handle: FileHandle
-  /** The path of the file in the container, without symbolic links. */
+  /** The file's path in the container, with symbolic links resolved. */
   readonly path: string
-  /** The target of the symbolic link if a link was found. Otherwise empty. */
+  /** The link target if the file is a symbolic link, or empty otherwise. */
   readonly target: string
 }
 
 /**
- * Opens the contents of the mount at this path in a container. The path contains no symbolic links.
+ * Opens the contents of the mount at a container path, which must not contain symbolic links.
  * Returns undefined if nothing is mounted there.
  */
 export type FindMounted = (place: string) => Promise<FileHandle | undefined>
@@ -41,8 +41,8 @@ export type Rules = {
    */
   readonly leadsOut?: () => SwarmError
   /**
-   * Finds the contents of the container's mounts. It is only needed for an ended container, whose
-   * root folder does not contain them.
+   * Looks up the contents of the container's mounts. Needed only for an exited container, whose
+   * root folder no longer includes them.
    */
   readonly findMounted?: FindMounted
 }
@@ -60,7 +60,7 @@ export async function openInRoot(root: string, path: string, rules: Rules): Prom
   }
 }
 
-/** Does the same as `openInRoot`, but throws errors of the operating system unchanged. */
+/** Like `openInRoot`, but throws operating system errors unchanged. */
 export async function followPath(
   root: string,
   path: string,
@@ -146,7 +146,7 @@ export function namesOf(path: string): readonly string[] {
 const REFUSALS: ReadonlyMap<string, readonly [SwarmError['code'], string]> = new Map([
   ['ENOENT', ['not-found', 'no such file or directory']],
   ['ENOTDIR', ['invalid-argument', 'not a directory']],
-  // These errors occur if a process of the container changed the path while it was being opened.
+  // These errors occur if a container process changes the path while it is being opened.
   ['EINVAL', ['aborted', 'it was changed meanwhile']],
   ['ELOOP', ['aborted', 'it was changed meanwhile']],
   ['EEXIST', ['aborted', 'it was changed meanwhile']],
@@ -160,7 +160,7 @@ const REFUSALS: ReadonlyMap<string, readonly [SwarmError['code'], string]> = new
   ['EDQUOT', ['resource-exhausted', 'no space is left']],
 ])
 
-/** Turns an error of the container's file system into a SwarmError that users can understand. */
+/** Converts a container file system error into a user-friendly SwarmError. */
 export function toRefusal(cause: unknown, path: string): unknown {
   const code = cause instanceof Error && 'code' in cause ? String(cause.code) : ''
   const refusal = REFUSALS.get(code)

@@ -1,7 +1,7 @@
 /**
- * Writes files of a container to a tar archive while its processes may change them. It includes
- * only files, folders and links, because unpacking a device node would create a device on the
- * receiver's machine.
+ * Writes a container's files to a tar archive, even while its processes are changing them. It
+ * includes only files, folders and links, because unpacking a device node would create a device on
+ * the receiver's machine.
  */
 import { constants } from 'node:fs'
 import { type FileHandle, open, opendir, readlink, statfs } from 'node:fs/promises'
@@ -11,8 +11,8 @@ import { type TarWriter, writeTar } from '../../../../lib/tar.ts'
 import { entryOf, type FindMounted, itself, O_PATH } from './open-in-root.ts'
 
 /**
- * The magic numbers of the file systems proc, sysfs, cgroup and cgroup2. Their files are left out
- * of archives, because they contain no data of the container and some of them are endless.
+ * The magic numbers of the proc, sysfs, cgroup and cgroup2 file systems. Their files are left out
+ * of archives, because they hold no container data and some of them never reach EOF.
  */
 const KERNEL_TYPES: ReadonlySet<number> = new Set([0x9fa0, 0x62656572, 0x27e0eb, 0x63677270])
 
@@ -27,7 +27,7 @@ export type Packing = {
   readonly name: string
   /** The target of the symbolic link. Empty for a file or folder. */
   readonly target: string
-  /** The path of the file in the container, without symbolic links. */
+  /** The file's path in the container, with symbolic links resolved. */
   readonly path: string
   readonly findMounted?: FindMounted | undefined
 }
@@ -76,8 +76,7 @@ async function packFolder(
     if (name.includes('\uFFFD'))
       throw new SwarmError('invalid-argument', `a name in ${entry.name} is not UTF-8: ${name}`)
     const path = entryOf(folder, name)
-    // The file may have been removed or replaced since its folder was listed. It is then left out
-    // of the archive.
+    // Skip the file if it was removed or replaced after its folder was listed.
     let child = await open(path, O_PATH | constants.O_NOFOLLOW).catch(() => undefined)
     if (child === undefined) continue
     try {
@@ -100,8 +99,8 @@ async function packFolder(
 }
 
 /**
- * Returns the file's data. The tar header already contains the size, so exactly that number of
- * bytes is returned, even if the file changes in the meantime.
+ * Streams the file's data. The size is already in the tar header, so this yields exactly that many
+ * bytes, even if the file changes in the meantime.
  */
 async function* readData(handle: FileHandle, sizeBytes: number): AsyncGenerator<Uint8Array> {
   await using file = await open(itself(handle), constants.O_RDONLY | constants.O_NONBLOCK)

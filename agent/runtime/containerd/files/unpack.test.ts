@@ -26,7 +26,7 @@ import { unpack } from './unpack.ts'
 
 let top: string
 let root: string
-/** A folder of the host that is outside of the container's root. */
+/** A host folder outside the container's root. */
 let outside: string
 
 beforeEach(() => {
@@ -64,8 +64,8 @@ async function read(path: string, isLastFollowed = false): Promise<string> {
 }
 
 /**
- * Moves a file or folder. The move is retried if the concurrent unpacking creates a file at the
- * destination at the same moment.
+ * Moves a file or folder. Retries if the concurrent unpack creates a file at the destination at the
+ * same moment.
  */
 function move(from: string, to: string): void {
   for (;;) {
@@ -80,7 +80,7 @@ function move(from: string, to: string): void {
 }
 
 /**
- * Replaces a folder with a symbolic link to the outside and restores it, repeatedly and as fast as
+ * Swaps a folder with a symbolic link that points outside the root, back and forth as fast as
  * possible, until `isOver` returns true.
  */
 async function swap(name: string, isOver: () => boolean): Promise<void> {

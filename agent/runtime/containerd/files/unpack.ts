@@ -1,7 +1,7 @@
 /**
- * Unpacks a tar archive in a folder of a container while the container's processes may change the
- * folder. Links are resolved as the container sees them (`open-in-root.ts`), so no file outside of
- * the container can be written.
+ * Unpacks a tar archive into a container folder, even while the container's processes are changing
+ * that folder. Links are resolved as the container sees them (`open-in-root.ts`), so no file
+ * outside the container can be written.
  */
 import { constants } from 'node:fs'
 import { type FileHandle, link, mkdir, open, symlink, unlink } from 'node:fs/promises'
@@ -49,8 +49,8 @@ export async function unpack(
 }
 
 /**
- * Creates the file, folder or link that an archive entry describes. For a file, returns a handle to
- * which its data can be written.
+ * Creates the file, folder or link that an archive entry describes. For a file, returns a handle
+ * for writing its data.
  */
 async function make(
   root: string,
@@ -92,7 +92,7 @@ async function make(
   }
 }
 
-/** Opens the folder with this path, and creates the folders in the path that do not exist. */
+/** Opens a folder, creating any missing folders along the path. */
 async function openFolder(root: string, names: readonly string[]): Promise<FileHandle> {
   try {
     return (await openInRoot(root, names.join('/'), { isLastFollowed: true })).handle
@@ -128,9 +128,8 @@ async function makeFolder(path: string, entry: TarEntry): Promise<undefined> {
 }
 
 /**
- * Removes an existing file or link, so that the new one can be created in its place. An existing
- * folder is not removed, as in Docker, because a folder with contents cannot be replaced in one
- * step.
+ * Removes an existing file or link to make room for a new one. As in Docker, an existing folder is
+ * not removed, because a non-empty folder cannot be replaced atomically.
  */
 async function makeRoom(path: string, { name }: TarEntry): Promise<void> {
   try {
@@ -161,8 +160,8 @@ async function linkSame(
 }
 
 /**
- * Sets the owner and permissions of an unpacked file. The owner is set first, because a change of
- * the owner removes the setuid permission.
+ * Sets an unpacked file's owner and permissions. The owner is set first, because chown clears the
+ * setuid bit.
  */
 async function finish(file: FileHandle, entry: TarEntry): Promise<void> {
   await file.chown(entry.uid, entry.gid)

@@ -1,8 +1,8 @@
 /**
- * Imports image archives from the airgap folder, so that the node needs no registry for these
- * images. The archives have OCI's or Docker's format and may be compressed. The folder is checked
- * at the start and then regularly. A file is not imported again unless its size or modification
- * time changes. `archive.ts` reads the archives.
+ * Imports image archives from the airgap folder, so that the node needs no registry for those
+ * images. Archives can be in OCI or Docker format and may be compressed. The folder is scanned at
+ * startup and then periodically. A file is reimported only if its size or modification time
+ * changes. `archive.ts` reads the archives.
  */
 import { readdir, readFile, rename, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -54,8 +54,8 @@ export class AirgapFolder {
   }
 
   /**
-   * Resolves when all image archives that were in the airgap folder at the daemon's start have been
-   * imported or found to be invalid.
+   * Resolves once every image archive that was in the airgap folder at daemon startup has been
+   * imported or rejected as invalid.
    */
   imported(signal: AbortSignal): Promise<void> {
     return unlessAborted(this.#first, signal)
@@ -83,8 +83,8 @@ export class AirgapFolder {
   }
 
   /**
-   * Scans the folder for new archives. The first scan imports all files at once. Later scans
-   * postpone files that may still be being written.
+   * Scans the folder for new archives. The first scan imports all files immediately. Later scans
+   * defer files that might not be fully written yet.
    */
   async #look(isFirst: boolean): Promise<void> {
     const stamps = await this.#listStamps()
@@ -108,9 +108,8 @@ export class AirgapFolder {
   }
 
   /**
-   * Whether this archive was already imported and has not changed since. In the first check after
-   * the daemon's start, its images must also still exist in containerd, because containerd's data
-   * may have been replaced.
+   * Whether an archive was already imported and has not changed since. The first scan after startup
+   * also checks that its images still exist, because containerd's data may have been replaced.
    */
   async #isKnown(name: string, stamp: string, isFirst: boolean): Promise<boolean> {
     const known = this.#known.get(name)

@@ -1,8 +1,8 @@
 /**
- * Imports an image archive into containerd. The archive is an OCI layout in a tar file
- * (`index.json`) or has the format of `docker save` (`manifest.json`). Its parts can be in any
- * order, so a compressed archive is unpacked to a temporary file first. Image names come from the
- * archive, or else from the file name.
+ * Imports an image archive into containerd. The archive is a tar file in either OCI layout
+ * (`index.json`) or `docker save` format (`manifest.json`). Its entries can be in any order, so a
+ * compressed archive is first decompressed to a temporary file. Image names come from the archive,
+ * or else from the file name.
  */
 
 import { randomUUID } from 'node:crypto'
@@ -31,9 +31,9 @@ import { indexTar, readAt, type TarIndex, type TarPlace } from './tar.ts'
 
 export type ImportOptions = Unpacking & {
   readonly leaseId: string
-  /** The labels that the imported images get in containerd's records. */
+  /** The labels to set on the imported images in containerd. */
   readonly labels: ReadonlyMap<string, string>
-  /** The folder in which compressed archives are unpacked. */
+  /** The scratch folder for decompressing archives. */
   readonly directory: string
   /** If set, the image is imported under this full name instead of the names in the archive. */
   readonly name?: string | undefined
@@ -48,7 +48,7 @@ type Archive = {
   readonly options: ImportOptions
 }
 
-/** The file name endings of image archives. */
+/** Matches the file extensions of image archives. */
 export const ARCHIVE_ENDING: RegExp = /\.(?:tar(?:\.(?:gz|zst|xz|bz2))?|tgz|txz|tbz2?)$/
 
 const PIECE_BYTES: number = 1024 * 1024
@@ -84,8 +84,8 @@ async function importEntries(archive: Archive, baseName: string): Promise<readon
       name: archive.options.name ?? nameOf(entry, baseName),
     }))
     const isNamed = found.some((entry) => hasName(entry))
-    // `docker save` writes both `index.json` and `manifest.json`. `index.json` is used if it
-    // contains names of images, or if there is no `manifest.json`.
+    // `docker save` writes both `index.json` and `manifest.json`. Use `index.json` if it contains
+    // image names, or if there is no `manifest.json`.
     if (isNamed || !archive.entries.has('manifest.json')) return importLayout(archive, named)
   }
   const manifest = archive.entries.get('manifest.json')
@@ -107,8 +107,8 @@ async function importLayout(
 }
 
 /**
- * Imports a manifest with everything that it refers to. An index lists one manifest for each
- * platform, and only the one that fits this node is imported.
+ * Imports a manifest and everything it references. For a multi-platform index, imports only the
+ * manifest that matches this node.
  */
 async function importTree(archive: Archive, descriptor: Descriptor): Promise<void> {
   const bytes = await readDocument(archive, placeOf(archive, descriptor.digest))
@@ -140,8 +140,8 @@ async function importBlob(archive: Archive, descriptor: Descriptor): Promise<voi
 }
 
 /**
- * Imports an archive in Docker's older format, which contains neither digests of the layers nor an
- * OCI manifest. containerd computes the digests, and then a manifest is created.
+ * Imports an archive in Docker's legacy format, which has neither layer digests nor an OCI
+ * manifest. containerd computes the digests, and a manifest is built from them.
  */
 async function importDocker(
   archive: Archive,

@@ -1,6 +1,6 @@
 /**
- * Tests under which kernel settings the upper directory of an overlayfs mount can be used directly
- * as an image layer.
+ * Tests which kernel settings allow an overlayfs upper directory to be used directly as an image
+ * layer.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,7 +1,7 @@
 /**
- * Stores the result of each `docker build` step as an unnamed image, whose labels contain its build
- * cache key and its parent. The files that a step has written are already in a containerd snapshot,
- * so this snapshot is reused as the unpacked layer.
+ * Stores the result of each `docker build` step as an untagged image, labeled with its build cache
+ * key and its parent. The files written by a step are already in a containerd snapshot, so that
+ * snapshot is reused as the unpacked layer.
  */
 import { randomUUID } from 'node:crypto'
 import { createReadStream } from 'node:fs'
@@ -35,10 +35,7 @@ export type BuildImagesOptions = {
   readonly lifecycle: Pick<Lifecycle, 'settle'>
   readonly snapshotter: string
   readonly limits: ImageLimits
-  /**
-   * The folder in which layers are packed. Files that are left in it after a restart can be
-   * removed.
-   */
+  /** The scratch folder for packing layers. Leftover files can be removed after a restart. */
   readonly directory: string
 }
 
@@ -47,13 +44,13 @@ export type BuildImagesOptions = {
  * the ID of the resulting image, and the creation time in milliseconds.
  */
 export const STEP_LABEL = 'io.tsswarm.build.key'
-/** The image label that holds the ID of the image on which a build step is based. */
+/** The image label that holds the ID of a build step's parent image. */
 export const PARENT_LABEL = 'io.tsswarm.build.parent'
 /**
  * The time limit for packing a layer, in milliseconds. It is long, because the disk may be slow.
  */
 const PACK_MS = 6 * 3_600_000
-/** The exit code of `tar` if a file was changed while it was read. */
+/** The exit code that `tar` returns if a file changed while it was being read. */
 const CHANGED = 1
 /** The sysfs folder with the parameters of the overlayfs kernel module. */
 const KERNEL_SETTINGS = '/sys/module/overlay/parameters'
@@ -65,8 +62,8 @@ type Snapshot = {
   readonly parent: string
   readonly mounts: readonly Mount[]
   /**
-   * Whether the container is still needed after the build step. If not, containerd's snapshot of
-   * its files becomes the unpacked layer, so that nothing has to be copied.
+   * Whether the container is still needed after the build step. If not, its containerd snapshot
+   * becomes the unpacked layer, which avoids a copy.
    */
   readonly isKept?: boolean
 }
@@ -242,8 +239,7 @@ class Build implements ImageBuild {
         return undefined
       case 'container': {
         const { id: key } = files
-        // Waits until the ended container has been cleaned up, because its files are still mounted
-        // before that.
+        // Wait until the exited container is cleaned up, because its files stay mounted until then.
         await lifecycle.settle(key)
         const { mounts } = await client.snapshots.mounts({ snapshotter, key }, inNamespace())
         const snapshot = { key, parent: below, mounts }
@@ -282,7 +278,7 @@ class Build implements ImageBuild {
     await removeMountTraces(written, layers, points)
   }
 
-  /** Stores the files of the snapshot as a layer. Returns undefined if no file has changed. */
+  /** Stores the snapshot's files as a layer. Returns undefined if no file has changed. */
   async #pack(
     snapshot: Snapshot,
     image: Contents | undefined,
@@ -340,9 +336,9 @@ class Build implements ImageBuild {
 }
 
 /**
- * Whether the upper directory of an overlayfs mount is self-contained, so that it can become an
- * image layer. With some kernel settings it is not: a renamed folder or a file with a new owner
- * then only points to the lower layers.
+ * Whether an overlayfs upper directory is self-contained and can therefore become an image layer.
+ * With some kernel settings, a renamed folder or a chowned file is stored only as a pointer to the
+ * lower layers.
  */
 export async function isWholeInUpper(settings: string = KERNEL_SETTINGS): Promise<boolean> {
   const values = ['redirect_dir', 'metacopy'].map((name) =>
@@ -371,8 +367,8 @@ function listDiffIds(image: Contents | undefined): readonly string[] {
 }
 
 /**
- * Returns the name of containerd's snapshot with all files of the image. Returns an empty string
- * for an image without files.
+ * Returns the name of the containerd snapshot that holds the image's full file system, or an empty
+ * string if the image has no files.
  */
 function chainOf(image: Contents | undefined): string {
   return listChainIds(listDiffIds(image)).at(-1) ?? ''

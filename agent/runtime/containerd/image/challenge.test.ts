@@ -1,4 +1,4 @@
-/** Tests how the client answers registries that demand authentication. */
+/** Tests how the client responds to registry authentication challenges. */
 import { expect, test } from 'vitest'
 import { basicAuthorization, parseChallenge } from './challenge.ts'
 

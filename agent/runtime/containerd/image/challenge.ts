@@ -1,15 +1,15 @@
 /**
- * Answers registries that demand authentication. This file parses the header WWW-Authenticate (RFC
- * 7235 and the registries' token protocol), in which a registry lists the methods that it accepts,
- * and formats the header Authorization.
+ * Handles registry authentication challenges. This file parses the WWW-Authenticate header (RFC
+ * 7235 and the registry token protocol), which lists the methods that a registry accepts, and
+ * builds the Authorization header.
  */
 import type { Credentials } from '../../../../lib/registry-auth.ts'
 
 export type Challenge = {
   readonly scheme: 'basic' | 'bearer'
   /**
-   * The address of the server that issues tokens. `service` and `scope` describe the requested
-   * token. All three are only used for the scheme `bearer`.
+   * The token server's URL. `service` and `scope` describe the requested token. All three apply
+   * only to the `bearer` scheme.
    */
   readonly realm: string
   readonly service: string
@@ -50,8 +50,8 @@ function splitChallenges(header: string): readonly Challenge[] {
 }
 
 /**
- * Parses parameters such as `key=value` and `key="value"`, separated by commas. It stops at the
- * first part that has another format.
+ * Parses comma-separated parameters of the form `key=value` or `key="value"`. Stops at the first
+ * one that does not match.
  */
 function parseParameters(text: string): ReadonlyMap<string, string> {
   const values = new Map<string, string>()

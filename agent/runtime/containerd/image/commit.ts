@@ -1,8 +1,8 @@
 /**
- * Creates an image from a container, for `docker commit`. The new image consists of the container's
- * image and the files that the container has written. containerd finds these files by comparing the
- * two file systems. Mounts of the container are not part of the new image. The caller may pause the
- * container in the meantime.
+ * Creates an image from a container, for `docker commit`. The new image is the container's base
+ * image plus the files that the container wrote, which containerd finds by diffing the two file
+ * systems. The container's mounts are not included. The caller may pause the container during the
+ * commit.
  */
 import { randomUUID } from 'node:crypto'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -41,8 +41,8 @@ type Base = {
 }
 
 /**
- * The digest of an archive without files. containerd returns it if the container has written no
- * files. The image then gets no new layer, as in Docker.
+ * The digest of an empty archive. containerd returns it if the container wrote no files. As in
+ * Docker, the image then gets no new layer.
  */
 const EMPTY_LAYER = 'sha256:5f70bf18a086007016e948b04aed3b82103a36bea41755b6cddfaf10ace3c6ef'
 
@@ -79,8 +79,8 @@ export async function commitContainer(
 }
 
 /**
- * Finds the image from which the container was created. The container's record contains the image's
- * name, but this name may now refer to another image.
+ * Finds the container's base image. The image name in the container's record is not enough, because
+ * it may now refer to another image.
  */
 async function findBase({ client, images }: Store, name: string, chainId: string): Promise<Base> {
   const { images: records } = await client.images.list({ filters: [] }, inNamespace())
@@ -103,8 +103,8 @@ async function findBase({ client, images }: Store, name: string, chainId: string
 }
 
 /**
- * Stores the difference between the files of a container or build step and those of its image as a
- * layer. Returns undefined if there is no difference.
+ * Diffs a container or build step against its parent image and stores the result as a layer.
+ * Returns undefined if there is no difference.
  */
 export async function compareWithParent(
   { client, snapshotter }: Pick<Store, 'client' | 'snapshotter'>,
@@ -121,8 +121,8 @@ export async function compareWithParent(
     const { diff } = await client.diff.diff(
       {
         left: left.mounts,
-        // The container may still write to its files, so containerd mounts them read-only for the
-        // comparison.
+        // The container may still be writing to its files, so containerd mounts them read-only for
+        // the diff.
         right: right.mounts.map(withoutWriting),
         mediaType: MEDIA_TYPES.ociLayerGzip,
         ref: view,

@@ -1,6 +1,6 @@
 /**
- * Tests that archives in each supported compression format are unpacked. For xz and bzip2, the
- * programs of the host are used.
+ * Tests decompression of archives in each supported format. The xz and bzip2 cases use the host's
+ * binaries.
  */
 import { execFileSync, spawn } from 'node:child_process'
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -12,7 +12,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { Host } from '../host.ts'
 import { decompress } from './compression.ts'
 
-/** The archive is larger than the buffer of a pipe, so it is not unpacked in a single step. */
+/** Make the archive larger than a pipe buffer, so that decompression takes more than one step. */
 const ARCHIVE = Buffer.from('archive '.repeat(100_000))
 let folder: string
 
@@ -77,7 +77,7 @@ test('a missing program is named with its package', async () => {
 test('an aborted import ends the program', async () => {
   const packed = execFileSync('xz', ['-c'], { input: ARCHIVE })
 
-  // An aborted call must not finish before its decompression program has ended.
+  // An aborted call must not return until its decompression program has exited.
   await expect(unpack(packed, { signal: AbortSignal.abort() })).rejects.toThrow('aborted')
   expect(readdirSync(folder).filter((name) => name.startsWith('plain.'))).toEqual([])
 })

@@ -1,9 +1,8 @@
 /**
- * Unpacks compressed image archives. The format is recognised by the first bytes. Node.js
- * decompresses gzip and zstd itself. For xz and bzip2, the program of that name runs on the host,
- * and its output arrives through a named pipe (FIFO). The daemon writes this output to the disk
- * itself, so the disk limits of an import apply to it too. If an import is aborted, the program
- * ends.
+ * Decompresses image archives, detecting the format from the magic bytes. Node.js handles gzip and
+ * zstd itself. For xz and bzip2, the host's program of that name runs and sends its output through
+ * a named pipe (FIFO). The daemon writes this output to disk itself, so the import's disk limits
+ * still apply. Aborting an import stops the program.
  */
 import { randomUUID } from 'node:crypto'
 import { constants, createReadStream, createWriteStream, openSync } from 'node:fs'
@@ -29,8 +28,8 @@ const HEAD_BYTES = 6
 const GZIP = '1f8b'
 const ZSTD = '28b52ffd'
 /**
- * Limits the memory that xz may use. Even the highest compression level needs only 65 MiB, but an
- * archive can demand any amount.
+ * Caps xz's memory use. Even the highest compression level needs only 65 MiB, but an archive can
+ * request any amount.
  */
 const XZ_MEMORY = '--memlimit-decompress=256MiB'
 const PROGRAMS: readonly (readonly [head: string, program: Program])[] = [
@@ -42,12 +41,12 @@ const PROGRAMS: readonly (readonly [head: string, program: Program])[] = [
  * machines.
  */
 const PROGRAM_MS = 6 * 3_600_000
-/** The shell's exit code if a program does not exist. */
+/** The shell's exit code for "command not found". */
 const NOT_FOUND = 127
 /**
- * A shell script that runs a command and sends its output to a named pipe (FIFO). The pipe's path
- * is the first argument, and the command follows. The pipe is opened first, so that its reader sees
- * the end of the output even if the program does not exist.
+ * A shell script that runs a command with its output redirected to a named pipe (FIFO). The first
+ * argument is the pipe's path, and the rest is the command. The pipe is opened first, so that the
+ * reader sees EOF even if the program does not exist.
  */
 const SCRIPT = 'exec 3>"$1"; shift; exec "$@" >&3 3>&-'
 
@@ -117,7 +116,7 @@ function requireSuccess({ exitCode, stderr }: RunResult): void {
   throw new SwarmError('invalid-argument', `the archive cannot be unpacked: ${reason}`)
 }
 
-/** Returns the first bytes of the file as hexadecimal digits. */
+/** Returns the first bytes of the file as a hex string. */
 async function readHead(path: string): Promise<string> {
   await using file: FileHandle = await open(path, 'r')
   const { buffer, bytesRead } = await file.read(Buffer.alloc(HEAD_BYTES), 0, HEAD_BYTES, 0)

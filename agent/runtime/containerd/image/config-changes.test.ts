@@ -1,4 +1,4 @@
-/** Tests how instructions of a Dockerfile change the settings of an image. */
+/** Tests how Dockerfile instructions change an image's config. */
 import { expect, test } from 'vitest'
 import { applyChanges } from './config-changes.ts'
 

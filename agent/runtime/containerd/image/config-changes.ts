@@ -1,7 +1,7 @@
 /**
- * Applies Dockerfile instructions to the config of an image, for `docker import --change` and
- * `docker commit --change`. As in Docker, only instructions that change the config are allowed.
- * Only the field `config` of the image's JSON document is modified.
+ * Applies Dockerfile instructions to an image's config, for `docker import --change` and `docker
+ * commit --change`. As in Docker, only instructions that change the config are allowed. Only the
+ * `config` field of the image's JSON document is modified.
  */
 
 import { type Instruction, parseDockerfile } from '../../../../lib/dockerfile/parse.ts'
@@ -11,8 +11,8 @@ import { type JsonObject, objectAt, textAt, textsAt } from '../../../../lib/json
 import { parseSignal } from '../../../../proto/signal.ts'
 
 /**
- * Returns the settings of the image after these Dockerfile instructions were applied. Throws a
- * SwarmError `invalid-argument` that names the instruction if one is invalid.
+ * Returns the image config with the Dockerfile instructions applied. If an instruction is invalid,
+ * throws a SwarmError `invalid-argument` that names it.
  */
 export function applyChanges(config: JsonObject, changes: readonly string[]): JsonObject {
   let changed = config

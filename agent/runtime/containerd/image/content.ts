@@ -1,8 +1,8 @@
 /**
- * Reads and writes blobs (the parts of images, such as layers) in containerd's store. An
- * interrupted download continues where it ended, also after a restart of the daemon. containerd
- * computes the digest of each blob and refuses a blob with a wrong digest. Every new blob belongs
- * to a lease, which protects it from containerd's garbage collector.
+ * Reads and writes image blobs, such as layers, in containerd's content store. An interrupted
+ * download resumes where it left off, even after a daemon restart. containerd verifies each blob's
+ * digest and rejects a mismatch. Every new blob is held by a lease, which protects it from
+ * containerd's garbage collector.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -25,11 +25,11 @@ export type BlobWrite = {
   readonly labels: ReadonlyMap<string, string>
   readonly leaseId: string
   /**
-   * Opens the source of the blob's data at an offset. It is called again with a new offset if the
-   * transfer is interrupted.
+   * Opens the blob's data source at an offset. If the transfer is interrupted, it is called again
+   * with a new offset.
    */
   readonly open: (offset: number) => Promise<BlobStream>
-  /** Called regularly with the number of bytes that were stored so far. */
+  /** Called periodically with the number of bytes stored so far. */
   readonly onOffset?: (offset: number) => void
   readonly signal: AbortSignal
 }
@@ -42,7 +42,7 @@ const PIECE_BYTES: number = 512 * 1024
  * acknowledgement would slow down the transfer on a busy host.
  */
 const WRITES_AHEAD = 4
-/** The maximum number of consecutive download attempts that bring no new data. */
+/** The maximum number of consecutive download attempts that make no progress. */
 const ATTEMPTS_MAX = 5
 const BACKOFF_MS = 300
 
@@ -68,7 +68,7 @@ export class Content {
     return Buffer.concat(pieces)
   }
 
-  /** Returns the blob's data from `offset` on as a stream. */
+  /** Streams the blob's data, starting at `offset`. */
   async *read(digest: string, signal: AbortSignal, offset = 0): AsyncGenerator<Uint8Array, void> {
     const request = { digest, offset, size: 0 }
     const options = inNamespace({ signal, deadlineMs: Infinity })
@@ -107,8 +107,8 @@ export class Content {
   }
 
   /**
-   * Stores the data of a stream whose digest is unknown, and returns the digest. `ref` is a name
-   * for this upload, which must not have been used before.
+   * Stores a stream whose digest is not known in advance, and returns the digest. `ref` is a unique
+   * name for this upload.
    */
   async writeUnknown(
     ref: string,
@@ -116,7 +116,7 @@ export class Content {
     options: {
       readonly leaseId: string
       readonly signal: AbortSignal
-      /** Returns the labels of the new blob. It is called after the last chunk. */
+      /** A callback that returns the new blob's labels. It is called after the last chunk. */
       readonly newLabels?: () => ReadonlyMap<string, string>
     },
   ): Promise<string> {
@@ -140,8 +140,8 @@ export class Content {
   }
 
   /**
-   * Downloads the blob. If data that an earlier attempt stored turns out to be damaged, the
-   * download starts again from the beginning.
+   * Downloads the blob. If partial data from an earlier attempt turns out to be corrupt, the
+   * download restarts from the beginning.
    */
   async #download(blob: BlobWrite): Promise<void> {
     const outcome = await this.#attempt(blob)
@@ -165,7 +165,7 @@ export class Content {
       return 'stored'
     } catch (error) {
       if (!isCode(error, 'failed-precondition') && !isCode(error, 'data-loss')) throw error
-      // The damaged data is deleted, so that the next attempt does not continue with it.
+      // Delete the corrupt data so that the next attempt does not resume from it.
       await this.#client.content.abort({ ref: session.ref }, inNamespace()).catch(ignoreNotFound)
       if (error.code === 'data-loss') throw error
     }
@@ -179,8 +179,7 @@ export class Content {
     while (session.offset < sizeBytes) {
       try {
         await session.pump(await blob.open(session.offset), blob)
-        // Some servers end the transfer without an error although data is missing. The rest is then
-        // requested again.
+        // Some servers end a transfer early without an error. In that case, request the rest.
         if (session.offset < sizeBytes) throw wrongSize(blob.descriptor, session.offset)
       } catch (error) {
         fruitless = session.offset > furthest ? 0 : fruitless + 1
@@ -217,14 +216,14 @@ class WriteSession {
   readonly ref: string
   readonly #stream: Writer
   readonly #answers: AsyncIterator<WriteContentResponse>
-  /** The number of bytes that containerd has confirmed. */
+  /** The number of bytes that containerd has acknowledged. */
   offset = 0
   /**
-   * The offset in the blob at which the next write request starts. It includes data that containerd
-   * has not acknowledged yet.
+   * The blob offset for the next write request. It counts data that containerd has not acknowledged
+   * yet.
    */
   #end = 0
-  /** The write requests that containerd has not answered yet. */
+  /** The write requests that containerd has not acknowledged yet. */
   #writes: Promise<unknown>[] = []
   /** The error that ended the stream. Later calls fail with the same error. */
   #failure: unknown
@@ -241,8 +240,8 @@ class WriteSession {
   }
 
   /**
-   * Finds out how many bytes of the blob an earlier attempt has stored. Throws SwarmError
-   * `already-exists` if the blob is complete.
+   * Asks containerd how much of the blob is already stored from an earlier attempt. Throws
+   * SwarmError `already-exists` if the blob is complete.
    */
   async begin(blob: Pick<Descriptor, 'digest' | 'sizeBytes'>): Promise<void> {
     await this.#ask({ action: 'stat', total: blob.sizeBytes, expected: blob.digest })
@@ -250,8 +249,8 @@ class WriteSession {
   }
 
   /**
-   * Sends a write request to containerd. If too many earlier requests are unanswered, this method
-   * first waits for the oldest answer.
+   * Sends a write request to containerd. If too many writes are in flight, first waits for the
+   * oldest one to be acknowledged.
    */
   async write(data: Uint8Array): Promise<void> {
     if (this.#writes.length === WRITES_AHEAD) await this.#writes.shift()
@@ -263,7 +262,7 @@ class WriteSession {
     this.#writes.push(write)
   }
 
-  /** Resolves when containerd has confirmed all writes. */
+  /** Resolves when containerd has acknowledged all writes. */
   async settle(): Promise<void> {
     const writes = this.#writes
     this.#writes = []
@@ -271,8 +270,8 @@ class WriteSession {
   }
 
   /**
-   * Writes the data of a stream, starting at the stream's offset. Throws SwarmError `data-loss` if
-   * the stream contains more data than the blob's size allows.
+   * Writes a stream's data, starting at the stream's offset. Throws SwarmError `data-loss` if the
+   * data exceeds the blob's size.
    */
   async pump(
     stream: BlobStream,
@@ -295,7 +294,7 @@ class WriteSession {
     }
   }
 
-  /** Completes the blob, ends the stream of write requests and returns the blob's digest. */
+  /** Commits the blob, closes the write stream and returns the blob's digest. */
   async commit(
     blob: Pick<Descriptor, 'digest' | 'sizeBytes'>,
     labels: ReadonlyMap<string, string>,

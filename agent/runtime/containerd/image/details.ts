@@ -1,7 +1,7 @@
 /**
- * Reads the metadata of an image that is only displayed to users: labels, origin and history.
- * `manifest.ts` reads the settings that containers need. The image may come from an untrusted
- * source, so invalid fields are treated as missing.
+ * Reads display-only image metadata: labels, origin and history. `manifest.ts` reads the settings
+ * that containers need. The image may come from an untrusted source, so invalid fields are treated
+ * as missing.
  */
 
 import {
@@ -46,10 +46,7 @@ export function parseImageDetails(bytes: Uint8Array, what: string): ParsedDetail
   }
 }
 
-/**
- * Parses a timestamp. Returns 0 if it is missing or lies in the year 1, which is the zero time of
- * Go programs.
- */
+/** Parses a timestamp. Returns 0 if it is missing or is in year 1 (Go's zero time). */
 function parseTime(text: string): number {
   return Math.max(0, Date.parse(text) || 0)
 }

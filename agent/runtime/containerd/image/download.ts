@@ -1,6 +1,6 @@
 /**
- * Downloads a file from a web server for `docker import URL`. The proxy and the certificates are
- * the same as for registries.
+ * Downloads a file from a web server for `docker import URL`, using the same proxy and certificates
+ * as for registries.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { NO_HOST_CONFIG } from './host-config.ts'

@@ -1,8 +1,7 @@
 /**
- * Downloads the parts of images (blobs), such as layers, from other nodes or registries to
- * containerd's store. Each blob is downloaded once, even if several images share it. A few layers
- * of an image are downloaded in parallel. This file also reports the progress. `content.ts` checks
- * the digests.
+ * Downloads image blobs, such as layers, from other nodes or registries into containerd's store,
+ * and reports progress. Each blob is downloaded once, even if several images share it. Up to a few
+ * layers per image are downloaded in parallel. `content.ts` verifies the digests.
  */
 import type { PullProgress } from '../../runtime.ts'
 import { type ContainerdClient, inNamespace } from '../client.ts'
@@ -16,7 +15,7 @@ import type { ImageSources, SharedFetch } from './sources.ts'
 export type Download = { readonly fetch: SharedFetch; readonly leaseId: string }
 
 export type LayerDownloads = {
-  /** For each layer, by digest, a promise that resolves when the layer is stored. */
+  /** Maps each layer's digest to a promise that resolves when the layer is stored. */
   readonly fetched: ReadonlyMap<string, Promise<void>>
   /**
    * Returns the progress of each layer. The progress never decreases. A layer that occurs twice in
@@ -35,7 +34,7 @@ export class Downloads {
   readonly #sources: ImageSources
   readonly #content: Content
   readonly #running = new SingleFlight<void>()
-  /** The blobs that are being downloaded now, by digest. */
+  /** The blob downloads in progress, by digest. */
   readonly #blobs = new Map<string, RunningBlob>()
 
   constructor(client: ContainerdClient, sources: ImageSources, content: Content) {
@@ -45,8 +44,8 @@ export class Downloads {
   }
 
   /**
-   * Starts to download the layers. The lowest layer comes first, because each layer is unpacked on
-   * top of those below it.
+   * Starts downloading the layers, bottom layer first, because each layer is unpacked on top of the
+   * ones below it.
    */
   fetchLayers(layers: readonly Descriptor[], download: Download): LayerDownloads {
     const fetched = new Map<string, Promise<void>>()
@@ -78,17 +77,14 @@ export class Downloads {
     return { fetched, progress }
   }
 
-  /**
-   * Returns the running download of the blob (a part of an image), or undefined if it is not being
-   * downloaded now.
-   */
+  /** Returns the in-progress download of an image blob, or undefined if there is none. */
   findRunning(digest: string): RunningBlob | undefined {
     return this.#blobs.get(digest)
   }
 
   /**
-   * Downloads the blob unless it is already in containerd's store. In both cases, the lease
-   * protects the blob from containerd's garbage collector afterwards.
+   * Downloads the blob unless it is already in containerd's store. Either way, the blob is added to
+   * the lease to protect it from garbage collection.
    */
   async fetchBlob(descriptor: Descriptor, { fetch, leaseId }: Download): Promise<void> {
     const { digest } = descriptor
@@ -100,8 +96,8 @@ export class Downloads {
         })
         break
       } catch (error) {
-        // If the shared download that failed was started for another image, retry it for this one.
-        // The other image may have used different credentials, so its failure proves nothing.
+        // If the failed download was started for another image, retry it for this one. The other
+        // image may have used different credentials, so this attempt could still succeed.
         if (isOurs || fetch.signal.aborted) throw error
       }
     }

@@ -1,4 +1,4 @@
-/** Tests at which addresses a registry and its mirrors are contacted, and in which order. */
+/** Tests which addresses are tried for a registry and its mirrors, and in what order. */
 import { expect, test } from 'vitest'
 import { listEndpoints, type RegistryOptions } from './endpoint.ts'
 import { NO_HOST_CONFIG } from './host-config.ts'

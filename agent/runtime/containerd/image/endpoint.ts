@@ -1,8 +1,8 @@
 /**
- * Lists the addresses of a registry in the order in which they are tried: first the mirrors, then
- * the registry itself. An insecure registry is tried over HTTPS with any certificate, and then over
- * plain HTTP. As in Docker, localhost and 127.0.0.0/8 are always insecure. The configuration in the
- * registry's folder on this host (`host-config.ts`) takes precedence over the daemon's flags.
+ * Lists a registry's addresses in the order to try them: first the mirrors, then the registry
+ * itself. An insecure registry is tried over HTTPS without certificate verification, and then over
+ * plain HTTP. As in Docker, localhost and 127.0.0.0/8 are always insecure. The registry's
+ * configuration folder on this host (`host-config.ts`) takes precedence over the daemon's flags.
  */
 import { BlockList, isIP } from 'node:net'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -12,9 +12,8 @@ import type { ProxyEnv } from './proxy.ts'
 
 export type RegistryOptions = {
   /**
-   * The mirrors of each registry. The key is the registry's name as in image references
-   * (`docker.io`). The values are the addresses of the mirrors, in the order in which they are
-   * tried.
+   * Registry mirrors, keyed by the registry name used in image references (`docker.io`). Each value
+   * lists the mirror addresses in the order to try them.
    */
   readonly mirrors: ReadonlyMap<string, readonly string[]>
   /**
@@ -23,13 +22,11 @@ export type RegistryOptions = {
    */
   readonly insecureRegistries: readonly string[]
   /**
-   * The folders that contain the configurations of registries. If this is undefined, the folders of
-   * containerd and Docker are used.
+   * The folders that hold registry configurations. Defaults to containerd's and Docker's folders.
    */
   readonly registryFolders?: readonly string[] | undefined
   /**
-   * The environment variables that contain the proxy settings. If this is undefined, the daemon's
-   * own environment is used.
+   * The environment variables with the proxy settings. Defaults to the daemon's own environment.
    */
   readonly env?: ProxyEnv | undefined
 }
@@ -43,12 +40,11 @@ export type Endpoint = Pick<
    * `https://registry-1.docker.io/v2/`.
    */
   readonly base: URL
-  /** Whether this address may use an invalid certificate. */
+  /** Whether to accept an invalid TLS certificate from this endpoint. */
   readonly insecure: boolean
   /**
-   * Whether this address belongs to the registry itself and not to a mirror. The file `hosts.toml`,
-   * which lists mirrors, may also contain the registry itself. Only the registry gets the user's
-   * credentials.
+   * Whether this endpoint is the registry itself rather than a mirror. Only the registry gets the
+   * user's credentials. The mirror list in `hosts.toml` may include the registry itself.
    */
   readonly isOrigin: boolean
 }
@@ -56,8 +52,8 @@ export type Endpoint = Pick<
 const DOCKER_HUB = 'https://registry-1.docker.io'
 
 /**
- * Returns the addresses at which the registry's images are available, in the order in which they
- * are tried. Throws SwarmError `invalid-argument` if a configured address is invalid.
+ * Returns the endpoints that serve a registry's images, in the order to try them. Throws SwarmError
+ * `invalid-argument` if a configured address is invalid.
  */
 export function listEndpoints(
   registry: string,

@@ -1,7 +1,7 @@
 /**
- * Imports missing images from a Docker Engine on the same host, before a registry is contacted. If
- * a tag in the Engine moves to a new image, the node imports that image the next time it needs the
- * tag. An image that did not come from the Engine is never replaced.
+ * Imports missing images from a Docker Engine on the same host before falling back to a registry.
+ * If a tag in the Engine moves to a new image, the node imports that image the next time it needs
+ * the tag. An image that did not come from the Engine is never replaced.
  */
 import {
   formatReference,
@@ -31,8 +31,9 @@ export class EngineImages {
   }
 
   /**
-   * Imports the image with this full name if necessary, and returns whether it did. A failure of
-   * the Engine is only logged, because the image may still come from a node or a registry.
+   * Imports the image with this full name if necessary, and returns whether it did. Docker Engine
+   * errors are only logged, because the image may still be available from another node or a
+   * registry.
    */
   async take(name: string, signal: AbortSignal): Promise<boolean> {
     try {
@@ -66,7 +67,7 @@ export class EngineImages {
 }
 
 /**
- * Returns the name under which to look up an image in the Docker Engine. The Engine takes a tag or
+ * Returns the name to use when looking up an image in the Docker Engine. The Engine takes a tag or
  * a digest, so the tag is dropped if the reference has both.
  */
 function nameInEngine(reference: ImageReference): string {

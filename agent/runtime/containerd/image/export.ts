@@ -1,7 +1,7 @@
 /**
- * Exports images as an archive in the format that `docker save` uses since version 25. It is an OCI
- * layout with an additional list of names for older versions. The parts of the images are sent
- * directly from containerd's store, without temporary files.
+ * Exports images in the archive format that `docker save` has used since version 25: an OCI layout
+ * plus a list of names for older Docker versions. Blobs are streamed directly from containerd's
+ * store, without temporary files.
  */
 import { formatFamiliar, parseReference } from '../../../../lib/image-reference.ts'
 import { type TarEntry, type TarWriter, writeTar } from '../../../../lib/tar.ts'

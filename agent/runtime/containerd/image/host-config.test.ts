@@ -1,6 +1,6 @@
 /**
- * Tests how the configuration folders of registries are read, in containerd's and in Docker's
- * format, and the errors for invalid configurations.
+ * Tests reading registry configuration folders in containerd and Docker formats, including the
+ * errors for invalid configurations.
  */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,9 +1,10 @@
 /**
- * Reads the host's configuration of a registry from the same folders as containerd and Docker:
+ * Reads a registry's configuration from the same host folders as containerd and Docker:
  * `/etc/containerd/certs.d/HOST`, or else `/etc/docker/certs.d/HOST`. A folder contains either
  * containerd's `hosts.toml` (mirrors, certificates, headers) or only Docker's certificates: `*.crt`
  * for certificate authorities, and `*.cert` with `*.key` for the client. The configuration is read
- * for each request, so changes need no restart. Unknown settings are ignored, as in containerd.
+ * on each request, so changes take effect without a restart. Unknown settings are ignored, as in
+ * containerd.
  */
 
 import { readdir, readFile } from 'node:fs/promises'
@@ -16,17 +17,17 @@ import { decodePem, decodeText, describeReadError } from '../../../../lib/text-f
 
 /** The certificates for connections to a registry, in PEM format. */
 export type Certificates = {
-  /** Certificates of authorities that are trusted in addition to those of the host. */
+  /** CA certificates to trust in addition to the host's. */
   readonly authorities: readonly string[]
-  /** The client's own certificates with their private keys, for registries that demand them. */
+  /** Client certificates and their private keys, for registries that require them. */
   readonly own: readonly { readonly cert: string; readonly key: string }[]
 }
 
-/** The configuration of one address from which a registry's images can be downloaded. */
+/** The configuration of one endpoint that serves a registry's images. */
 export type HostEntry = {
   /**
-   * The address for downloads, as it is written in the configuration file. Empty for the registry's
-   * own address.
+   * The endpoint's address as written in the configuration file. Empty for the registry's own
+   * address.
    */
   readonly address: string
   /**
@@ -35,15 +36,15 @@ export type HostEntry = {
    */
   readonly canResolve: boolean
   readonly canPull: boolean
-  /** Whether the server at this address may have an invalid certificate. */
+  /** Whether to skip TLS certificate verification for this endpoint. */
   readonly skipsVerify: boolean
   /** Whether the registry address already contains the full API path. If not, `/v2` is appended. */
   readonly isWhole: boolean
   readonly headers: Readonly<Record<string, string>>
   readonly certificates: Certificates
   /**
-   * The time limit for connecting to this address, in milliseconds. Undefined if the file
-   * `hosts.toml` does not set one.
+   * The connect timeout for this endpoint, in milliseconds. Undefined if `hosts.toml` does not set
+   * one.
    */
   readonly dialMs: number | undefined
 }
@@ -186,8 +187,8 @@ async function readPem(path: string): Promise<string> {
 }
 
 /**
- * Returns only the first line of the TOML parser's error message, because the other lines quote the
- * file's contents.
+ * Returns only the first line of the TOML parser's error message, because the remaining lines quote
+ * the file's contents.
  */
 function explain(cause: unknown): string {
   const reason = describeReadError(cause).split('\n', 1)[0] ?? ''

@@ -18,13 +18,13 @@ export type HttpRequest = {
   readonly method: 'GET' | 'HEAD' | 'POST' | 'PATCH' | 'PUT'
   readonly headers: Readonly<Record<string, string>>
   /**
-   * Returns the headers for a request to this address, including credentials. They are sent to no
+   * Returns the headers, including credentials, for a request to `url`. They are never sent to any
    * other host.
    */
   readonly hostHeaders: (url: URL) => Readonly<Record<string, string>>
   /**
-   * The body of the request. For a large body, it is a function that returns the data in pieces.
-   * The function is called again after a redirect.
+   * The request body. A large body is given as a function that yields chunks, and is called again
+   * after a redirect.
    */
   readonly body: string | Uint8Array | (() => AsyncIterable<Uint8Array>)
   /**
@@ -42,7 +42,7 @@ export type HttpResponse = {
   readonly url: URL
   readonly status: number
   readonly headers: IncomingMessage['headers']
-  /** The body of the answer. The caller must read it to the end or destroy it. */
+  /** The response body. The caller must read it to the end or destroy it. */
   readonly body: IncomingMessage
 }
 
@@ -51,8 +51,8 @@ const SILENCE_MS = 30_000
 const BODY_BYTES_MAX = 4 * 1024 * 1024
 
 /**
- * Sends the request and returns the registry's answer. Throws SwarmError `unavailable` if there is
- * no answer.
+ * Sends the request and returns the registry's response. Throws SwarmError `unavailable` if there
+ * is no response.
  */
 export async function fetchHttp(request: HttpRequest): Promise<HttpResponse> {
   let current = request
@@ -67,8 +67,7 @@ export async function fetchHttp(request: HttpRequest): Promise<HttpResponse> {
 }
 
 /**
- * Reads the whole body of an answer. Throws SwarmError `resource-exhausted` if it is larger than 4
- * MiB.
+ * Reads the whole response body. Throws SwarmError `resource-exhausted` if it is larger than 4 MiB.
  */
 export async function readBody(response: HttpResponse): Promise<Uint8Array> {
   const chunks: Uint8Array[] = []
@@ -84,10 +83,7 @@ export async function readBody(response: HttpResponse): Promise<Uint8Array> {
   return Buffer.concat(chunks)
 }
 
-/**
- * Returns the body of an answer as a stream. Throws SwarmError `unavailable` if the connection is
- * interrupted.
- */
+/** Streams the response body. Throws SwarmError `unavailable` if the connection is interrupted. */
 export async function* bodyChunks(response: HttpResponse): AsyncGenerator<Uint8Array, void> {
   try {
     for await (const chunk of response.body) {
@@ -156,8 +152,8 @@ function limitDial(sent: ClientRequest, dialMs: number): void {
 }
 
 /**
- * Returns the reason for a failed connection in one line. If a setting of the daemon may help, the
- * text names it.
+ * Returns a one-line reason for a failed connection. If a daemon setting might fix the problem, the
+ * message names it.
  */
 function explain(cause: Error, url: URL): string {
   if (cause.name === 'AbortError') return 'no answer in time'

@@ -1,8 +1,7 @@
 /**
- * Lets users list, tag, remove, save, load and push the images of this node, which containerd
- * stores. The data is read again for each call, because the agent pulls and removes images at the
- * same time. An image that is being removed is left out. `proto/node-image.ts` finds images by the
- * names that users write.
+ * Lets users list, tag, remove, save, load and push this node's images, which containerd stores.
+ * Each call rereads the data, because the agent pulls and removes images concurrently. Images that
+ * are being removed are left out. `proto/node-image.ts` looks up images by user-supplied name.
  */
 
 import { randomUUID } from 'node:crypto'
@@ -62,7 +61,7 @@ import { searchImages } from './search.ts'
  * manifest and config can take 4 MiB.
  */
 const READ_AT_ONCE = 8
-/** The interval at which the progress of a pull is sent to the client, in milliseconds. */
+/** How often pull progress is sent to the client, in milliseconds. */
 const PROGRESS_MS = 200
 const LOGIN_MS = 15_000
 
@@ -70,7 +69,7 @@ type Target = { readonly digest: string; readonly mediaType: string }
 type ImageRecord = {
   readonly name: string
   readonly target: Target
-  /** The ID of the image on which a build step is based. Empty for other images. */
+  /** The parent image ID if this image is a build step, or empty otherwise. */
   readonly parentId: string
 }
 
@@ -81,22 +80,19 @@ export type ImageStoreOptions = {
   readonly limits: ImageLimits
   readonly host: Pick<Host, 'run'>
   /**
-   * The folder for archives that are being loaded. Files that are left in it after a restart can be
-   * removed.
+   * The scratch folder for archives that are being loaded. Leftover files can be removed after a
+   * restart.
    */
   readonly directory: string
 }
 
 /**
- * A container that uses an image. `imageName` is the name of the image with which the container was
- * created.
+ * A container that uses an image. `imageName` is the image name that the container was created
+ * with.
  */
 type KnownUser = ImageContainer & { readonly imageName: string }
 
-/**
- * Data about the node that is needed to describe its images. It is read once for the whole list of
- * images.
- */
+/** Node-wide data needed to describe images. It is read once per image listing. */
 type Surroundings = {
   readonly sizes: Map<string, Promise<number>>
   readonly users: ReadonlyMap<string, readonly KnownUser[]>
@@ -321,8 +317,8 @@ export class ContainerdImageStore implements LocalImages {
     const request = { snapshotter: this.#options.snapshotter, key: taskId }
     const found = await this.#client.snapshots.mounts(request, inNamespace()).catch(ignoreNotFound)
     const written = findWritten(found?.mounts ?? [])
-    // Without an overlay file system, the container's own files cannot be told apart from those of
-    // its image. The size then includes the image.
+    // Without overlayfs, the container's own files cannot be distinguished from the image's, so the
+    // size includes the image.
     return written === undefined ? this.#sizeOf(taskId) : measureFiles(this.#options.host, written)
   }
 
@@ -334,14 +330,14 @@ export class ContainerdImageStore implements LocalImages {
   }
 
   /**
-   * Returns the containers that use each image. The image of a container is found by its layers,
-   * because the image's name may now refer to another image. Containers that are still being
-   * created have no layers yet. Their image is found by its name.
+   * Returns the containers that use each image. Containers are matched to images by layers, because
+   * the image name may now refer to another image. Containers that are still being created have no
+   * layers yet, so they are matched by image name.
    */
   async #listUsers(): Promise<ReadonlyMap<string, readonly KnownUser[]>> {
-    // Read the containers that are being created before the containers that exist. A container
-    // whose creation finishes in between then appears in both lists. In the opposite order, it
-    // could be missing from both.
+    // List the containers being created first, then the existing ones. That way, a container that
+    // finishes creation in between appears in both lists. In the opposite order, it could be
+    // missing from both.
     const claims = [...this.#options.pruner.listClaims()]
     const containers = await listRecords(this.#client)
     const known = new Set(containers.map(({ id }) => id))
@@ -375,7 +371,7 @@ export class ContainerdImageStore implements LocalImages {
   }
 
   /**
-   * Reads the description of an image. Returns undefined if parts of the image are missing in the
+   * Reads an image's description. Returns undefined if some of its blobs are missing from the
    * store.
    */
   async #read(
@@ -435,8 +431,8 @@ export class ContainerdImageStore implements LocalImages {
 
 /**
  * Decides which image a container uses when several images have identical layers. The container is
- * attributed to the image with the name from which it was created. If none of the images has that
- * name, it is attributed to all of them.
+ * attributed to the image whose name it was created with. If no image has that name, it is
+ * attributed to all of them.
  */
 function withOwnUsers(
   images: readonly NodeImage[],

@@ -1,6 +1,6 @@
 /**
- * Tests the names of a node's images: the names that loaded images get, and images that lose their
- * name to a newer one. An in-memory store replaces containerd.
+ * Tests image naming on a node: how loaded images are named, and what happens when a name moves to
+ * a newer image. An in-memory store stands in for containerd.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,9 +1,9 @@
 /**
- * Provides images on this node: it pulls an image, unpacks it and returns its config. Concurrent
- * requests for an image share one pull. The registry is not contacted if the image is requested by
- * digest and already stored, or if it was imported from the folder for offline (airgap) archives.
- * If the registry fails, a stored image is used. `sources.ts` downloads the blobs, and `content.ts`
- * stores them.
+ * Makes images available on this node: pulls an image, unpacks it and returns its config.
+ * Concurrent requests for an image share one pull. The registry is not contacted if the image is
+ * requested by digest and already stored, or if it was imported from the airgap folder (offline
+ * archives). If the registry fails, a stored image is used as a fallback. `sources.ts` downloads
+ * the blobs, and `content.ts` stores them.
  */
 
 import { hash } from 'node:crypto'
@@ -61,7 +61,7 @@ export type Image = {
   readonly name: string
   readonly config: ImageConfig
   /**
-   * The ID of the snapshot in containerd that contains all files of the image. Empty for an image
+   * The ID of the containerd snapshot that holds the image's full file system. Empty for an image
    * without layers.
    */
   readonly chainId: string
@@ -78,10 +78,7 @@ export type ImageRequest = {
 
 export type PulledImage = {
   readonly digest: string
-  /**
-   * Whether the pull has changed which image the name refers to. This is also true if the name did
-   * not exist before.
-   */
+  /** Whether the pull created the name or moved it to a different image. */
   readonly isNew: boolean
 }
 
@@ -91,10 +88,7 @@ export type ImagesOptions = {
   readonly unpacker: Unpacker
   readonly pruner: Pruner
   readonly limits: ImageLimits
-  /**
-   * A folder on the disk to which images are downloaded. The free space of the disk is measured at
-   * this folder.
-   */
+  /** A folder on the disk that stores downloaded images. It is used to measure free disk space. */
   readonly directory: string
   /** Imports a missing image from a Docker Engine on this host, and returns whether it did. */
   readonly takeFromEngine?: (name: string, signal: AbortSignal) => Promise<boolean>
@@ -108,16 +102,16 @@ export type ImagesOptions = {
  */
 const RESOLVE_LIMITS = { dialMs: 3_000, stepMs: 10_000 }
 const RESOLVE_MS = 30_000
-/** How long `docker service create` waits for the copy of an image from a Docker Engine. */
+/** How long `docker service create` waits for an image to be copied from a Docker Engine. */
 const ENGINE_MS: number = 30 * 60_000
-/** The interval at which the progress of a task's image download is reported, in milliseconds. */
+/** How often a task's image pull progress is reported, in milliseconds. */
 const PROGRESS_MS = 2_000
 const LEASE_LIFE_MS: number = 24 * 3_600_000
 const NO_LABELS: ReadonlyMap<string, string> = new Map()
 
 /**
- * The labels of an image that was pulled without credentials. The value must not be empty, because
- * containerd removes labels without a value.
+ * The labels for an image that was pulled without credentials. The value must not be empty, because
+ * containerd drops empty labels.
  */
 const PUBLIC: ReadonlyMap<string, string> = new Map([[PUBLIC_LABEL, 'yes']])
 
@@ -135,7 +129,7 @@ type ImageRecord = {
 type Target = Pick<Descriptor, 'digest' | 'mediaType'>
 type PullOptions = {
   readonly leaseId: string
-  /** The image to which the name referred before the pull. Undefined if the name did not exist. */
+  /** The image that the name referred to before the pull. Undefined if the name did not exist. */
   readonly known: ImageRecord | undefined
   readonly pull: RunningPull
 }
@@ -150,10 +144,7 @@ export class Images {
   readonly #sources: ImageSources
   readonly #downloads: Downloads
   readonly #pulls = new RunningPulls()
-  /**
-   * Gives access to other nodes that may have the image of a task. Undefined if nodes do not
-   * exchange images.
-   */
+  /** The other nodes that may have a task's image. Undefined if nodes do not share images. */
   #peers: ImagePeers | undefined
   #onTagged: () => Promise<void> = () => Promise.resolve()
 
@@ -167,14 +158,14 @@ export class Images {
   }
 
   /**
-   * Sets the other nodes from which the images of tasks are downloaded if possible. Without them,
-   * images come only from registries.
+   * Sets the peer nodes to download task images from when possible. Without peers, images come only
+   * from registries.
    */
   connect(peers: ImagePeers | undefined): void {
     this.#peers = peers
   }
 
-  /** Sets the function that is called and awaited after a tag was created, moved or removed. */
+  /** Registers a callback that is awaited whenever a tag is created, moved or removed. */
   watchTags(onChange: () => Promise<void>): void {
     this.#onTagged = onChange
   }
@@ -214,9 +205,8 @@ export class Images {
   }
 
   /**
-   * Pulls the image from its registry and unpacks it. If tasks need the same image at the same
-   * time, they share this pull. `findProgress` returns the progress as soon as the layers of the
-   * image are known.
+   * Pulls the image from its registry and unpacks it. Tasks that need the same image at the same
+   * time share this pull. `findProgress` reports progress once the image's layers are known.
    */
   async pull({ image, registryAuth }: PullRequest, signal: AbortSignal): Promise<PulledImage> {
     const reference = parseReference(image)
@@ -277,31 +267,25 @@ export class Images {
     return parseImageConfig(bytes, 'the config of an image').platform
   }
 
-  /**
-   * Returns the progress of the running pull of an image. Returns undefined if the image is not
-   * being pulled.
-   */
+  /** Returns the progress of an image pull, or undefined if the image is not being pulled. */
   findProgress(image: string): readonly LayerProgress[] | undefined {
     const [pull] = this.listPulls(formatReference(parseReference(image)), undefined)
     return pull?.findProgress?.()
   }
 
-  /**
-   * Returns the running download of a blob (a part of an image), or undefined if it is not being
-   * downloaded now.
-   */
+  /** Returns the in-progress download of an image blob, or undefined if there is none. */
   findRunningBlob(digest: string): RunningBlob | undefined {
     return this.#downloads.findRunning(digest)
   }
 
-  /** Returns the running pulls of the image with this name or this digest. */
+  /** Returns the in-progress pulls that match the image name or digest. */
   listPulls(name: string, digest: string | undefined): readonly RunningPull[] {
     return this.#pulls.list(name, digest)
   }
 
   /**
-   * Protects the image from removal until `release` is called, while the task's container is
-   * created from it.
+   * Protects the image from removal while the task's container is being created. The protection
+   * lasts until `release` is called.
    */
   claim(taskId: string, image: string): void {
     this.#options.pruner.claim(taskId, formatReference(parseReference(image)))
@@ -319,9 +303,8 @@ export class Images {
         await this.closeLease(leaseId)
         return found
       } catch (error) {
-        // If the download has failed because the disk is too full or the data is invalid, the
-        // partial data is removed. Otherwise it is kept, so that the next attempt can continue with
-        // it.
+        // Discard the partial download if the disk is too full or the data is corrupt. Otherwise
+        // keep it, so that the next attempt can resume.
         const isLost = isCode(error, 'data-loss') && !error.retriable
         if (isLost || isCode(error, 'resource-exhausted')) await this.#discard(leaseId)
         throw error
@@ -355,7 +338,7 @@ export class Images {
       .catch(ignoreNotFound)
   }
 
-  /** Removes the lease. Data that only this lease protected is deleted at once. */
+  /** Removes a containerd lease. Any data protected only by this lease is deleted immediately. */
   async #discard(leaseId: string): Promise<void> {
     await this.#client.leases
       .delete({ id: leaseId, sync: true }, inNamespace({ deadlineMs: Infinity }))
@@ -390,8 +373,7 @@ export class Images {
    */
   async tag(from: string, to: string): Promise<void> {
     const name = formatReference(parseReference(to))
-    // If an image with the same name is being removed, the call waits until the removal is
-    // complete.
+    // If an image with the same name is being removed, this waits for the removal to finish.
     await this.#options.pruner.note(name, undefined)
     const record = await this.#findRecord(from)
     if (record === undefined) throw new SwarmError('not-found', `No such image: ${from}`)
@@ -424,9 +406,9 @@ export class Images {
   }
 
   /**
-   * Returns the manifest of the image with exactly this name. `target` is the document to which the
-   * name refers: the manifest itself or an index that contains it. Returns undefined if there is no
-   * such image.
+   * Returns the manifest of the image with exactly this name, or undefined if there is no such
+   * image. `target` is what the name points to: either the manifest itself or an index that
+   * contains it.
    */
   async findStored(
     name: string,
@@ -437,8 +419,8 @@ export class Images {
   }
 
   /**
-   * Records that the image with exactly this name is needed now, so it is not removed for a while.
-   * Returns false if there is no such image.
+   * Marks the image with exactly this name as recently used, which protects it from pruning for a
+   * while. Returns false if there is no such image.
    */
   async keep(name: string): Promise<boolean> {
     await this.#options.pruner.note(name, undefined)
