@@ -1,7 +1,7 @@
 /**
- * The life of a standalone container (created by `docker run`): its status after a start and after
- * an end, and whether the node starts it again. The restart policies and their delays are Docker's.
- * These functions only compute. The code in `node/standalone/` starts and stops the containers.
+ * The lifecycle of a standalone container (created by `docker run`): its status after it starts or
+ * exits, and whether the node restarts it. Restart policies and delays match Docker's. These
+ * functions are pure. The code in `node/standalone/` starts and stops the containers.
  *
  *   created ──start──▶ running ◀──▶ paused
  *                       │   ▲

@@ -264,8 +264,9 @@ export function isFencing({ ending }: TaskRecord): boolean {
 }
 
 /**
- * Returns the step that stops a task when its node has been out of contact with the managers for
- * longer than the task allows. Returns undefined if the task has not been started.
+ * Returns the next step in stopping a task whose node has been out of contact with the managers for
+ * longer than the task allows. Returns undefined if there is nothing to stop or an operation is in
+ * progress.
  */
 export function planFence(record: TaskRecord, wallMs: number): Step | undefined {
   if (record.operation !== undefined) return undefined

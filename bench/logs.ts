@@ -150,10 +150,7 @@ async function measure(host: Host, load: Load, stoppedMs: number): Promise<void>
     process.exitCode = 1
 }
 
-/**
- * Measures how much the memory of a process grows and how much CPU time it uses. The measurement
- * starts when the `Watch` is created.
- */
+/** Measures a process's memory growth and CPU time, starting when the `Watch` is created. */
 class Watch {
   readonly #pid: number
   readonly #beginMb: number
@@ -218,7 +215,7 @@ async function startWriter(
 }
 
 async function lastWords(host: Host, service: string): Promise<string> {
-  // The result is empty while the service's task is not scheduled yet and so has no log.
+  // The result is empty until the service's task is scheduled, because there is no log yet.
   return (await tsswarmLogs(host, service)).trim().split('\n').at(-1) ?? ''
 }
 
@@ -237,7 +234,7 @@ async function findKeeper(host: Host): Promise<number> {
 }
 
 /**
- * Returns how often the host's agent has connected to a manager. An agent reconnects if its
+ * Returns how many times the host's agent has connected to a manager. An agent reconnects if its
  * heartbeats go unanswered for two heartbeat periods.
  */
 async function countSessions(host: Host): Promise<number> {

@@ -1,6 +1,6 @@
 /**
  * The benchmark runner: `npm run bench -- NAME [arguments]` runs `bench/NAME.ts`, which exports
- * `run(args)` and prints its figures with `report.ts`. The pages in `docs/` explain them.
+ * `run(args)` and prints its results with `report.ts`. The pages in `docs/` explain the results.
  */
 import { readdirSync } from 'node:fs'
 import { pathToFileURL } from 'node:url'

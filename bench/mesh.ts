@@ -1,10 +1,10 @@
 /**
- * Tests the overlay networks of a cluster with five hosts and containers, in three parts. First,
- * services are changed at random while daemons are killed and links fail, until all nodes have the
- * same state again. Then a published port is under constant load while its service is scaled and
- * updated. Last, all daemons are stopped for a minute. It needs root on Linux, and python3.
- * Options: `--changes N` is the number of random changes, `--rate N` the number of new connections
- * per second, and `--seconds N` the time without daemons. The value 0 skips a part.
+ * Tests overlay networks on a five-host cluster with containers, in three phases. Phase 1 changes
+ * services at random while daemons are killed and links fail, and then waits for all nodes to
+ * converge. Phase 2 keeps a published port under load while its service is scaled and updated.
+ * Phase 3 stops all daemons for a minute. It needs root on Linux, and python3. Options: `--changes
+ * N` is the number of random changes, `--rate N` the number of new connections per second, and
+ * `--seconds N` how long the daemons are down. A value of 0 skips that phase.
  */
 import { parseArgs } from 'node:util'
 import { isContainers, mustTsswarm, sleep, waitFor } from '../deploy/quickstart/cluster.ts'
@@ -20,14 +20,11 @@ const PORT = 8_088
 const NETWORKS = ['n0', 'n1', 'n2']
 const SERVICES = 6
 const REPLICAS_MAX = 4
-/** After every 50 changes a daemon is killed, and after every 70 changes a network link fails. */
+/** A daemon is killed every 50 changes, and a network link fails every 70 changes. */
 const [DEATH_EVERY, FAILURE_EVERY] = [50, 70] as const
 const FAILURE_MS = 2_000
 const CALL_EVERY_MS = 200
-/**
- * A connection counts as failed after this timeout. It is long, because five simulated hosts share
- * the processors of one machine.
- */
+/** The connection timeout. It is long because five simulated hosts share one machine's CPUs. */
 const SILENT_MS = 20_000
 const CREATE = ['service', 'create', '--detach', '--name']
 
@@ -55,7 +52,7 @@ export async function run(args: readonly string[]): Promise<void> {
   }
 }
 
-// The first part of the test changes services at random.
+// Phase 1 changes services at random.
 
 async function changeAtRandom(cluster: Cluster, changes: number): Promise<boolean> {
   const random = newSeededRandom('bench/mesh')
@@ -126,7 +123,7 @@ async function changeService(
   else services.add(name)
 }
 
-/** Returns a copy of the spec that makes the cluster replace all tasks of the service. */
+/** Returns a copy of the spec that forces the cluster to replace all of the service's tasks. */
 function withForce(spec: Readonly<Record<string, unknown>>): Readonly<Record<string, unknown>> {
   const template = asJson(spec['TaskTemplate'])
   const force = Number(template['ForceUpdate'] ?? 0)
@@ -138,12 +135,12 @@ function drawNetworks(random: Random): readonly string[] {
   return drawn.length === 0 ? NETWORKS.slice(0, 1) : drawn
 }
 
-// The second part of the test puts a published port under load.
+// Phase 2 puts a published port under load.
 
 /**
  * An HTTP server that handles all connections in one process. The image's own server forks for each
- * connection. While twenty containers start on one machine, that would make the benchmark measure
- * CPU contention instead of the network.
+ * connection. With twenty containers starting on one machine, that would measure CPU contention
+ * instead of the network.
  */
 const SERVER = `
 import socket
@@ -226,7 +223,7 @@ async function scale(cluster: Cluster, replicas: number): Promise<void> {
   await cluster.untilRunning(cluster.host(1), 'site', replicas)
 }
 
-// The third part of the test stops all daemons.
+// Phase 3 stops all daemons.
 
 async function stopAllDaemons(cluster: Cluster, seconds: number): Promise<number> {
   const first = cluster.host(1)

@@ -1,10 +1,9 @@
 /**
- * Measures overlay networks with the production code on two simulated hosts. First it compares four
- * paths to a task: the service's virtual IP, the task's own address, a plain VXLAN link and a
+ * Benchmarks overlay networks with the production code on two simulated hosts. First it compares
+ * four paths to a task: the service's virtual IP, the task's own address, a plain VXLAN link and a
  * published port. For each path it measures TCP throughput, round trips and new connections. The
- * paths are measured alternately, so that background load affects them equally. Then it measures
- * how long a host with 200 tasks on 10 networks needs to apply the change of one task on the other
- * host.
+ * runs are interleaved, so that background load affects all paths equally. Then it measures how
+ * long a host with 200 tasks on 10 networks takes to apply a change to one task on the other host.
  *
  * It needs root on Linux, iperf3 and python3. Options: `--rounds N` is the number of measurements
  * per path, `--seconds S` the duration of each part of a measurement, `--changes N` the number of

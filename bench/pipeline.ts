@@ -1,11 +1,11 @@
 /**
- * Measures the time from the creation of services to running tasks. Three managers run as daemons
- * on loopback, with Raft logs on disk and mutual TLS. The agents run in other processes and only
- * simulate containers. Services are created over HTTP, and the time ends when the leader sees all
- * tasks as running.
+ * Measures the time from service creation to running tasks. Three managers run as daemons on
+ * loopback, with on-disk Raft logs and mutual TLS. The agents run in other processes and only
+ * simulate containers. Services are created over HTTP, and the clock stops when the leader sees all
+ * tasks running.
  *
  * The benchmark also reports how long the managers' main threads were blocked (`load/slices.ts`).
- * Background load inflates these times, so the CPU time is reported too, with and without processor
+ * Background load inflates these times, so CPU time is reported too, with and without processor
  * stalls (`cluster/standstills.ts`). The first round warms up V8 and is reported separately. The
  * last table covers all other rounds. Options: `--agents N --tasks N --services N --rounds N
  * --nice=-10`.
@@ -27,8 +27,8 @@ const PROCESSES = 2
 const WAIT_MS = 300_000
 const POLL_MS = 20
 /**
- * The polling interval while the benchmark waits for all tasks to be removed. It is long, because
- * each poll makes the manager list all tasks, and collecting that garbage would disturb the next
+ * The polling interval while waiting for all tasks to be removed. It is long because each poll
+ * makes the manager list all tasks, and the resulting garbage collection would skew the next
  * measurement.
  */
 const REMOVED_POLL_MS = 1_000
@@ -131,7 +131,7 @@ type Round = {
 }
 
 type Found = {
-  /** The number of tasks that reached the state `running` per second. */
+  /** How many tasks per second reached the `running` state. */
   readonly perSecond: number
   /**
    * The CPU time in milliseconds of each uninterrupted piece of work on the managers' main threads.

@@ -1,11 +1,11 @@
 /**
- * Cuts the power of a worker and measures how fast the cluster reacts. It reports how long it takes
- * until the managers mark the node as down, until no other host routes connections to the node's
- * tasks, and until the replacements run on other hosts. Then the worker returns, and every slot
- * must have exactly one running task.
+ * Simulates a power failure on a worker and measures how fast the cluster reacts. It reports the
+ * time until the managers mark the node down, until the other hosts stop routing connections to its
+ * tasks, and until its tasks are running elsewhere. Then the worker comes back, and every slot must
+ * have exactly one running task.
  *
- * The cluster has three managers and a worker with containers, and default settings. It needs root
- * on Linux. Option: `--rounds N`.
+ * The cluster has three managers and one worker, and uses containers and default settings. It needs
+ * root on Linux. Option: `--rounds N`.
  */
 import { parseArgs } from 'node:util'
 import { isContainers, mustTsswarm, waitFor } from '../deploy/quickstart/cluster.ts'
@@ -97,8 +97,8 @@ async function measure(cluster: Cluster): Promise<Measured> {
 }
 
 /**
- * Returns the IP addresses of the node's tasks. Each has a leading space, as it has in nftables
- * rules, so that it can be searched for in those rules.
+ * Returns the IP addresses of the node's tasks. Each has a leading space, so that it can be used to
+ * search the text of nftables rules.
  */
 async function listAddresses(cluster: Cluster, nodeId: string): Promise<readonly string[]> {
   const filters = encodeURIComponent(
@@ -113,8 +113,8 @@ async function listAddresses(cluster: Cluster, nodeId: string): Promise<readonly
 }
 
 /**
- * Makes sure that some tasks run on the node. Existing tasks are not moved to a node that has just
- * returned, so new ones must be created.
+ * Makes sure that the node runs some tasks. Existing tasks are not rebalanced onto a node that has
+ * just come back, so new ones must be created.
  */
 async function spread(cluster: Cluster, nodeId: string): Promise<readonly TaskView[]> {
   const first = cluster.host(1)

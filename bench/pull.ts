@@ -1,9 +1,9 @@
 /**
- * Measures the time to pull and unpack an image from a registry on this machine. It compares
- * tsswarm's runtime with containerd's own client, and each of them starts with an empty containerd.
- * Then the registry is killed in the middle of a layer and returns a few seconds later. Data that
- * was already received must not be requested again. It needs root on Linux. Options: `--mb
- * MEGABYTES --layers LAYERS --nice=-15`. `--nice` helps if other programs use the processors.
+ * Measures how long it takes to pull and unpack an image from a local registry. It compares
+ * tsswarm's runtime with containerd's own client, each starting from an empty containerd. Then the
+ * registry is killed in the middle of a layer and comes back a few seconds later. The pull must
+ * resume without downloading any data twice. It needs root on Linux. Options: `--mb MEGABYTES
+ * --layers LAYERS --nice=-15`. `--nice` helps on a busy machine.
  */
 import { execFile } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -30,7 +30,7 @@ export async function run(args: readonly string[]): Promise<void> {
       layers: { type: 'string', default: '4' },
       nice: { type: 'string', default: '0' },
       /**
-       * An internal option: the benchmark runs itself with it in a child process that only pushes
+       * An internal option that the benchmark passes to its own child process, which only pushes
        * the image. This keeps the push out of the memory measurement.
        */
       'push-to': { type: 'string' },
@@ -81,10 +81,7 @@ export async function run(args: readonly string[]): Promise<void> {
   }
 }
 
-/**
- * Pushes an image of random data, which cannot be compressed. Returns the number of bytes that a
- * client has to download.
- */
+/** Pushes an image filled with incompressible random data. Returns its download size in bytes. */
 async function push(registry: string, megabytes: number, layers: number): Promise<number> {
   const noise = Array.from({ length: layers }, (_, at) => [
     imageFile(`noise-${at}`, randomBytes((megabytes * 1e6) / layers)),
@@ -131,9 +128,7 @@ async function timeOf(work: () => Promise<void>): Promise<number> {
   return performance.now() - start
 }
 
-/**
- * Measures the maximum growth of this process's memory, including code that is loaded on first use.
- */
+/** Measures this process's peak memory growth, including lazily loaded code. */
 function watchMemory(): { end(): number } {
   const before = process.memoryUsage.rss()
   let peak = before

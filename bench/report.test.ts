@@ -1,4 +1,4 @@
-/** Tests the medians, ratios and columns of the table of figures. */
+/** Tests the medians, ratios and columns in the benchmark results table. */
 import { expect, test } from 'vitest'
 import { formatFigures, medianOf } from './report.ts'
 

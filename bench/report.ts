@@ -1,19 +1,19 @@
 /**
- * Formats the results of a benchmark as an aligned table. It contains the minimum, median and
- * maximum of the samples. If there is a reference value, it also contains the ratio to it. This
- * file also has the functions that measure time.
+ * Formats benchmark results as an aligned table. The table shows the minimum, median and maximum of
+ * the samples, and the ratio to a reference value if there is one. This file also has the timing
+ * functions.
  */
 
 export type Figure = {
   readonly name: string
   readonly unit: string
   readonly samples: readonly number[]
-  /** A value with which the result is compared, in the same unit. A lower result is better. */
+  /** A baseline to compare the result with, in the same unit. Lower results are better. */
   readonly reference?: number | undefined
 }
 
 /**
- * Returns the median of at least one sample. For an even number of samples, this is the mean of the
+ * Returns the median of a non-empty list. For an even number of samples, this is the mean of the
  * middle two.
  */
 export function medianOf(samples: readonly number[]): number {
@@ -49,8 +49,8 @@ export function elapsedMs(work: () => void): number {
 }
 
 /**
- * Returns the CPU time in milliseconds that this thread needs for `work`. Unlike elapsed time, it
- * hardly depends on other programs on this machine.
+ * Returns the CPU time that this thread spends on `work`, in milliseconds. Unlike elapsed time, it
+ * is barely affected by other programs on this machine.
  */
 export function cpuMs(work: () => void): number {
   const start = process.threadCpuUsage()

@@ -1,9 +1,9 @@
 /**
- * Stops a daemon for a while, as in an upgrade, on a worker and on a manager. The daemon is first
- * stopped with SIGTERM for 30 s, and then with SIGKILL for some seconds. Afterwards, all tasks,
- * containers and processes must be the same, and no task may have been added. After SIGKILL, the
- * daemon must be back within 10 s, including its start. Otherwise its node is marked as down. It
- * needs root on Linux. Options: `--term SECONDS --kill SECONDS`.
+ * Simulates an upgrade by temporarily stopping the daemon on a worker and on a manager. The daemon
+ * is first stopped with SIGTERM for 30 s, and then with SIGKILL for a few seconds. Afterwards, all
+ * tasks, containers and processes must be unchanged, with no new tasks. After SIGKILL, the daemon
+ * must be back within 10 s, including startup, or its node is marked down. It needs root on Linux.
+ * Options: `--term SECONDS --kill SECONDS`.
  */
 import { parseArgs } from 'node:util'
 import { isContainers, sleep } from '../deploy/quickstart/cluster.ts'
@@ -44,9 +44,9 @@ export async function run(args: readonly string[]): Promise<void> {
 type Measured = { readonly backMs: readonly number[]; readonly changes: readonly string[] }
 
 /**
- * Stops the daemon of a worker for `awayMs` milliseconds, and then does the same with a manager
- * that the benchmark does not use for requests. Each time, it measures how long it takes from the
- * stop until all nodes are ready again.
+ * Stops a worker's daemon for `awayMs`, and then does the same to a manager that is not serving the
+ * benchmark's requests. Each time, it measures the time from the stop until all nodes are ready
+ * again.
  */
 async function measure(
   cluster: Cluster,

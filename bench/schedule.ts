@@ -1,14 +1,14 @@
 /**
- * Measures the scheduler: `npm run bench -- schedule [SCENARIO…] [times N]`. The measurement starts
- * with pending tasks in the store and ends when all are assigned to nodes. It includes the
+ * Benchmarks the scheduler: `npm run bench -- schedule [SCENARIO…] [times N]`. The measurement
+ * starts with pending tasks in the store and ends when all are assigned to nodes. It includes the
  * scheduler's initial read of the whole store.
  *
  * The scheduler runs in the leader's `ControlLoops`. Each round produces one log entry, and a
- * subscriber reads every event. The variant `writer` adds a leader's other work, such as encoding
- * and decoding log entries. The time for computing the digest is reported separately.
+ * subscriber reads every event. The `writer` variant adds the leader's other work, such as encoding
+ * and decoding log entries. The time spent hashing the state is reported separately.
  *
- * Each sample runs in its own process. A first run with other objects warms up V8 and is reported
- * separately. SwarmKit's reference values were measured in the same way (docs/scheduler.md).
+ * Each sample runs in its own process. A warm-up run with different objects comes first and is
+ * reported separately. The SwarmKit baselines were measured the same way (docs/scheduler.md).
  */
 import { spawnSync } from 'node:child_process'
 import { newId } from '../lib/id.ts'
@@ -32,7 +32,7 @@ type Scenario = {
   readonly tasksPerService: number
   /** Whether the tasks have a placement constraint, which half of the nodes satisfy. */
   readonly hasConstraint: boolean
-  /** The time in milliseconds that SwarmKit needs for this scenario. */
+  /** How long SwarmKit takes for this scenario, in milliseconds. */
   readonly referenceMs: number
   readonly mustMs: number
 }
@@ -54,10 +54,7 @@ const MIB = 2 ** 20
 const ENTRY = 2_000
 const WALL_MS = 1_700_000_000_000
 const HEAP_MIB = 3_600
-/**
- * The maximum number of nodes in the run that warms up V8. Only the largest scenario has more nodes
- * in its measured run.
- */
+/** The maximum number of nodes in the V8 warm-up run. Only the largest scenario exceeds it. */
 const WARM_NODES = 5_000
 const WARM_TASKS = 100_000
 
@@ -70,13 +67,13 @@ type Found = Measured & {
 type Measured = {
   readonly ms: number
   /**
-   * The CPU time of the thread that does all the work. Other programs on this machine hardly affect
+   * The CPU time of the thread that does all the work. Other programs on this machine barely affect
    * it.
    */
   readonly cpuMs: number
   /**
-   * The CPU time for computing the digest (hash) of the state after all tasks were assigned. It is
-   * not included in `cpuMs`.
+   * The CPU time spent computing the state's digest (hash) after all tasks are assigned. It is not
+   * included in `cpuMs`.
    */
   readonly digestMs: number
   readonly roundsMs: readonly number[]
@@ -152,10 +149,7 @@ function spawn(name: string, isWhole: boolean): Found {
   return found
 }
 
-/**
- * Creates a new store with the nodes and pending tasks of the scenario, and runs the scheduler
- * once.
- */
+/** Creates a store with the scenario's nodes and pending tasks, and runs the scheduler once. */
 function measure(each: Scenario, isWhole: boolean): Measured {
   const store = newWorld(each)
   const scheduler = new Scheduler()

@@ -1,8 +1,8 @@
 /**
- * Measures how fast replicas start on one host with containerd, from the command `tsswarm service
- * create --replicas 20` until the managers see all replicas as running. The benchmark creates its
- * own host like the quickstart. The image is preloaded from the host's airgap folder, so no pull is
- * measured. It needs root on Linux. Options: `--replicas N --rounds N --nice=-10`.
+ * Measures how fast replicas start on one host with containerd, from running `tsswarm service
+ * create --replicas 20` until the managers see all replicas running. The benchmark sets up its own
+ * quickstart-style host. The image is preloaded from the host's airgap folder, so pull time is
+ * excluded. It needs root on Linux. Options: `--replicas N --rounds N --nice=-10`.
  */
 import { parseArgs } from 'node:util'
 import { callApi } from '../deploy/quickstart/api.ts'
@@ -24,8 +24,8 @@ import { raisePriority } from './cluster/priority.ts'
 import { printFigures } from './report.ts'
 
 /**
- * The time in milliseconds that Docker Swarm needs on a similar machine until all replicas of a new
- * service run. It is printed for comparison.
+ * How long Docker Swarm takes to start all replicas of a new service on a similar machine, in
+ * milliseconds. It is printed for comparison.
  */
 const SWARM_MS = 6_000
 const WAIT_MS = 60_000

@@ -1,8 +1,8 @@
 /**
- * Measures the CPU time of the store, which contains the cluster's state: `npm run bench -- store
- * [nodes tasks]`. The default is 10,000 nodes and 100,000 tasks. Every task is created and updated,
- * in log entries of 200 changes. Each step of processing an entry is measured separately. At the
- * end, the creation of a snapshot is measured too.
+ * Measures the CPU cost of the cluster state store: `npm run bench -- store [nodes tasks]`. The
+ * default is 10,000 nodes and 100,000 tasks. Every task is created and updated, in log entries of
+ * 200 changes. Each step of processing an entry is timed separately. Finally, the benchmark times a
+ * snapshot.
  */
 import type { Change } from '../manager/store/change.ts'
 import { decodeEntry, encodeEntry } from '../manager/store/entry.ts'
@@ -54,7 +54,7 @@ function measureOnce(world: World, note: Note): void {
   measureSnapshot(store, note)
 }
 
-/** Measures each step in which a leader processes changes. The results are in µs per change. */
+/** Times each step that a leader takes to process changes. The results are in µs per change. */
 function measureChanges(name: string, store: Store, changes: readonly Change[], note: Note): void {
   const working = store.working()
   const spent = { work: 0, encode: 0, decode: 0, apply: 0 }

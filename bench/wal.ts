@@ -1,8 +1,8 @@
 /**
- * Measures how fast the write-ahead log saves data on a real disk. Each batch of 256 bytes to 64
- * KiB is appended and then synced (fdatasync). The results are compared with plain writes of the
- * same length. The files are in a new folder in the system's temporary folder or in
- * BENCH_DIRECTORY. If that is a file system in memory, the results mean nothing.
+ * Measures write-ahead log performance on a real disk. Each batch of 256 bytes to 64 KiB is
+ * appended and then synced (fdatasync). The results are compared with plain writes of the same
+ * size. The files go in a new folder under the system's temporary folder or BENCH_DIRECTORY. The
+ * results are meaningless on an in-memory file system.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'

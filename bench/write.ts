@@ -66,8 +66,8 @@ async function measure(
   clients: readonly number[],
   { seconds, rounds }: { readonly seconds: number; readonly rounds: number },
 ): Promise<void> {
-  // First, tsswarm and etcd get some load that is not measured, so that they behave like clusters
-  // that have run for a while.
+  // Warm up tsswarm and etcd with unmeasured load first, so that they behave like clusters that
+  // have been running for a while.
   for (const side of sides)
     await runLoad({ ...side, clients: WARM_UP_CLIENTS, seconds: WARM_UP_SECONDS, prefix: 'warm' })
   print(['clients', 'who', 'writes/s', 'p50 ms', 'p99 ms', 'failed', 'generator', 'ratio'])

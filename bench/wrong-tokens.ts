@@ -19,7 +19,7 @@ const LOADS: Readonly<Record<string, Load>> = {
   'open connections': { count: 3_000, keepAlive: true },
   'new connections': { count: 200, keepAlive: false },
 }
-/** Linux counts the processor time of a process in steps of this many milliseconds. */
+/** The granularity of Linux's per-process CPU time accounting, in milliseconds. */
 const TICK_MS = 10
 
 type Load = { readonly count: number; readonly keepAlive: boolean }
@@ -36,7 +36,7 @@ function ask({ url, ca, token }: Target, agent: Agent): Promise<number> {
 
 /**
  * Sends `count` requests with invalid tokens, at `RATE` per second if the machine keeps up. Throws
- * unless all of them get the status 401.
+ * unless every response is a 401.
  */
 async function flood(target: Target, { count, keepAlive }: Load): Promise<void> {
   const agent = new Agent({ keepAlive, maxSockets: 16 })

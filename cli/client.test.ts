@@ -145,8 +145,7 @@ test('a request that is too large fails with the daemon’s error', async () => 
   const file = join(mkdtempSync(join(tmpdir(), 'tsswarm-cli-')), 'big')
   writeFileSync(file, Buffer.alloc(12 * 1_048_576, 'x'))
 
-  // The command line runs in a separate process, because it would otherwise block the test's own
-  // server.
+  // The CLI runs in a separate process, because it would otherwise block the test's own server.
   const main = fileURLToPath(new URL('./main.ts', import.meta.url))
   const asked = promisify(execFile)(process.execPath, [main, 'config', 'create', 'big', file], {
     env: { ...process.env, TSSWARM_HOST: swarm.host },
@@ -161,8 +160,8 @@ test('a request that is too large fails with the daemon’s error', async () => 
 })
 
 /**
- * Returns a free port for the API. The test must choose the port, because the daemon's API does not
- * choose one itself.
+ * Returns a free port for the API. The test must pick one, because the daemon does not choose its
+ * API port automatically.
  */
 async function findPort(): Promise<number> {
   const server = createServer()

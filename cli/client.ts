@@ -1,7 +1,7 @@
 /**
- * The command line's client for the daemon's HTTP API, over a Unix socket or over TCP with TLS. It
- * finds the daemon's address (`--host`, TSSWARM_HOST, DOCKER_HOST, or the default socket) and turns
- * errors into SwarmErrors with Docker's messages.
+ * The CLI's client for the daemon's HTTP API, over a Unix socket or over TCP with TLS. It finds the
+ * daemon's address (`--host`, TSSWARM_HOST, DOCKER_HOST, or the default socket) and turns errors
+ * into SwarmErrors with Docker's messages.
  */
 import { connect, isIP } from 'node:net'
 import type { Duplex } from 'node:stream'
@@ -27,7 +27,7 @@ const CODES: ReadonlyMap<number, Code> = new Map([
 const EXPECTATION_FAILED = 417
 
 export type Endpoint = {
-  /** The daemon's address, as the user has written it. */
+  /** The daemon's address, exactly as the user entered it. */
   readonly host: string
   readonly socketPath: string | undefined
   readonly hostname: string
@@ -44,7 +44,7 @@ export type Call = {
   readonly headers?: Readonly<Record<string, string>>
   readonly body?: Json
   readonly signal?: AbortSignal
-  /** The HTTP method of a request whose answer is a stream. The default is GET. */
+  /** The HTTP method for a request with a streamed response. The default is GET. */
   readonly method?: 'GET' | 'POST'
   readonly onBegin?: (headers: ReadonlyMap<string, string>) => void
 }
@@ -53,7 +53,7 @@ export type Call = {
 export type Connection = {
   readonly socket: Duplex
   /**
-   * The data that the daemon has sent. It ends when the daemon closes its side of the connection.
+   * The stream of data from the daemon. It ends when the daemon closes its side of the connection.
    */
   readonly received: AsyncIterable<Buffer>
 }
@@ -78,8 +78,8 @@ export class Client {
   readonly #endpoint: Endpoint
   readonly #consistency: Consistency
   /**
-   * The name or ID of the node to which the daemon forwards the requests. Undefined if the daemon's
-   * own node handles them.
+   * The name or ID of the node that the daemon forwards requests to. Undefined if the daemon
+   * handles them itself.
    */
   readonly node: string | undefined
   readonly #names = new Map<string, string>()
@@ -94,14 +94,14 @@ export class Client {
     this.node = node
   }
 
-  /** Returns a client whose requests the connected daemon forwards to the given node. */
+  /** Returns a client that sends its requests to the given node by way of the connected daemon. */
   atNode(node: string): Client {
     return new Client(this.#endpoint, this.#consistency, node)
   }
 
   /**
-   * Registers the name that the user typed for an object. Later error messages of the daemon then
-   * contain this name instead of the object's ID.
+   * Registers the name that the user typed for an object, so that later daemon errors show this
+   * name instead of the object's ID.
    */
   nameInErrors(id: string, name: string): void {
     this.#names.set(id, name)
@@ -135,10 +135,7 @@ export class Client {
     return this.#call('DELETE', path, { query })
   }
 
-  /**
-   * Sends a request and returns the body of the answer as a stream. Throws if the daemon refuses
-   * the request.
-   */
+  /** Sends a request and streams the response body. Throws if the daemon refuses the request. */
   async *stream(path: string, call: Call): AsyncGenerator<Buffer> {
     try {
       const reply = await this.#send(call.method ?? 'GET', path, call)
@@ -160,15 +157,15 @@ export class Client {
     } catch (error) {
       throw this.#failureOf(error)
     } finally {
-      // The answer to a HEAD request has no body, even if its headers announce one. The connection
-      // is closed here, so that nothing waits for this body.
+      // A HEAD response has no body, even if its headers announce one. Close the connection so that
+      // nothing waits for a body.
       over.abort()
     }
   }
 
   /**
-   * Sends a request with `body` as a stream, and returns the text of the answer. The daemon may
-   * refuse the request before the whole body was sent. The default method is PUT.
+   * Streams `body` to the daemon and returns the response text. The daemon may refuse the request
+   * before the whole body is sent. The default method is PUT.
    */
   async upload(
     path: string,
@@ -187,10 +184,7 @@ export class Client {
     }
   }
 
-  /**
-   * Sends a request body as a stream, and yields the answer while it arrives. The default method is
-   * PUT.
-   */
+  /** Streams a request body and yields the response as it arrives. The default method is PUT. */
   async *uploadForStream(
     path: string,
     call: Call,
@@ -254,16 +248,16 @@ export class Client {
       method,
       target: `${path}${encodeQuery(query)}`,
       headers: {
-        // This header tells the daemon that the client knows all fields of a spec. If tsswarm's
-        // client omits a field in an update, the daemon therefore removes the field. For Docker's
-        // clients, it keeps the fields that they cannot know.
+        // This header tells the daemon that the client knows every spec field, so omitting a field
+        // from an update removes it. For Docker clients, the daemon preserves the fields that they
+        // do not know about.
         'User-Agent': 'tsswarm',
         Host: socketPath === undefined ? `${hostname}:${port}` : 'tsswarm',
         ...(token === undefined ? {} : { Authorization: `Bearer ${token.text}` }),
         ...(method === 'POST' ? { 'Content-Type': 'application/json' } : {}),
-        // The header `Tsswarm-Node` names the node that should handle the request. An older daemon
-        // would ignore it and carry out the command on its own node. The header `Expect` prevents
-        // this, because a server must refuse an expectation that it does not know.
+        // The `Tsswarm-Node` header names the node that should handle the request. An older daemon
+        // would ignore it and run the command on its own node. The `Expect` header prevents this,
+        // because a server must reject an expectation that it does not recognize.
         ...(this.node === undefined ? {} : { 'Tsswarm-Node': this.node, Expect: 'tsswarm-node' }),
         ...call.headers,
       },
@@ -278,8 +272,7 @@ export class Client {
     if (tls === undefined && token !== undefined)
       return (await import('./pinned-tls.ts')).connectPinned(server, token.fingerprint)
     if (tls === undefined) return connect({ host: hostname, port })
-    // The TLS module of Node.js is loaded only if it is needed, because loading it takes longer
-    // than loading all other modules.
+    // `node:tls` is loaded lazily, because it takes longer to load than all other modules.
     const { connect: connectTls } = await import('node:tls')
     return connectTls({ ...server, ...tls })
   }
@@ -392,8 +385,8 @@ function readToken(text: string): Endpoint['token'] {
 }
 
 /**
- * Reads the TLS certificates and key: from the files in the flags, or from ca.pem, cert.pem and
- * key.pem in the folder TSSWARM_CERT_PATH or DOCKER_CERT_PATH.
+ * Reads the TLS certificates and key from the files named by the flags, or from ca.pem, cert.pem
+ * and key.pem in TSSWARM_CERT_PATH or DOCKER_CERT_PATH.
  */
 function readTls(
   flags: HostFlags,
@@ -430,15 +423,13 @@ async function readAll(body: AsyncIterable<Buffer>): Promise<string> {
   return Buffer.concat(chunks).toString('utf8')
 }
 
-/**
- * Matches a quoted `docker …` command in a message of the daemon, if tsswarm has the same command.
- */
+/** Matches a quoted `docker …` command in a daemon message, if tsswarm has the same command. */
 const SHARED_COMMANDS =
   /(["'`])docker (?=(?:swarm|node|service|network|secret|config|volume|info|events)\b)/g
 
 /**
- * Replaces Docker's commands in a message of the daemon with those of tsswarm. The daemon also
- * serves Docker's clients, so its messages name Docker's commands.
+ * Replaces `docker` commands in a daemon message with their `tsswarm` equivalents. The daemon's
+ * messages mention `docker` because it also serves Docker clients.
  */
 export function nameOwnCommands(message: string): string {
   return message.replaceAll(SHARED_COMMANDS, '$1tsswarm ')

@@ -1,12 +1,12 @@
 /**
- * Lists the commands. The module of each command is loaded on demand. All modules are loaded only
- * for completion, man pages and hints on unknown commands.
+ * The list of CLI commands. Each command's module is loaded on demand. Only completion, man pages
+ * and suggestions for unknown commands load every module.
  */
 import { defined } from '../lib/assert.ts'
 import type { CommandSpec, Entry, Loaded } from './command.ts'
 import { withNodeFlag } from './node-flag.ts'
 
-/** All commands and groups of commands, in the order in which `--help` lists them. */
+/** All commands and command groups, in `--help` order. */
 export const ENTRIES: readonly Entry[] = [
   {
     name: 'daemon',
@@ -164,8 +164,8 @@ export const ENTRIES: readonly Entry[] = [
 ]
 
 /**
- * Returns the list entries for several top-level commands that are defined in one module. Each of
- * them gets the flag `--node`.
+ * Returns the entries for several top-level commands that share one module. Each command gets the
+ * `--node` flag.
  */
 function listOfModule(
   load: () => Promise<readonly CommandSpec[]>,

@@ -1,7 +1,7 @@
 /**
  * Defines how a command is declared: its name, flags, examples and the function that runs it. This
- * file registers such declarations with the library commander and reads the parsed values. It
- * supports Docker's conventions, such as `--detach=false`, and arguments after IMAGE that belong to
+ * file registers the declarations with the commander library and reads the parsed values. It
+ * supports Docker's conventions, such as `--detach=false` and passing the arguments after IMAGE to
  * the container. Every command has `--json`. `run.ts` selects the command.
  */
 import { type Command, Option } from 'commander'
@@ -25,7 +25,7 @@ export type World = {
    * Writes bytes without escaping control characters. Resolves when the stream accepts more data.
    */
   readonly writeBytes: (stream: 'stdout' | 'stderr', data: Uint8Array) => Promise<void>
-  /** The terminal of the user. Undefined unless stdin and stdout are both terminals. */
+  /** The user's terminal. Undefined unless stdin and stdout are both terminals. */
   readonly terminal: Terminal | undefined
   /** Prints a line on stdout. Control characters are escaped (`run.ts`). */
   readonly print: (line: string) => void
@@ -36,13 +36,13 @@ export type World = {
   readonly nowMs: () => number
   readonly sleep: (ms: number, signal: AbortSignal) => Promise<void>
   /**
-   * Makes Ctrl-C call the listener instead of ending the process. Returns a function that removes
-   * the listener.
+   * Makes Ctrl-C call the listener instead of terminating the process. Returns a function that
+   * removes the listener.
    */
   readonly onInterrupt: (listener: () => void) => () => void
   /**
-   * Calls the listener for all signals that can be forwarded to another process, including Ctrl-C.
-   * The signals then do not end this process. Returns a function that removes the listener.
+   * Calls the listener for every signal that can be forwarded to another process, including Ctrl-C.
+   * These signals no longer terminate this process. Returns a function that removes the listener.
    */
   readonly onSignal: (listener: (name: string) => void) => () => void
 }
@@ -55,20 +55,19 @@ export type Terminal = {
    */
   readonly makeRaw: () => () => void
   /**
-   * Calls the listener when the size of the terminal changes. Returns a function that removes the
-   * listener.
+   * Calls the listener when the terminal is resized. Returns a function that removes the listener.
    */
   readonly onResize: (listener: () => void) => () => void
 }
 
 export type FlagSpec = {
   /**
-   * The flag as the library commander expects it, such as `-e, --env <KEY=VALUE>`. A flag without
-   * `<…>` is a switch.
+   * The flag in commander's syntax, such as `-e, --env <KEY=VALUE>`. A flag without `<…>` is
+   * boolean.
    */
   readonly flags: string
   readonly help: string
-  /** Whether the user can give the flag several times, to form a list of values. */
+  /** Whether the flag can be repeated to build a list of values. */
   readonly isList?: boolean
 }
 
@@ -89,7 +88,10 @@ export type CommandSpec = {
    * container. They are not parsed as flags of this command.
    */
   readonly isPassThrough?: boolean
-  /** Docker's flags that this version does not support, with the reason. docs/cli.md lists them. */
+  /**
+   * The Docker flags that this version does not support, each with the reason. docs/cli.md lists
+   * them.
+   */
   readonly refused?: Readonly<Record<string, string>>
   readonly run: (invocation: Invocation) => Promise<void>
 }
@@ -105,14 +107,11 @@ export type Given = Pick<Invocation, 'args' | 'flags'>
 
 /** The values of a command's flags, by long name without dashes. */
 export type Flags = {
-  /** Whether the user gave the flag, whatever its value is. */
+  /** Whether the user passed the flag, regardless of its value. */
   readonly isGiven: (name: string) => boolean
-  /** Returns whether a flag that needs no value, such as `--quiet`, is switched on. */
+  /** Returns whether a boolean flag, such as `--quiet`, is on. */
   readonly has: (name: string) => boolean
-  /**
-   * Returns the value of a flag that is either true or false, or undefined if the user did not give
-   * it.
-   */
+  /** Returns a boolean flag's value, or undefined if the user did not pass it. */
   readonly choice: (name: string) => boolean | undefined
   readonly text: (name: string) => string | undefined
   readonly list: (name: string) => readonly string[]
@@ -128,8 +127,8 @@ export function nameOfFlag(flags: string): string {
 }
 
 /**
- * Registers the command with the library commander. `start` is called with the given values when
- * the command runs.
+ * Registers the command with the commander library. When the command runs, `start` is called with
+ * the parsed values.
  */
 export function addCommand(
   parent: Command,
@@ -154,7 +153,7 @@ function addFlag(command: Command, { flags, help, isList }: FlagSpec): void {
   const option = new Option(flags, help)
   if (isList) option.argParser((value: string, before: unknown) => [...asTexts(before), value])
   command.addOption(option)
-  // Each boolean flag also gets a negated form (`--no-…`), to which `--flag=false` is converted.
+  // Each boolean flag also gets a negated form, because `--flag=false` is rewritten to `--no-flag`.
   if (option.isBoolean() && !option.negate)
     command.addOption(new Option(`--no-${nameOfFlag(flags)}`).hideHelp())
 }
@@ -205,8 +204,8 @@ function asTexts(value: unknown): readonly string[] {
 }
 
 /**
- * Converts `--switch=true` and `--switch=false`, which Docker's users write, to commander's format.
- * Arguments after `--`, and those that belong to another program, stay unchanged.
+ * Converts Docker-style `--switch=true` and `--switch=false` to commander's format. Arguments after
+ * `--` and arguments meant for another program are left unchanged.
  */
 export function spellSwitches(command: Command, args: readonly string[]): readonly string[] {
   const spelt: string[] = []
@@ -252,8 +251,8 @@ function isPassThrough(command: Command): boolean {
 }
 
 /**
- * Calls `act` for each argument, even after an error. Then throws one error with a line for each
- * failed argument.
+ * Calls `act` for every argument, continuing past errors. Then throws a single error with one line
+ * per failed argument.
  */
 export async function forEachArgument(
   args: readonly string[],
@@ -273,7 +272,7 @@ export function messageOf(error: unknown): string {
 export type Entry = {
   readonly name: string
   readonly summary: string
-  /** Whether `--help` omits the command, because only programs use it. */
+  /** Whether the command is hidden from `--help` because only programs use it. */
   readonly isHidden?: boolean
   readonly load: () => Promise<CommandSpec | readonly CommandSpec[]>
 }

@@ -192,7 +192,7 @@ describe('swarm', () => {
       code: 1,
       err: 'Error response from daemon: invalid key provided\n',
     })
-    // The simulated user types a wrong character after the unlock key, and deletes it with
+    // The simulated user types a stray character after the unlock key, and deletes it with
     // backspace.
     const unlocked = await runCli(own.host, ['swarm', 'unlock'], { answer: `${current}x\x7f\r` })
     expect(unlocked).toMatchObject({ code: 0, out: 'Enter unlock key: \n' })

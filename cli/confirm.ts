@@ -1,7 +1,7 @@
 /**
- * Asks for confirmation before something is destroyed. If Docker's version of the command also
- * asks, a script without a terminal must pass `--force`. For other irreversible commands, only
- * users at a terminal are asked, so that scripts written for Docker keep working.
+ * Asks for confirmation before a destructive action. If the equivalent Docker command also prompts,
+ * a script without a terminal must pass `--force`. Other irreversible commands prompt only on a
+ * terminal, so that scripts written for Docker keep working.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { Client } from './client.ts'
@@ -26,8 +26,8 @@ export async function confirm(world: World, flags: Flags, deed: Deed): Promise<v
 }
 
 /**
- * Asks for confirmation in a command for which Docker does not ask. The question is skipped if
- * `--yes` was given or if there is no terminal.
+ * Asks for confirmation in a command where Docker does not prompt. The prompt is skipped if `--yes`
+ * was given or there is no terminal.
  */
 export async function confirmLoss(world: World, flags: Flags, deed: Deed): Promise<void> {
   if (world.isStdinTty && !flags.has('yes')) await ask(world, deed)
@@ -53,7 +53,7 @@ export async function listPresent(
   return present
 }
 
-/** Asks the question on stderr, because stdout may be piped to another program. */
+/** Prompts on stderr, because stdout may be piped to another program. */
 async function ask(world: World, { command, warning }: Deed): Promise<void> {
   const question = `WARNING! ${warning}\nAre you sure you want to continue? [y/N] `
   await world.writeBytes('stderr', Buffer.from(question))

@@ -1,6 +1,6 @@
 /**
- * Reads Docker's config.json from the folder DOCKER_CONFIG or ~/.docker. The command line uses its
- * registry credentials (`service/registry-auth.ts`) and its default formats for lists.
+ * Reads Docker's config.json from DOCKER_CONFIG or ~/.docker. The CLI uses the file's registry
+ * credentials (`service/registry-auth.ts`) and default list formats.
  */
 import { existsSync } from 'node:fs'
 import { type Json, parseJson, textAt } from '../lib/json.ts'
@@ -13,8 +13,8 @@ export function findDockerFolder(env: World['env']): string {
 
 export function readDockerConfig(env: World['env']): Json {
   const path = `${findDockerFolder(env)}/config.json`
-  // Docker's config.json is missing if the user has neither logged in to a registry nor chosen a
-  // format. This is not an error.
+  // A missing config.json is not an error. It means that the user has never logged in to a registry
+  // or set a default format.
   return existsSync(path) ? parseJson(readJsonText(path, path)) : undefined
 }
 

@@ -1,6 +1,6 @@
 /**
- * Writes a context for Docker's command line, in the folder DOCKER_CONFIG or ~/.docker. A context
- * consists of a daemon's address and the certificates for it.
+ * Writes a Docker CLI context to DOCKER_CONFIG or ~/.docker. A context consists of a daemon address
+ * and the certificates for connecting to it.
  */
 import { hash } from 'node:crypto'
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
@@ -16,9 +16,7 @@ export type DockerContext = {
   readonly tls: { readonly ca: string; readonly cert: string; readonly key: string }
 }
 
-/**
- * Throws if the name is not a valid name for a Docker context, or if such a context already exists.
- */
+/** Throws if the Docker context name is invalid or already taken. */
 export function checkContextName(env: World['env'], name: string): void {
   if (name === 'default' || !/^[a-zA-Z0-9][\w.+-]+$/.test(name))
     throw usageError(

@@ -1,6 +1,6 @@
 /**
- * Converts `--filter KEY=VALUE` to the API's format. An object must match one of the values for
- * each key. The server checks whether the keys are valid.
+ * Converts `--filter KEY=VALUE` to the API's format. For each key, an object must match at least
+ * one value. The server validates the keys.
  */
 import type { FlagSpec, Flags } from './command.ts'
 import { usageError } from './usage-error.ts'
@@ -11,7 +11,7 @@ export function filterFlag(keys: string): FlagSpec {
   return { flags: '-f, --filter <KEY=VALUE>', help: `Only those that match: ${keys}`, isList: true }
 }
 
-/** Returns the filters from the flags. Throws a usage error that quotes an invalid filter. */
+/** Returns the filters from the flags. If one is invalid, throws a usage error that quotes it. */
 export function readFilters(flags: Flags): Filters {
   const filters: Record<string, readonly string[]> = {}
   for (const text of flags.list('filter')) {

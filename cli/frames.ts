@@ -1,6 +1,6 @@
 /**
- * Parses the frames in which Docker sends stdout and stderr over one connection. A frame has a
- * header of 8 bytes (the stream, three zeros and the length) and then the data.
+ * Parses the frames that Docker uses to multiplex stdout and stderr over one connection. A frame
+ * has an 8-byte header (the stream, three zeros and the length), followed by the data.
  */
 
 export const STDOUT = 1
@@ -10,7 +10,7 @@ export type Frame = { readonly stream: number; readonly data: Buffer }
 
 const HEADER_BYTES = 8
 
-/** Parses the received data, which arrives in chunks of any size, into frames. */
+/** Parses frames from a byte stream that arrives in chunks of any size. */
 export async function* readFrames(chunks: AsyncIterable<Buffer>): AsyncGenerator<Frame> {
   let buffered: Buffer = Buffer.alloc(0)
   for await (const chunk of chunks) {
@@ -25,8 +25,8 @@ export async function* readFrames(chunks: AsyncIterable<Buffer>): AsyncGenerator
 }
 
 /**
- * Splits the output of a container with a terminal into lines, including their newlines. Docker
- * sends such output as plain data, without the frames that separate stdout and stderr.
+ * Splits a TTY container's output into lines, keeping the newlines. Docker sends TTY output as a
+ * raw stream, without the frames that separate stdout and stderr.
  */
 export async function* readLines(chunks: AsyncIterable<Buffer>): AsyncGenerator<Frame> {
   let buffered: Buffer = Buffer.alloc(0)

@@ -3,7 +3,7 @@
  * interprets their values. Help, completion and man pages list them.
  */
 
-/** The flags that select the daemon, with their help. Each of them takes a value. */
+/** The flags that select the daemon, with their help text. Each one takes a value. */
 export const HOST_OPTIONS = [
   [
     '-H, --host <ADDRESS>',

@@ -1,14 +1,14 @@
 /**
- * Tests the HTTP client with all forms of HTTP/1.1 replies, received in pieces of any size, and
- * with invalid replies.
+ * Tests the HTTP client against every kind of HTTP/1.1 response, split into chunks of any size, and
+ * against malformed responses.
  */
 import { Duplex } from 'node:stream'
 import { describe, expect, test } from 'vitest'
 import { exchange } from './http.ts'
 
 /**
- * Returns a simulated connection that delivers the reply in pieces of `size` bytes, and a function
- * that returns the data that the client has sent.
+ * Returns a mock connection that delivers the response in chunks of `size` bytes, along with a
+ * function that returns what the client sent.
  */
 function connection(reply: string, size: number): { socket: Duplex; sent: () => string } {
   const sent: Buffer[] = []

@@ -1,7 +1,7 @@
 /**
- * A minimal HTTP/1.1 client for one request per connection. It exists because loading the HTTP
- * client of Node.js takes longer than running a whole command (docs/cli.md has figures). It
- * supports the necessary part of RFC 9112: bodies with a Content-Length, chunked bodies, and bodies
+ * A minimal HTTP/1.1 client that makes one request per connection. It exists because loading Node's
+ * HTTP client takes longer than running a whole command (see docs/cli.md for numbers). It supports
+ * only the necessary parts of RFC 9112: bodies with a Content-Length, chunked bodies, and bodies
  * that end when the connection closes.
  */
 import type { Duplex } from 'node:stream'
@@ -11,7 +11,7 @@ const NEWLINE = 10
 
 export type HttpRequest = {
   readonly method: string
-  /** Path and query of the request. */
+  /** The request's path and query string. */
   readonly target: string
   readonly headers: Readonly<Record<string, string>>
   readonly body: string | undefined
@@ -19,11 +19,11 @@ export type HttpRequest = {
 
 export type HttpReply = {
   readonly status: number
-  /** The headers by their names in lower case. */
+  /** The headers, keyed by lowercase name. */
   readonly headers: ReadonlyMap<string, string>
   /**
-   * The body of the reply. The connection is closed after the last byte of the body. Iterating
-   * throws if the connection ends before the body is complete.
+   * The response body. The connection is closed after its last byte. Iterating throws if the
+   * connection ends before the body is complete.
    */
   readonly body: AsyncIterable<Buffer>
 }
@@ -49,9 +49,8 @@ export async function exchange(socket: Duplex, request: HttpRequest): Promise<Ht
 }
 
 /**
- * Sends a request that upgrades the connection. After a successful upgrade, the reply's body
- * contains the data from the daemon, and data for the daemon is written to the socket. If the
- * daemon refuses, its reply is returned like any other.
+ * Sends a connection upgrade request. After a successful upgrade, the caller reads from the
+ * response body and writes to the socket. If the daemon refuses, its response is returned as usual.
  */
 export async function upgrade(socket: Duplex, request: HttpRequest): Promise<HttpReply> {
   const source = new ByteSource(socket)
@@ -69,9 +68,9 @@ export async function upgrade(socket: Duplex, request: HttpRequest): Promise<Htt
 }
 
 /**
- * Sends a request with a body of unknown length and returns the reply. The daemon may refuse the
- * request before the body is complete. If an error occurs while `body` is read, the connection is
- * closed and the error is thrown.
+ * Sends a request with a body of unknown length and returns the response. The daemon may refuse the
+ * request before the body is complete. If reading `body` fails, the connection is closed and the
+ * error is rethrown.
  */
 export async function uploadTo(
   socket: Duplex,

@@ -1,6 +1,6 @@
 /**
- * The common part of all `inspect` commands. Prints each given object as JSON, with a template, or
- * as text (`--pretty`). Missing objects are reported after the existing ones, with exit code 1.
+ * The code shared by all `inspect` commands. It prints each object as JSON, through a template, or
+ * as text (`--pretty`). Missing objects are reported last, and the exit code is then 1.
  */
 
 import type { Json } from '../lib/json.ts'
@@ -27,8 +27,8 @@ export type Inspection = {
   /** Formats an object for `--pretty`. Undefined if the command does not have this flag. */
   readonly formatPretty?: (object: Json) => string
   /**
-   * The key in Docker's config.json under which the user can set a default format for this kind of
-   * object. Undefined if there is no such key.
+   * The key in Docker's config.json that sets the default format for this kind of object, if there
+   * is one.
    */
   readonly configKey?: string
 }
@@ -56,10 +56,7 @@ export async function inspect(
   }
 }
 
-/**
- * Returns the output format from the flags. If they contain none, it returns the user's default
- * format.
- */
+/** Returns the output format from the flags, falling back to the user's default format. */
 function formatOf(world: World, flags: Flags, configKey: string | undefined): string {
   const given = flags.text('format')
   if (given !== undefined || flags.has('json') || configKey === undefined) return given ?? ''

@@ -1,7 +1,6 @@
 /**
- * The entry point of the command line. It connects the commands to the real process: streams,
- * terminal, signals and exit code. If a reader of the output stops early (`tsswarm node ls | head
- * -1`), that is not an error.
+ * The CLI entry point. It connects the commands to the real process's streams, terminal, signals
+ * and exit code. A closed output pipe (`tsswarm node ls | head -1`) is not an error.
  */
 import { setTimeout } from 'node:timers/promises'
 import type { Terminal, World } from './command.ts'
@@ -32,7 +31,7 @@ const world: World = {
   print: (line) => process.stdout.write(`${line}\n`),
   warn: (line) => process.stderr.write(`${line}\n`),
   get columns() {
-    // Some terminals report a width of 0, which means unknown. In this case 80 columns are assumed.
+    // Some terminals report a width of 0, which means unknown. Assume 80 columns for those.
     return process.stdout.isTTY ? process.stdout.columns || 80 : undefined
   },
   nowMs: () => Date.now(),
@@ -73,5 +72,5 @@ process.stdout.on('error', (error) => {
   process.exit('code' in error && error.code === 'EPIPE' ? 0 : 1)
 })
 process.exitCode = await run(process.argv.slice(2), world)
-// Closes standard input. Otherwise the process would wait for more input and never end.
+// Close stdin, or the process would keep waiting for input and never exit.
 if (isReading) process.stdin.destroy()

@@ -1,10 +1,10 @@
 /**
- * Lets commands for containers and images take `--node` after the command's name, as in `tsswarm
- * run --node h2 IMAGE`. Before the command's name, the flag works for all commands (`run.ts`).
+ * Lets container and image commands accept `--node` after the command name, as in `tsswarm run
+ * --node h2 IMAGE`. All commands accept it before the command name (`run.ts`).
  */
 import type { CommandSpec } from './command.ts'
 
-/** Returns the command with the additional flag `--node`. */
+/** Returns the command with a `--node` flag added. */
 export function withNodeFlag(spec: CommandSpec): CommandSpec {
   return {
     ...spec,

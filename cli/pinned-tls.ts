@@ -1,14 +1,14 @@
 /**
- * Opens a TLS connection to a manager for a client with a token. The client has no certificate
- * files, but its token contains the fingerprint of the cluster's API CA. The server is checked
- * against this fingerprint before anything is sent to it.
+ * Opens a TLS connection to a manager for a client that authenticates with a token. The client has
+ * no certificate files, but its token contains the fingerprint of the cluster's API CA. The server
+ * is verified against this fingerprint before anything is sent to it.
  */
 import { hash, type X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls'
 import { SwarmError } from '../lib/errors.ts'
 
-/** The object identifier of the key usage "TLS server" (RFC 5280). */
+/** The OID of the "TLS server" extended key usage (RFC 5280). */
 const SERVER_USAGE = '1.3.6.1.5.5.7.3.1'
 
 export async function connectPinned(

@@ -58,7 +58,7 @@ describe("Docker's", () => {
 })
 
 /**
- * Returns the rows of the table in docs/cli.md: the flags of each command that are refused, grouped
+ * Returns the expected rows of the table in docs/cli.md: each command's unsupported flags, grouped
  * by reason.
  */
 function* listRefused(): Generator<string> {

@@ -1,4 +1,7 @@
-/** Tests the handling of valid and invalid command lines: exit codes, errors, help and switches. */
+/**
+ * Tests how valid and invalid command lines are handled: exit codes, errors, help and boolean
+ * flags.
+ */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type CliOptions, type CliResult, ScriptedDaemon } from '../test/cli-world.ts'
 

@@ -1,6 +1,6 @@
 /**
- * Runs a command line: finds the command, loads only its module, and returns the exit code. It is 0
- * for success, 1 for errors and 125 for invalid command lines.
+ * Runs a command line: finds the command, loads only its module, and returns the exit code. The
+ * exit code is 0 for success, 1 for errors and 125 for usage errors.
  */
 import { Command, CommanderError, Option } from 'commander'
 import manifest from '../package.json' with { type: 'json' }
@@ -71,8 +71,8 @@ function findSpec(found: Loaded, args: readonly string[]): CommandSpec | undefin
 }
 
 /**
- * Returns the position of the command in the arguments. Flags before the command and their values
- * are skipped. The search starts at `from`.
+ * Returns the index of the command name in the arguments, searching from `from` and skipping flags
+ * and their values.
  */
 function findOperand(args: readonly string[], from: number): number {
   let position = from
@@ -147,7 +147,7 @@ async function report(
 ): Promise<number> {
   if (error instanceof CommanderError && /^commander\.(?:helpDisplayed|version)$/.test(error.code))
     return 0
-  // The user named a group without a command, such as `tsswarm service`. The library commander has
+  // The user named a group without a command, such as `tsswarm service`. The commander library has
   // already printed the group's help.
   if (error instanceof CommanderError && error.code === 'commander.help') return USAGE_EXIT_CODE
   const exitCode = error instanceof CommanderError ? USAGE_EXIT_CODE : exitCodeOf(error)

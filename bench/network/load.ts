@@ -19,7 +19,7 @@ export type Sample = {
   readonly connections: number
 }
 
-/** A server that echoes its input, one connection after another. */
+/** An echo server that handles one connection at a time. */
 const ECHO = `
 import socket
 server = socket.create_server(('', ${ECHO_PORT}), backlog=128)

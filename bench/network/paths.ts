@@ -1,8 +1,8 @@
 /**
  * Sets up four network paths from one host to a server on another host: the service's virtual IP,
  * the task's own address, a plain VXLAN link, and a published port. The plain VXLAN link has no
- * bridge and no firewall rules, and serves as the baseline. The published port is used by a client
- * outside the cluster, through the ingress network of the first host.
+ * bridge and no firewall rules, and serves as the baseline. A client outside the cluster reaches
+ * the published port through the first host's ingress network.
  */
 import { execFileSync } from 'node:child_process'
 import { type Net, netnsOf } from '../../deploy/quickstart/hosts.ts'
@@ -22,7 +22,7 @@ export type Paths = {
   readonly direct: Path
   readonly plain: Path
   readonly published: Path
-  /** The network namespaces in which the benchmark must start servers. */
+  /** The network namespaces where the benchmark must start servers. */
   readonly servers: readonly string[]
 }
 

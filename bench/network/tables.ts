@@ -28,8 +28,8 @@ const TASKS = 20
 const BACKENDS = 5
 
 /**
- * Returns how many milliseconds the host needs for each change, from receiving the new network
- * state until it has finished applying it.
+ * Returns how long the host takes to apply each change after receiving the new network state, in
+ * milliseconds.
  */
 export async function timeChanges(
   [here, elsewhere]: readonly [ToldHost, ToldHost],
@@ -44,8 +44,8 @@ export async function timeChanges(
     const at = change % NETWORKS
     const plan = plans[at]
     if (plan === undefined) break
-    // In each change, one task of a network stops accepting connections. The task that stopped in
-    // the previous change of this network accepts connections again.
+    // Each change takes one of a network's tasks out of load balancing, and restores the task that
+    // was taken out of that network last time.
     const stopped = plan.backends[Math.floor(change / NETWORKS) % BACKENDS]
     const serving = plan.backends.filter((backend) => backend !== stopped)
     tables = tables.with(at, newNetworkTable(plan, serving))

@@ -1,6 +1,6 @@
 /**
- * Creates the objects for the store's benches, with realistic ids and a random order of changes.
- * Every object is decoded from bytes, so that it has its own memory.
+ * Creates the objects for the store benchmarks, with realistic IDs and changes in random order.
+ * Every object is decoded from bytes, so that no objects share memory.
  */
 import { newId } from '../../lib/id.ts'
 import { newSeededRandom, type Random } from '../../lib/random.ts'

@@ -1,6 +1,6 @@
 /**
- * Packs the build context (the folder with the files for an image build) into a tar archive. Files
- * that `.dockerignore` excludes are left out, except the Dockerfile, which the daemon always needs.
+ * Packs the build context (the folder that an image is built from) into a tar archive. Files that
+ * `.dockerignore` excludes are left out, except for the Dockerfile, which the daemon always needs.
  */
 import type { Hash } from 'node:crypto'
 import { createReadStream, existsSync } from 'node:fs'
@@ -83,8 +83,7 @@ type Place = {
 }
 
 /**
- * All files in the archive belong to root, because this is also the default for the files of an
- * image.
+ * All files in the archive are owned by root, which is also the default owner of files in an image.
  */
 const PLAIN = { uid: 0, gid: 0, target: '', sizeBytes: 0 }
 
@@ -111,7 +110,8 @@ async function packFolder(writer: TarWriter, place: Place, folder: string): Prom
       await writer.add({ ...common, kind: 'link', target: await readlink(path) })
     else if (stat.isFile()) {
       const { size } = stat
-      // The read stops at the size in the tar header, because the file may grow while it is sent.
+      // Read no more than the size in the tar header, because the file may grow while it is being
+      // sent.
       const data = size === 0 ? [] : createReadStream(path, { end: size - 1 })
       await writer.add({ ...common, kind: 'file', sizeBytes: size }, data)
     }

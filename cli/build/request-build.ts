@@ -6,7 +6,7 @@ import { readDockerConfig } from '../docker-config.ts'
 import { findRegistryAuth } from '../service/registry-auth.ts'
 import { escapeLine } from '../text/control-characters.ts'
 
-/** Returns the lines of the build's output as JSON. Throws if the build fails. */
+/** Yields the build's output as parsed JSON lines. Throws if the build fails. */
 export async function* requestBuild(
   { world, client }: Pick<Invocation, 'world' | 'client'>,
   query: URLSearchParams,
@@ -31,8 +31,8 @@ export async function* requestBuild(
 }
 
 /**
- * Formats one JSON line of the build's output for the terminal. Returns an empty string for the
- * progress updates of individual layers.
+ * Formats one JSON line of build output for the terminal. Returns an empty string for per-layer
+ * progress updates.
  */
 export function formatBuildLine(line: Json): string {
   if (textAt(line, 'stream') !== '') return withoutControls(textAt(line, 'stream'))

@@ -1,5 +1,5 @@
 /**
- * `tsswarm audit` prints who has changed what in the cluster, and who has entered a container
+ * `tsswarm audit` prints who changed what in the cluster, and who accessed a container
  * (docs/access.md). Entries are printed as they arrive, so the columns have fixed widths.
  */
 import { type Json, numberAt, parseJson, textAt } from '../../lib/json.ts'
@@ -65,8 +65,8 @@ function formatEntry(entry: Json): string {
 }
 
 /**
- * The cells are escaped, because a name in an audit entry is chosen by the API caller, who could
- * forge a row with a line break.
+ * The cells are escaped because API callers choose the names in audit entries, and could use a line
+ * break to forge a row.
  */
 function formatRow(cells: readonly string[]): string {
   return cells.map((cell, at) => escapeLine(cell).padEnd(WIDTHS[at] ?? 0)).join('  ')

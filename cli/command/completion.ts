@@ -1,8 +1,8 @@
 /**
- * `tsswarm completion SHELL` prints the completion script of a shell. That script calls `tsswarm
- * __complete` each time the user presses Tab. Completion must be fast, so the names of objects are
- * omitted if the daemon does not answer quickly. They are fetched with stale reads, which any
- * manager can serve even without a leader.
+ * `tsswarm completion SHELL` prints a shell's completion script. The script calls `tsswarm
+ * __complete` each time the user presses Tab. Completion must be fast, so object names are omitted
+ * if the daemon does not respond quickly. They are fetched with stale reads, which any manager can
+ * serve even without a leader.
  */
 
 import { type Json, listAt, parseJson, textAt, textsAt } from '../../lib/json.ts'

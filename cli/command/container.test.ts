@@ -1,6 +1,6 @@
 /**
- * Tests the requests and the output of the commands for single containers. `test/e2e/standalone`
- * tests their streams and terminals with real containers.
+ * Tests the requests and output of the standalone container commands. `test/e2e/standalone` tests
+ * their streams and terminals with real containers.
  */
 import { resolve } from 'node:path'
 import { afterAll, beforeEach, describe, expect, test } from 'vitest'

@@ -1,6 +1,6 @@
 /**
- * The commands for single containers, such as `tsswarm run` and `tsswarm ps`, with Docker's flags.
- * They apply to the connected node, or to any node of the swarm with `--node`. Commands that also
+ * The commands for standalone containers, such as `tsswarm run` and `tsswarm ps`, with Docker's
+ * flags. They apply to the connected node, or to any swarm node with `--node`. Commands that also
  * work for tasks, such as `exec` and `cp`, share their code with `tsswarm task`.
  */
 import { SwarmError } from '../../lib/errors.ts'
@@ -159,7 +159,7 @@ const rmCommand: CommandSpec = {
   },
 }
 
-/** The kinds of objects that `inspect` searches, in this order. */
+/** The object types that `inspect` searches, in order. */
 const TYPES = ['container', 'image', 'network', 'volume', 'service', 'task', 'node']
 
 const inspectCommand: CommandSpec = {
@@ -195,8 +195,9 @@ async function findObject(
       const id = encodeURIComponent(await findContainer(client, ref))
       return await client.get(`/containers/${id}/json`, { size })
     } catch (error) {
-      // Some errors only mean that `inspect` must try the next type of object: the name may be
-      // invalid for an image, and a worker refuses requests for services, tasks and nodes.
+      // Some errors just mean that `inspect` should try the next object type. For example, the name
+      // may not be a valid image name, or the node may be a worker, which refuses requests for
+      // services, tasks and nodes.
       const isOtherType = type === 'container' ? isNoSuch(error, type) : isRefusal(error)
       if (types.length === 1 || !isOtherType) throw error
     }

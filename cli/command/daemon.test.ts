@@ -1,4 +1,4 @@
-/** Tests that the help of `tsswarm daemon` lists exactly the daemon's flags. */
+/** Tests that `tsswarm daemon --help` lists exactly the flags that the daemon accepts. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'

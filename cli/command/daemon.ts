@@ -1,7 +1,7 @@
 /**
- * Describes `tsswarm daemon` for the help. The launcher (`cli/tsswarm`) starts the daemon without
- * this file, so that the command line and the daemon do not load each other's code.
- * `node/config.ts` reads the flags.
+ * The help text for `tsswarm daemon`. The launcher (`cli/tsswarm`) starts the daemon without this
+ * file, so that the CLI and the daemon do not load each other's code. `node/config.ts` parses the
+ * flags.
  */
 import type { CommandSpec } from '../command.ts'
 import { usageError } from '../usage-error.ts'

@@ -1,7 +1,7 @@
 /**
- * `tsswarm doctor` examines all nodes and prints problems with their remedies (docs/doctor.md). The
- * daemon performs the checks and decides what is a problem. If there is a problem, the exit code is
- * 1.
+ * `tsswarm doctor` checks all nodes and prints any problems with suggested fixes (docs/doctor.md).
+ * The daemon runs the checks and decides what counts as a problem. The exit code is 1 if any are
+ * found.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { at, type Json, listAt, parseJson, textAt } from '../../lib/json.ts'
@@ -69,8 +69,8 @@ async function examine({ flags, world, client }: Invocation): Promise<void> {
 }
 
 /**
- * Returns a function that shows the progress in one line, which is redrawn each time. The function
- * prints nothing if there is no terminal.
+ * Returns a function that shows progress by redrawing a single line. It prints nothing without a
+ * terminal.
  */
 function newProgress(world: World): (text: string) => void {
   if (!canRedraw(world)) return () => undefined

@@ -1,6 +1,6 @@
 /**
- * Tests the output of `tsswarm events`, and how the command continues after the connection to a
- * manager is lost.
+ * Tests the output of `tsswarm events`, and how it resumes after losing its connection to a
+ * manager.
  */
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'

@@ -19,8 +19,8 @@ import { parseMoment } from '../text/units.ts'
 const TYPES = ['config', 'node', 'secret', 'service', 'task']
 const AGAIN_MS = 1_000
 /**
- * How long the command tries to reconnect to a manager after it has lost the connection. An
- * election or a restart of the daemon normally takes less time.
+ * How long the command keeps trying to reconnect after losing its connection to a manager. An
+ * election or a daemon restart normally takes less time.
  */
 const UNAVAILABLE_MAX_MS = 30_000
 
@@ -108,8 +108,8 @@ class Managers {
   }
 
   /**
-   * Fetches the list of the other managers from the current one. Errors are ignored, because the
-   * event stream will report them.
+   * Asks the current manager for the list of other managers. Errors are ignored, because the event
+   * stream will report them.
    */
   async learn(): Promise<void> {
     const { current } = this
@@ -126,8 +126,7 @@ class Managers {
 }
 
 /**
- * Adds a filter that selects the types of events that tsswarm shows by default, unless the user
- * filters by type or container.
+ * Adds a filter for tsswarm's default event types, unless the user filters by type or container.
  */
 function withTypes(filters: Filters): Filters {
   const isOpen = filters['type'] === undefined && filters['container'] === undefined
@@ -135,8 +134,8 @@ function withTypes(filters: Filters): Filters {
 }
 
 /**
- * Returns a function that formats an event. By default the format is that of `docker events`: time,
- * type, action, ID and attributes.
+ * Returns an event formatter. The default format matches `docker events`: time, type, action, ID
+ * and attributes.
  */
 function newFormat(flags: Flags): (event: Json) => string {
   const format = flags.text('format')

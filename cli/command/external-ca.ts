@@ -1,5 +1,5 @@
 /**
- * Reads the flag `--external-ca protocol=cfssl,url=https://…[,cacert=FILE]` of the commands that
+ * Parses the `--external-ca protocol=cfssl,url=https://…[,cacert=FILE]` flag for the commands that
  * configure the swarm's CA.
  */
 

@@ -16,10 +16,7 @@ function newImage(id: string, ...tags: readonly string[]) {
   return { Id: id, RepoTags: tags, RepoDigests: [], Created: 1_699_990_000, Size: 5_000_000 }
 }
 
-/**
- * Answers the command's requests. Both nodes have the image `web:1`, and only node `h2` has
- * `shop:7`.
- */
+/** The mock API's responses. Both nodes have the image `web:1`, and only node `h2` has `shop:7`. */
 function answer({ call, headers }: Asked): Told {
   if (call === 'GET /nodes') return { body: NODES }
   const isSecond = headers['tsswarm-node'] === 'id-h2'

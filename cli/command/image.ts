@@ -284,10 +284,7 @@ const tagCommand: CommandSpec = {
   },
 }
 
-/**
- * Returns a client for a node that has the image. If the connected node has the image, the client
- * uses the connected node.
- */
+/** Returns a client for a node that has the image, preferring the connected node. */
 async function findHolder(client: Client, name: string, world: World): Promise<Client> {
   const filters = encodeFilters({ reference: [name] })
   const hasIt = async (each: Client): Promise<boolean> =>
@@ -295,8 +292,8 @@ async function findHolder(client: Client, name: string, world: World): Promise<C
   if (await hasIt(client)) return client
   for (const node of await listImageNodes(client))
     if (await hasIt(node.client).catch(() => false)) return node.client
-  // No node has the image. The request goes to the connected node, which answers with an error that
-  // names the image.
+  // No node has the image. Send the request to the connected node anyway, so that it returns an
+  // error that names the image.
   return client
 }
 

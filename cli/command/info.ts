@@ -1,6 +1,6 @@
 /**
  * `tsswarm info` shows this node and its view of the swarm (GET /info). It works without a quorum.
- * The format is that of the swarm section of `docker info`.
+ * The format matches the Swarm section of `docker info`.
  */
 import { formatBytes, formatDuration } from '../../lib/amount.ts'
 import { at, flagAt, type Json, listAt, numberAt, textAt, textsAt } from '../../lib/json.ts'
@@ -61,7 +61,7 @@ function swarmLines(swarm: Json): readonly Line[] {
     ['ClusterID', textAt(cluster, 'ID')],
     ['Managers', isManager ? String(numberAt(swarm, 'Managers')) : ''],
     ['Nodes', isManager ? String(numberAt(swarm, 'Nodes')) : ''],
-    // The settings of the swarm are missing on workers, because only managers know them.
+    // Workers omit the swarm's settings, because only managers know them.
     ...(cluster === undefined ? [] : clusterLines(cluster)),
     ['Node Address', textAt(swarm, 'NodeAddr')],
     ['Manager Addresses', managers.map((address) => ['', address])],

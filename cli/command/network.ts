@@ -1,7 +1,7 @@
 /**
  * `tsswarm network …` manages the swarm's networks with Docker's flags, columns and messages.
- * `--driver` and `--scope` are optional, because by default a network is an overlay network of the
- * swarm. Config-only networks are an exception: they belong to the connected node.
+ * `--driver` and `--scope` are optional, because the default is a swarm-scoped overlay network.
+ * Config-only networks are the exception: they are local to the connected node.
  */
 
 import { at, compact, type JsonObject, labelsAt, listAt, textAt, timeAt } from '../../lib/json.ts'
@@ -250,9 +250,8 @@ type IpamFlags = {
 }
 
 /**
- * Returns the IPAM settings per subnet. Each address range, gateway and reserved address is
- * assigned to the subnet with the same IP version. The server checks whether the address is in the
- * subnet.
+ * Groups the IPAM settings by subnet. Each address range, gateway and reserved address goes with
+ * the subnet of the same IP version. The server checks that the address is inside the subnet.
  */
 function ipamConfigs({ subnets, ranges, gateways, auxiliary }: IpamFlags): readonly JsonObject[] {
   const others = [...ranges, ...gateways, ...auxiliary.map(([, address]) => address)]

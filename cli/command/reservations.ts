@@ -1,7 +1,7 @@
 /**
- * `tsswarm node reservations` shows the reserved resources of each node. If the user names some
- * nodes, it shows how much each service has reserved on them. This explains why a task can be
- * pending although the hosts are idle: the scheduler counts reservations, not the actual usage.
+ * `tsswarm node reservations` shows each node's reserved resources. Given node names, it shows how
+ * much each service has reserved on those nodes. This helps explain why a task is pending while the
+ * hosts are idle: the scheduler counts reservations, not actual usage.
  */
 import { formatBytes } from '../../lib/amount.ts'
 import { SwarmError } from '../../lib/errors.ts'

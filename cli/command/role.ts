@@ -1,6 +1,6 @@
 /**
- * `tsswarm role` lists roles, and manages those that users define. A role is a list of verbs on
- * kinds of objects (docs/access.md).
+ * `tsswarm role` lists roles and manages user-defined ones. A role lists the verbs that are allowed
+ * on each kind of object (docs/access.md).
  */
 import { flagAt, listAt, textAt, textsAt } from '../../lib/json.ts'
 import { type CommandSpec, type FlagSpec, forEachArgument, type Invocation } from '../command.ts'
@@ -100,7 +100,7 @@ async function listRoles({ flags, world, client }: Invocation): Promise<void> {
   })
 }
 
-/** Formats permissions as `--allow` takes them, such as `service:read,logs node:read`. */
+/** Formats permissions in `--allow` syntax, such as `service:read,logs node:read`. */
 function formatPermissions(permissions: readonly string[]): string {
   const byKind = Map.groupBy(permissions, (permission) => permission.split(':')[0])
   return [...byKind]

@@ -75,8 +75,8 @@ function createCommand(kind: Kind): CommandSpec {
 }
 
 /**
- * Returns the command `update`, which changes data and labels. Docker's API can change only labels,
- * and Docker has no such command.
+ * Returns the `update` command, which changes data and labels. Docker has no such command, and its
+ * API can change only labels.
  */
 function updateCommand(kind: Kind): CommandSpec {
   return {
@@ -205,8 +205,8 @@ function rmCommand(kind: Kind): CommandSpec {
     flags: kind === 'secret' ? [YES_FLAG] : [],
     examples: [`tsswarm ${kind} rm app.conf`],
     run: async ({ args, flags, world, client }) => {
-      // Only the removal of secrets needs a confirmation. A user can read and save a config before
-      // removing it, but not a secret.
+      // Removing a secret needs confirmation, but removing a config does not. A user can read a
+      // config and back it up first, which is impossible for a secret.
       const lost =
         kind === 'secret' && world.isStdinTty ? await listPresent(client, '/secrets', args) : []
       if (lost.length > 0)

@@ -1,4 +1,4 @@
-/** `tsswarm service pause` and `resume`, which stop and continue an update or a rollback. */
+/** `tsswarm service pause` and `resume`, which suspend and resume an update or rollback. */
 import { type CommandSpec, forEachArgument } from '../command.ts'
 
 export const pauseCommand: CommandSpec = newCommand('pause', 'Pause the update of services')

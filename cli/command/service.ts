@@ -1,6 +1,6 @@
 /**
- * `tsswarm service …`. This file contains the API calls and the output of each command. Building
- * specs, showing progress and printing logs are in files of their own, which are loaded on demand.
+ * `tsswarm service …`. This file contains each command's API calls and output. The code that builds
+ * specs, shows progress and prints logs is in separate files, which are loaded on demand.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { at, type Json, labelsAt, listAt, numberAt, textAt } from '../../lib/json.ts'
@@ -268,7 +268,7 @@ function modeName(service: Json): string {
 }
 
 /**
- * Returns a job's progress, such as ` (2/5 completed)`, or an empty string if the service is no
+ * Returns a job's progress, such as ` (2/5 completed)`, or an empty string if the service is not a
  * job.
  */
 function completions(service: Json): string {
@@ -402,7 +402,7 @@ export const serviceCommands: readonly CommandSpec[] = [
 
 /**
  * Throws a usage error if `--rollback` is combined with other flags, as Docker does. Flags that
- * only control the wait, such as `--detach`, are allowed.
+ * only control waiting, such as `--detach`, are allowed.
  */
 function refuseBesideRollback(flags: Flags): void {
   const others = UPDATE_FLAGS.filter((flag) => flag.flags !== '--rollback')
@@ -450,8 +450,8 @@ function getService(client: Client, ref: string): Promise<Json> {
 }
 
 /**
- * Fetches a service by name or ID. The error for a missing service has the text of Docker's
- * `service ps`.
+ * Fetches a service by name or ID. If it does not exist, the error message matches that of `docker
+ * service ps`.
  */
 async function findService(client: Client, ref: string): Promise<Json> {
   try {
@@ -463,7 +463,7 @@ async function findService(client: Client, ref: string): Promise<Json> {
   }
 }
 
-/** Prints what the creation or update of a service would change. */
+/** Prints the changes that creating or updating a service would make. */
 async function planService(
   { flags, world, client }: Pick<Invocation, 'flags' | 'world' | 'client'>,
   body: Json,

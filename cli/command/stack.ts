@@ -1,6 +1,6 @@
 /**
- * The commands `tsswarm stack …`. A stack is an application that a Compose file describes.
- * `lib/compose` reads the files, and `lib/stack` converts them to objects of the cluster.
+ * The `tsswarm stack …` commands. A stack is an application described by a Compose file.
+ * `lib/compose` reads the files, and `lib/stack` converts them to cluster objects.
  */
 import { type Json, listAt, numberAt, textAt } from '../../lib/json.ts'
 import { encodeFilters } from '../client.ts'

@@ -1,6 +1,6 @@
 /**
- * `tsswarm swarm ca` shows the root certificate of the swarm, or rotates it and shows the progress
- * of the nodes. Flags and API calls are Docker's.
+ * `tsswarm swarm ca` shows the swarm's root certificate, or rotates it and shows the nodes'
+ * progress. The flags and API calls match Docker's.
  */
 import { sha256 } from '../../lib/crypto.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -88,8 +88,8 @@ async function rotateRoot(client: Client, flags: Flags): Promise<void> {
 }
 
 /**
- * Waits until all nodes have a certificate of the new root. Returns false if the user interrupted
- * the wait.
+ * Waits until every node has a certificate issued by the new root CA. Returns false if the user
+ * interrupts the wait.
  */
 async function waitForNodes(world: World, client: Client, isQuiet: boolean): Promise<boolean> {
   const interrupted = new AbortController()

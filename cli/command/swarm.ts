@@ -1,7 +1,7 @@
 /**
- * `tsswarm swarm …`. The commands init, join, leave and join-token are also available at the top
- * level. Flags, API calls and messages are Docker's, but hints name tsswarm's commands. If a flag
- * is not given, the server chooses the default, also for `init`.
+ * `tsswarm swarm …`. The init, join, leave and join-token commands are also available at the top
+ * level. Flags, API calls and messages match Docker's, but hints refer to tsswarm commands. The
+ * server chooses the defaults for omitted flags, even for `init`.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import {
@@ -162,8 +162,8 @@ function networkBody(flags: Flags): JsonObject {
 }
 
 /**
- * Throws a usage error if settings are combined with `--force-new-cluster`. The new cluster keeps
- * the settings of the swarm and the availability of this node.
+ * Throws a usage error if settings are combined with `--force-new-cluster`, because the new cluster
+ * inherits the old swarm's settings and this node's availability.
  */
 function refuseSettings(flags: Flags): void {
   const refused = [...SETTING_FLAGS, ...NETWORK_FLAGS, AVAILABILITY_FLAG, LISTEN_FLAG]
@@ -327,7 +327,9 @@ async function printUnlockHint(client: Client, world: World): Promise<void> {
   )
 }
 
-/** Reads a secret line from standard input. On a terminal, the typed characters are not echoed. */
+/**
+ * Reads a secret value as one line from stdin. On a terminal, the typed characters are not echoed.
+ */
 async function readSecret(
   { stdin, isStdinTty, terminal, write, print }: World,
   prompt: string,
@@ -382,9 +384,7 @@ function addressBody(flags: Flags): JsonObject {
   }
 }
 
-/**
- * Returns the swarm's spec with the values of the given flags. All other settings stay unchanged.
- */
+/** Returns the swarm's spec with the given flags applied. All other settings stay unchanged. */
 function withSettings(spec: JsonObject, flags: Flags): JsonObject {
   const given = {
     Orchestration: {

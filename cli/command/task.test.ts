@@ -28,10 +28,7 @@ const tasks = [
 
 let swarm: CliSwarm
 let containers: TestContainers
-/**
- * A temporary folder for files on this machine (`here`), and one for files in the containers
- * (`there`).
- */
+/** Two temporary folders: `here` for local files, and `there` for the containers' files. */
 let here: string
 let there: string
 
@@ -104,8 +101,8 @@ describe('task exec', () => {
     expect(process?.exec.terminal).toEqual({ width: 80, height: 24 })
     expect(process?.sizes[0]).toEqual({ width: 100, height: 24 })
     await exec(['-it', 'web.1', 'say', 'x'], { terminal })
-    // The command without input did not change the terminal's mode. Only the second command
-    // switched the terminal to raw mode and back.
+    // The first command had no input, so it left the terminal mode alone. Only the second command
+    // switched to raw mode and back.
     expect(steps).toEqual(['not told', 'raw', 'not told', 'as before'])
   })
 

@@ -1,6 +1,6 @@
 /**
- * `tsswarm task …` works with the container of a task, on any node and through any manager
- * (docs/exec.md). Commands and flags are the same as Docker's for containers.
+ * `tsswarm task …` operates on a task's container, on any node and through any manager
+ * (docs/exec.md). The commands and flags match Docker's container commands.
  */
 
 import { at, flagAt, numberAt, textAt } from '../../lib/json.ts'
@@ -75,8 +75,8 @@ async function exec({ args, flags, world, client }: Invocation): Promise<void> {
     return
   }
   const connection = await client.takeOver(`${path}/start`, { body: { Tty: isTerminal } })
-  // If the user interrupts `tsswarm`, the signal is passed on to the process in the container. With
-  // a terminal this is not necessary, because Ctrl-C is sent to the process as a normal key.
+  // If the user interrupts `tsswarm`, forward the signal to the process in the container. This is
+  // unnecessary with a terminal, where Ctrl-C reaches the process as an ordinary keystroke.
   const release = world.onInterrupt(() => {
     const query = { signal: 'SIGINT' }
     client.post(`/tsswarm/v1${path}/kill`, { query }).catch(() => connection.socket.destroy())

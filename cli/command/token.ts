@@ -1,6 +1,6 @@
 /**
- * `tsswarm token` creates, lists and removes the tokens with which people and pipelines call the
- * API (docs/access.md). A new token is the only output on stdout, so that scripts can store it.
+ * `tsswarm token` creates, lists and removes API tokens for people and pipelines (docs/access.md).
+ * When a token is created, nothing else is printed on stdout, so that scripts can capture it.
  */
 import { DAY_UNITS, findDuration } from '../../lib/amount.ts'
 import { type Json, labelsAt, listAt, objectAt, textAt, textsAt, timeAt } from '../../lib/json.ts'

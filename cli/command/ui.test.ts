@@ -30,7 +30,7 @@ afterAll(async () => {
   rmSync(folder, { recursive: true })
 })
 
-/** Starts `tsswarm ui`, and returns the link that it has opened in the browser. */
+/** Starts `tsswarm ui` and returns the link that it opened in the browser. */
 async function start(...args: readonly string[]): Promise<URL> {
   rmSync(`${browser}.url`, { force: true })
   let send = (_name: string): void => undefined

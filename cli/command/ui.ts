@@ -50,8 +50,8 @@ async function openDashboard(invocation: Invocation): Promise<void> {
 }
 
 /**
- * Proxies the dashboard on a local port until the user presses Ctrl-C, or until the promise `ended`
- * reports that the SSH tunnel is lost.
+ * Proxies the dashboard on a local port until the user presses Ctrl-C or the `ended` promise
+ * reports that the SSH tunnel is down.
  */
 async function serve(invocation: Invocation, port: number, ended?: Promise<never>): Promise<void> {
   const { flags, world, client } = invocation

@@ -1,7 +1,6 @@
 /**
- * `tsswarm version` prints the versions of the command line and of the daemon (GET /version). If no
- * daemon answers, it prints only the version of the command line and fails, as Docker does.
- * `tsswarm --version` makes no request.
+ * `tsswarm version` prints the CLI and daemon versions (GET /version). If no daemon responds, it
+ * prints only the CLI version and fails, as Docker does. `tsswarm --version` makes no request.
  */
 
 import { type Json, textAt } from '../../lib/json.ts'

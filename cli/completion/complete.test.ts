@@ -1,4 +1,4 @@
-/** Tests the suggestions for Tab completion and the completion scripts of the shells. */
+/** Tests Tab completion suggestions and the shell completion scripts. */
 import { spawnSync } from 'node:child_process'
 import { expect, test } from 'vitest'
 import { runCli, ScriptedDaemon } from '../../test/cli-world.ts'

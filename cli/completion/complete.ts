@@ -1,13 +1,13 @@
 /**
- * Computes the suggestions for Tab completion: commands, flags and their values from the same data
- * as the help, and names of objects from the daemon. This file does not depend on the shell; the
- * shells' scripts are in `scripts.ts`.
+ * Computes Tab completion suggestions. Commands, flags and flag values come from the same data as
+ * the help, and object names come from the daemon. This file is shell-independent. The shell
+ * scripts are in `scripts.ts`.
  */
 import { type CommandSpec, type FlagSpec, JSON_FLAG, type Loaded } from '../command.ts'
 import { HOST_OPTIONS, isHostFlag } from '../host-options.ts'
 import { FILE_PLACEHOLDERS, FLAG_NAMES, FLAG_VALUES } from './values.ts'
 
-/** The kinds of objects whose names the daemon provides. */
+/** The kinds of objects whose names can be fetched from the daemon. */
 export type Kind =
   | 'service'
   | 'task'
@@ -37,8 +37,8 @@ const KINDS: ReadonlySet<string> = new Set<Kind>([
 ])
 
 /**
- * Returns the suggestions for the last word on the command line. The program's name is not among
- * the words.
+ * Returns the suggestions for the last word on the command line. The word list excludes the program
+ * name.
  */
 export async function complete(
   words: readonly string[],
@@ -178,7 +178,7 @@ async function ofArgument(
   const wanted = names[operands.length] ?? (last?.includes('...') ? last : undefined)
   if (wanted === undefined) return NOTHING
   const words = wanted.replace(/^[<[]|(?:\.\.\.)?[>\]]$/g, '').split('|')
-  // Both arguments of `task cp` can be a path in a task's container or a file on this machine.
+  // Either argument of `task cp` can be a path in a task's container or a local file.
   const isPlace = words.includes('from') || words.includes('to')
   const kinds = isPlace ? ['task'] : words.map((word) => word.replace(/=.*/, ''))
   const ending = isPlace ? ':' : wanted.includes('=') ? '=' : ''

@@ -1,8 +1,8 @@
 /**
  * The scripts that `tsswarm completion SHELL` prints. When the user presses Tab, the script calls
- * `tsswarm __complete`. Each line of the answer has a suggestion, a tab and its description. The
- * line `:files` means that file names are possible too. All logic is in that command, so scripts of
- * older versions keep working.
+ * `tsswarm __complete`. Each output line has a suggestion, a tab and a description. The line
+ * `:files` tells the shell to complete file names too. All the logic is in `__complete`, so scripts
+ * installed by older versions keep working.
  */
 const BASH = `# bash completion for tsswarm: source <(tsswarm completion bash)
 _tsswarm() {

@@ -1,7 +1,7 @@
 /**
- * The possible values of flags for Tab completion, by the flag's long name. A value is either one
- * of several fixed words, or the name of an object, such as a service, which the daemon provides.
- * `complete.test.ts` compares the fixed words with the flags' help.
+ * Tab completion candidates for flag values, keyed by the flag's long name. A flag takes either one
+ * of a fixed set of words or an object name, such as a service name, which is fetched from the
+ * daemon. `complete.test.ts` checks the fixed words against the help text.
  */
 import type { Kind } from './complete.ts'
 

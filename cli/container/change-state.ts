@@ -6,7 +6,7 @@ import { findContainer } from '../task/visit.ts'
 
 const NOT_MODIFIED = 304
 
-/** Calls `change` with the API path of each container that the user has named. */
+/** Calls `change` with the API path of each container named on the command line. */
 export function changeEach(
   { args, flags, world, client }: Invocation,
   change: (path: string) => Promise<unknown>,
@@ -17,7 +17,7 @@ export function changeEach(
   })
 }
 
-/** Sends a request such as `start` or `stop` for each container that the user has named. */
+/** Sends a request such as `start` or `stop` for each container named on the command line. */
 export function postEach(invocation: Invocation, verb: string, query: Query = {}): Promise<void> {
   return changeEach(invocation, (path) => postChange(invocation.client, `${path}/${verb}`, query))
 }

@@ -14,7 +14,7 @@ import { exitWith } from '../usage-error.ts'
 import { postChange } from './change-state.ts'
 
 export type Foreground = {
-  /** The container's path in the API. */
+  /** The container's API path. */
   readonly path: string
   readonly hasInput: boolean
   readonly isTerminal: boolean
@@ -40,7 +40,7 @@ export async function startInForeground(
   const connection = await client.takeOver(`${path}/attach`, {
     query: { stream: '1', stdout: '1', stderr: '1', stdin: hasInput ? '1' : undefined, detachKeys },
   })
-  // Aborting this signal ends the wait for the exit code. The container continues.
+  // Aborting this signal stops waiting for the exit code. The container keeps running.
   const left = new AbortController()
   const leave = (): void => {
     left.abort()
@@ -54,7 +54,7 @@ export async function startInForeground(
     const { exitCode } = await beginWait(client, path, { condition, signal: left.signal })
     await postChange(client, `${path}/start`, {})
     const resize = resizeAt(client, path)
-    // The container may already have ended, and then it has no terminal to resize.
+    // The container may have exited already, leaving no terminal to resize.
     if (isTerminal && world.terminal !== undefined)
       await resize(world.terminal.size()).catch(() => undefined)
     const onInput = (data: Uint8Array): void => {
@@ -71,8 +71,8 @@ export async function startInForeground(
 }
 
 /**
- * Sends the `wait` request, and resolves as soon as the daemon has accepted it. The returned
- * promise `exitCode` resolves when the container has exited.
+ * Sends the `wait` request and resolves as soon as the daemon accepts it. The returned `exitCode`
+ * promise resolves when the container exits.
  */
 function beginWait(
   client: Client,

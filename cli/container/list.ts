@@ -1,4 +1,4 @@
-/** `tsswarm ps` lists the standalone containers and the tasks of a node, with Docker's columns. */
+/** `tsswarm ps` lists a node's standalone containers and tasks, with Docker's columns. */
 import { formatSpace } from '../../lib/amount.ts'
 import { type Json, labelsAt, listAt, numberAt, objectAt, textAt, textsAt } from '../../lib/json.ts'
 import { encodeFilters } from '../client.ts'

@@ -1,7 +1,7 @@
 /**
  * Builds the body of `POST /containers/create` from the flags of `tsswarm run` and `tsswarm
- * create`. A setting is omitted if its flag was not given. Text values are passed on unchecked,
- * because the daemon validates them.
+ * create`. A setting is omitted if its flag was not given. String values are passed through
+ * unchecked, because the daemon validates them.
  */
 import { resolve } from 'node:path'
 import { at, compact, type Json, type JsonObject } from '../../lib/json.ts'
@@ -134,7 +134,7 @@ function readList(flags: Flags, [flag, , parse]: Field): Json {
   return flags.list(flag).map((text) => (parse === undefined ? text : parse(text, flag)))
 }
 
-/** Returns the published ports, grouped by the port in the container. */
+/** Returns the published ports, grouped by container port. */
 function readBindings(flags: Flags): JsonObject {
   const ports = flags.list('publish').flatMap((text) => parseShortPorts(text, 'publish'))
   const groups = Map.groupBy(ports, ({ target, protocol }) => `${target}/${protocol}`)
@@ -190,15 +190,17 @@ function parseTmpfs(text: string): readonly [string, string] {
 }
 
 /**
- * Makes a relative mount source such as `./data` absolute. A source without a dot or a slash is the
- * name of a volume.
+ * Makes a relative mount source such as `./data` absolute. A source without a dot or a slash is a
+ * volume name.
  */
 function withAbsoluteSource(text: string): string {
   const [source = '', ...rest] = text.split(':')
   return source.startsWith('.') && rest.length > 0 ? [resolve(source), ...rest].join(':') : text
 }
 
-/** Replaces the file name in `seccomp=FILE` with the file's content, as the API expects it. */
+/**
+ * Replaces the file name in `seccomp=FILE` with the file's contents, which is what the API expects.
+ */
 function withSeccompProfile(text: string): string {
   const path = /^seccomp[=:](.+)$/.exec(text)?.[1]
   if (path === undefined || path === 'unconfined' || path === 'builtin') return text

@@ -56,7 +56,7 @@ async function create(invocation: Invocation, isDetached: boolean): Promise<Json
   ])
   const query = { name: flags.text('name'), platform: flags.text('platform') }
   const send = (): Promise<Json> => client.post('/containers/create', { query, body: request })
-  // The progress of the pull goes to stderr, because stdout is reserved for the container's output.
+  // Pull progress goes to stderr, because stdout is reserved for the container's output.
   const print = flags.has('quiet') ? undefined : world.warn
   const pull = (): Promise<void> =>
     transfer({ client, env: world.env, print }, '/images/create', { query: pullQuery(name), name })
@@ -82,7 +82,7 @@ function exitCodeOfStart({ message }: SwarmError): number {
   return FORBIDDEN.test(message) ? 126 : USAGE_EXIT_CODE
 }
 
-/** Gives an error an exit code, unless it already has one. */
+/** Attaches an exit code to an error, unless it already has one. */
 function withExitCode(error: unknown, choose: (error: SwarmError) => number): unknown {
   if (!(error instanceof SwarmError) || error.facts['exitCode'] !== undefined) return error
   const facts = { exitCode: choose(error) }

@@ -9,8 +9,8 @@ import { type Invocation, messageOf } from '../command.ts'
 import { hasTags, type ImageNode } from './swarm-images.ts'
 
 /**
- * Removes the image from the given nodes. Throws if no node has the image. If nodes refuse the
- * removal, the error has a line for each of them.
+ * Removes the image from the given nodes. Throws if no node has the image. If any nodes refuse, the
+ * error has one line for each.
  */
 export async function removeEverywhere(
   { flags, world }: Invocation,
@@ -35,8 +35,8 @@ export async function removeEverywhere(
   }
   const ids = new Set<string>()
   for (const node of nodes) {
-    // The first deleted ID in the reply is the image itself. Any further IDs are intermediate
-    // images of its build.
+    // The first deleted ID in the response is the image itself. Any others are intermediate build
+    // images.
     const id = (await remove(node, name)).map((each) => textAt(each, 'Deleted')).find(Boolean)
     if (id !== undefined) ids.add(id)
   }
@@ -46,7 +46,7 @@ export async function removeEverywhere(
   if (failures.length > 0) throw new Error(failures.join('\n'))
 }
 
-/** Whether the node has the image without any tag. */
+/** Whether the node has an untagged copy of the image. */
 async function hasCopy({ client }: ImageNode, id: string): Promise<boolean> {
   try {
     return !hasTags(await client.get(`/images/${id}/json`))

@@ -1,6 +1,6 @@
 /**
- * Lists the images of all nodes of the swarm through one manager. If the connected node is a worker
- * or outside of a swarm, only its own images are listed.
+ * Lists the images on all swarm nodes through one manager. If the connected node is a worker or is
+ * not in a swarm, only its own images are listed.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { type Json, listAt, textAt, textsAt } from '../../lib/json.ts'
@@ -10,20 +10,20 @@ import { messageOf, type World } from '../command.ts'
 export type SwarmImage = {
   readonly image: Json
   /**
-   * The names of the nodes that have the image. Empty if the connected node is no manager and so
-   * cannot list nodes.
+   * The names of the nodes that have the image. Empty if the connected node is not a manager,
+   * because only managers can list nodes.
    */
   readonly nodes: readonly string[]
 }
 
-/** A node of the swarm, and an API client whose requests go to that node. */
+/** A swarm node and an API client whose requests go to that node. */
 export type ImageNode = { readonly name: string; readonly client: Client }
 
 const AT_ONCE = 16
 
 /**
- * Returns the nodes to which an image command applies: on a manager all ready nodes, otherwise only
- * the connected one.
+ * Returns the nodes that an image command applies to: all ready nodes when connected to a manager,
+ * and otherwise only the connected node.
  */
 export async function listImageNodes(client: Client): Promise<readonly ImageNode[]> {
   const own = [{ name: '', client }]

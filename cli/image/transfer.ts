@@ -8,7 +8,7 @@ import { findRegistryAuth } from '../service/registry-auth.ts'
 export type Transfer = {
   readonly client: Client
   readonly env: World['env']
-  /** Prints a line of progress. If it is undefined, no progress is shown. */
+  /** Prints a progress line. If undefined, no progress is shown. */
   readonly print: ((line: string) => void) | undefined
   readonly isJson?: boolean
 }
@@ -51,8 +51,8 @@ export async function transfer(
 }
 
 /**
- * Formats one status line of a pull or push. Returns an empty string for the progress updates of
- * individual layers.
+ * Formats one status line of a pull or push. Returns an empty string for per-layer progress
+ * updates.
  */
 function formatStatus(line: Json): string {
   const [status, id] = [textAt(line, 'status'), textAt(line, 'id')]

@@ -1,5 +1,5 @@
 /**
- * `node cli/man/main.ts FOLDER` writes the man pages to the folder, for a release
+ * `node cli/man/main.ts FOLDER` writes the man pages to FOLDER when a release is built
  * (`deploy/release.ts`).
  */
 import { mkdirSync, writeFileSync } from 'node:fs'

@@ -1,6 +1,4 @@
-/**
- * Tests that there is a man page for each command, and that special characters of roff are escaped.
- */
+/** Tests that every command has a man page, and that special roff characters are escaped. */
 import { expect, test } from 'vitest'
 import { loadAll } from '../command-list.ts'
 import { writePages } from './page.ts'

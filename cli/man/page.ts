@@ -1,17 +1,14 @@
 /**
- * Generates man pages with the macros of man(7), from the same data as `--help`. There is one page
- * for the program, and one for each group and command (`man tsswarm-service-create`). `main.ts`
- * writes the files.
+ * Generates man pages in man(7) format from the same data as `--help`. There is one page for the
+ * program, and one for each group and command (`man tsswarm-service-create`). `main.ts` writes the
+ * files.
  */
 import { type CommandSpec, type FlagSpec, JSON_FLAG, type Loaded } from '../command.ts'
 import { HOST_OPTIONS } from '../host-options.ts'
 
 export type Page = { readonly name: string; readonly text: string }
 
-/**
- * Returns all man pages. They belong to section 1 of the manual. `version` appears in their
- * footers.
- */
+/** Returns all man pages, which go in manual section 1. `version` appears in their footers. */
 export function writePages(tree: readonly Loaded[], version: string): readonly Page[] {
   const groups = tree.filter(({ isGroup }) => isGroup)
   return [

@@ -1,7 +1,7 @@
 /**
- * Formats the report of `tsswarm doctor` by node: the passed checks in one line, and each problem
- * with its remedy. Unreachable nodes come first, together with the problems that they cause on
- * other nodes.
+ * Formats the `tsswarm doctor` report, grouped by node. Passed checks share one line, and each
+ * problem is listed with its fix. Unreachable nodes come first, along with the problems that they
+ * cause on other nodes.
  */
 import { type Json, objectAt, textAt } from '../../lib/json.ts'
 import type { Colour, Paint } from '../text/colour.ts'
@@ -9,12 +9,12 @@ import type { Colour, Paint } from '../text/colour.ts'
 export type ExaminedNode = {
   readonly id: string
   readonly name: string
-  /** The role of the node: `manager`, `worker`, or `none` if the node is not in a swarm. */
+  /** The node's role: `manager`, `worker`, or `none` if it is not in a swarm. */
   readonly role: string
   readonly findings: readonly Json[]
 }
 
-/** The check name that marks a finding as a mere side effect of an unreachable node. */
+/** A special check name for findings that are only side effects of an unreachable node. */
 const CONSEQUENCE = ''
 
 const NOTES: ReadonlyMap<string, string> = new Map([
@@ -56,8 +56,8 @@ export function formatExamination(examined: readonly ExaminedNode[], paint: Pain
 }
 
 /**
- * If an unreachable node has caused findings on other nodes, they are listed under the unreachable
- * node, and do not count as separate problems.
+ * Lists the findings caused by an unreachable node under that node, so that they do not count as
+ * separate problems on other nodes.
  */
 function groupByCause(nodes: readonly ExaminedNode[]): readonly ExaminedNode[] {
   const silent = new Set(nodes.filter(isSilent).map(({ id }) => id))
@@ -78,16 +78,15 @@ function groupByCause(nodes: readonly ExaminedNode[]): readonly ExaminedNode[] {
 }
 
 /**
- * Whether the node did not answer the request of `tsswarm doctor`, and so has reported no findings
- * of its own.
+ * Whether the node failed to respond to `tsswarm doctor` and therefore has no findings of its own.
  */
 function isSilent({ findings }: ExaminedNode): boolean {
   return findings.some((each) => checkOf(each) === 'node' && isProblem(each))
 }
 
 /**
- * Whether the finding concerns a single node. Findings about the whole swarm are reported by the
- * manager that performed the examination.
+ * Whether the finding is about a single node. Swarm-wide findings are reported by the manager that
+ * ran the checks.
  */
 function isOfNode(finding: Json): boolean {
   return !['quorum', 'subnets', 'services'].includes(checkOf(finding))

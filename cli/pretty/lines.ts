@@ -4,8 +4,8 @@
  */
 
 /**
- * A field with its value, or a heading with the fields below it. If the name is empty, only the
- * value is shown.
+ * A field with its value, or a heading with nested fields. If the name is empty, only the value is
+ * shown.
  */
 export type Line = readonly [string, string | readonly Line[]]
 
@@ -27,7 +27,7 @@ export function formatLines(lines: readonly Line[], indent = ''): string {
     .join('\n')
 }
 
-/** Returns the labels as lines `key=value` for a section. */
+/** Returns the labels as a section of `key=value` lines. */
 export function labelLines(labels: ReadonlyMap<string, string>): readonly Line[] {
   return [...labels]
     .sort(([a], [b]) => (a < b ? -1 : 1))

@@ -1,7 +1,4 @@
-/**
- * Formats the output of `tsswarm node inspect --pretty`. The fields have the same order as in
- * Docker.
- */
+/** Formats the output of `tsswarm node inspect --pretty`, with the fields in Docker's order. */
 
 import { formatBytes } from '../../lib/amount.ts'
 import { flagAt, type Json, labelsAt, listAt, numberAt, textAt } from '../../lib/json.ts'

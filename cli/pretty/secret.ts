@@ -1,6 +1,6 @@
 /**
- * Formats the output of `inspect --pretty` for configs and secrets. The data of a config is shown,
- * but never that of a secret.
+ * Formats the output of `inspect --pretty` for configs and secrets. A config's data is shown, but a
+ * secret's never is.
  */
 import { type Json, labelsAt, textAt } from '../../lib/json.ts'
 import { formatLines, labelLines } from './lines.ts'

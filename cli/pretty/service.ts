@@ -1,6 +1,6 @@
 /**
- * Formats the output of `tsswarm service inspect --pretty`. The fields have the same order as in
- * Docker, and networks are shown by name.
+ * Formats the output of `tsswarm service inspect --pretty`, with the fields in Docker's order.
+ * Networks are shown by name.
  */
 import { formatBytes, formatDuration } from '../../lib/amount.ts'
 import {
@@ -16,7 +16,7 @@ import {
 } from '../../lib/json.ts'
 import { formatLines, type Line, labelLines } from './lines.ts'
 
-/** Returns the service as text. `networks` contains the names of networks by ID. */
+/** Formats the service as text. `networks` maps network IDs to names. */
 export function formatService(service: Json, networks: ReadonlyMap<string, string>): string {
   const spec = at(service, 'Spec')
   const task = at(spec, 'TaskTemplate')

@@ -1,6 +1,6 @@
 /**
- * Tests with scripted lists of tasks how the command line waits for a service whose tasks fail:
- * when it stops waiting, and which error it shows.
+ * Tests how the CLI waits for a service with failing tasks: when it gives up, and which error it
+ * shows. The task lists are scripted.
  */
 import { describe, expect, test } from 'vitest'
 import type { Json } from '../../lib/json.ts'
@@ -42,8 +42,8 @@ const NODES: readonly Json[] = [
 const CRASH = 'task: non-zero exit (1)'
 
 /**
- * Simulates the wait for a service. `scenes` has one list of tasks for each second. Returns the
- * progress after each second, until the wait ends.
+ * Simulates waiting for a service. `scenes` has one task list per second. Returns the progress
+ * after each second until the wait ends.
  */
 function play(wanted: Json, scenes: readonly (readonly Json[])[]): readonly Progress[] {
   const steps: Progress[] = []

@@ -1,22 +1,16 @@
 /**
- * Tracks the failures of a service's tasks while the command line polls the API and waits for the
- * service. For each slot, it counts the failures since the wait began and keeps the last error. It
- * also decides when to give up: if a failed task is not replaced, if a slot keeps failing, or if no
- * node accepts a task. `progress.ts` adds the messages.
+ * Tracks task failures while the CLI polls the API and waits for a service. For each slot, it
+ * counts the failures since the wait began and keeps the last error. It gives up if a failed task
+ * is not replaced, a slot keeps failing, or no node accepts a task. `progress.ts` adds the
+ * messages.
  */
 import { at, type Json, numberAt, textAt } from '../../lib/json.ts'
 import type { Sight } from './progress.ts'
 import { desiredOf, LIVE_STATES, labelOfNode, stateOf } from './task-progress.ts'
 
-/**
- * If the tasks in a slot have kept failing for this time, the command stops waiting for the
- * service.
- */
+/** The command stops waiting for the service if a slot's tasks keep failing for this long. */
 const FAILING_MS = 15_000
-/**
- * If a failed task was not replaced within this time, the command assumes that it will not be
- * replaced at all.
- */
+/** If a failed task is not replaced within this time, the command assumes that it never will be. */
 const OVER_MS = 1_500
 /**
  * The command gives up waiting for the service if a task cannot start for this long. The limit is
@@ -32,20 +26,17 @@ type Failures = {
 
 export type Attempts = {
   /**
-   * The IDs of tasks that had already failed when the command began to wait. Their failures are not
-   * counted. Undefined until the tasks have been read for the first time.
+   * The IDs of tasks that failed before the command started waiting. Their failures are not
+   * counted. Undefined until the first poll.
    */
   readonly earlier: ReadonlySet<string> | undefined
   /** The failures in each slot, or on each node for global services. */
   readonly failures: ReadonlyMap<string, Failures>
-  /**
-   * For each slot whose tasks have all ended without a successor, the time at which this was first
-   * seen.
-   */
+  /** When each slot was first seen with all of its tasks ended and no successor. */
   readonly overSinceMs: ReadonlyMap<string, number>
   /**
-   * For each task that is stuck with an error, the time at which this was first seen. Such a task
-   * is waiting for a suitable node or for its image.
+   * When each stuck task was first seen with an error. A stuck task is waiting for a suitable node
+   * or for its image.
    */
   readonly stuckSinceMs: ReadonlyMap<string, number>
 }
@@ -125,9 +116,8 @@ export function describeFailures({ failures }: Attempts, place: string): string 
 }
 
 /**
- * Returns the latest error of a task with the node's name, for example ` on h2: task: non-zero exit
- * (1)`. If a task is waiting with an error, that error is returned rather than the error of a
- * failed task.
+ * Returns the latest task error with the node's name, for example ` on h2: task: non-zero exit
+ * (1)`. A waiting task's error takes precedence over a failed task's error.
  */
 export function findLastError(tasks: readonly Json[], nodes: readonly Json[]): string | undefined {
   const told = tasks.filter((task) => errorOf(task) !== '')
@@ -164,8 +154,8 @@ function hasFailed(task: Json): boolean {
 
 function isStuck(task: Json): boolean {
   const state = stateOf(task)
-  // A pending task with the desired state `ready` is not stuck. It waits until the previous task in
-  // its slot has ended.
+  // A pending task with the desired state `ready` is not stuck. It is just waiting for the previous
+  // task in its slot to end.
   const isWaiting = state === 'preparing' || (state === 'pending' && desiredOf(task) !== 'ready')
   return isWaiting && isWanted(task) && errorOf(task) !== ''
 }

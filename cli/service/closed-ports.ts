@@ -7,8 +7,8 @@ import { type Json, listAt, numberAt, textAt } from '../../lib/json.ts'
 const NODES_MAX = 3
 
 /**
- * Adds a note about closed ports to the list of a service's ports. On a terminal, the note comes
- * first, because the end of a long cell is cut off there.
+ * Adds a note about closed ports to a service's port list. On a terminal the note comes first,
+ * because long cells are truncated.
  */
 export function withClosedNote(ports: string, service: Json, isTerminal: boolean): string {
   const note = formatClosedNote(service)

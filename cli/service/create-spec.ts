@@ -1,6 +1,6 @@
 /**
- * Builds the API's spec of a new service from the flags of `service create`. Settings without a
- * flag are omitted, so that the server's defaults apply, as in Docker.
+ * Builds a new service's API spec from the `service create` flags. Settings that the user did not
+ * specify are omitted, so that the server's defaults apply, as in Docker.
  */
 
 import { chooseCapabilities } from '../../lib/capability-lists.ts'
@@ -109,8 +109,8 @@ function modeOf(flags: Flags): JsonObject {
 }
 
 /**
- * Throws a usage error if flags that configure rolling updates are given for a job. They would have
- * no effect, because an update restarts the whole job.
+ * Throws a usage error if rolling update flags are given for a job. They would have no effect,
+ * because an update restarts the whole job.
  */
 function refuseUpdateFlags(flags: Flags): void {
   const isAnyGiven = SETTING_FLAGS.map((flag) => nameOfFlag(flag.flags))

@@ -1,15 +1,12 @@
 /**
- * Parses values of flags such as `--mount`: fields separated by commas, with double quotes around
- * fields that contain a comma, as in CSV. Also splits the values of `--entrypoint` and `--args`
- * into words, as a shell does.
+ * Parses the CSV values of flags such as `--mount`: comma-separated fields, with double quotes
+ * around any field that contains a comma. It also splits `--entrypoint` and `--args` values into
+ * words, as a shell does.
  */
 import { usageError } from '../usage-error.ts'
 import { splitPair } from './label.ts'
 
-/**
- * Returns the fields in order, each as a key and a value. The value of a key without `=` is
- * undefined.
- */
+/** Returns the fields in order as key-value pairs. A key without `=` has an undefined value. */
 export function parseFields(
   text: string,
   flag: string,

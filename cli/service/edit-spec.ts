@@ -1,6 +1,7 @@
 /**
- * Builds the spec for `service update` from the current spec and the flags. All other settings stay
- * unchanged and in order, including unknown fields, because any difference would restart all tasks.
+ * Builds the spec for `service update` from the current spec and the flags. Everything else,
+ * including unknown fields, keeps its value and order, because any difference would restart all
+ * tasks.
  */
 
 import { editCapabilities } from '../../lib/capability-lists.ts'
@@ -37,7 +38,7 @@ export function editSpec(before: Json, flags: Flags, environment: Environment): 
   return editLists(spec, flags, environment)
 }
 
-/** Sets the image. Removes the list of platforms, because it belongs to the old image. */
+/** Sets the image and clears the platform list, which describes the old image. */
 function setImage(before: Json, image: string): Json {
   const platforms = ['TaskTemplate', 'Placement', 'Platforms']
   const spec = setAt(before, [...CONTAINER, 'Image'], image)
@@ -68,7 +69,9 @@ function editLists(before: Json, flags: Flags, environment: Environment): Json {
   return editCapabilityLists(applyHostOptions(placed, flags, 'update'), flags)
 }
 
-/** Adds the constraints in `add` that are missing, and then removes the constraints in `remove`. */
+/**
+ * Adds any constraints in `add` that are not already present, and then removes those in `remove`.
+ */
 function editConstraints(constraints: Json, { add, remove }: Edit): Json {
   return [...new Set([...textsAt(constraints), ...add])].filter((text) => !remove.includes(text))
 }

@@ -1,6 +1,6 @@
 /**
- * The flags of `service create` and `service update`, with Docker's names. Docker's flags that are
- * not supported are also listed, with the reason that is shown when they are refused.
+ * The flags of `service create` and `service update`, with Docker's names. Unsupported Docker flags
+ * are listed too, each with the reason shown to the user.
  */
 import type { FlagSpec } from '../command.ts'
 

@@ -1,7 +1,7 @@
 /**
- * Applies `--health-*` and `--no-healthcheck` with Docker's meaning. A command is run by the
- * image's shell. An empty command restores the image's health check. `--no-healthcheck` disables
- * the image's health check and cannot be combined with the other flags.
+ * Applies `--health-*` and `--no-healthcheck` with Docker's semantics. The check command runs in
+ * the image's shell. An empty command restores the image's health check. `--no-healthcheck`
+ * disables the image's health check and cannot be combined with the other flags.
  */
 
 import { at, type Json, objectAt, setAt, textsAt } from '../../lib/json.ts'

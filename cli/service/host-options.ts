@@ -1,7 +1,7 @@
 /**
- * Applies the flags `--host`, `--dns…`, `--group`, `--sysctl`, `--ulimit` and `--device` to the
- * spec of a service. An update first removes entries and then adds others. An added entry replaces
- * an existing entry for the same device, limit or name.
+ * Applies `--host`, `--dns…`, `--group`, `--sysctl`, `--ulimit` and `--device` to a service spec.
+ * An update applies removals before additions. An added entry replaces an existing entry for the
+ * same device, limit or name.
  */
 
 import { compact, type Json, labelsAt, listAt, setAt, textAt, textsAt } from '../../lib/json.ts'
@@ -70,8 +70,8 @@ export function applyHostOptions(spec: Json, flags: Flags, how: 'create' | 'upda
  * and optional permissions, or a CDI name.
  */
 export function parseDevice(text: string): Json {
-  // A value that is not a path is a device name of the Container Device Interface (CDI). Such a
-  // name can contain colons, so it is not split.
+  // A value that is not a path is a Container Device Interface (CDI) name. CDI names can contain
+  // colons, so the value is not split.
   if (!text.startsWith('/')) return { PathOnHost: text }
   const [path = '', ...rest] = text.split(':')
   const permissions = /^[rwm]+$/.test(rest.at(-1) ?? '') ? rest.pop() : undefined
@@ -80,7 +80,7 @@ export function parseDevice(text: string): Json {
   return compact({ PathOnHost: path, PathInContainer: rest[0], CgroupPermissions: permissions })
 }
 
-/** Converts `name:address` to a line of /etc/hosts. */
+/** Converts `name:address` to an /etc/hosts line. */
 function parseHost(text: string): string {
   const at = text.search(/[:=]/)
   const address = text.slice(at + 1).replace(/^\[(.*)\]$/, '$1')
@@ -88,7 +88,7 @@ function parseHost(text: string): string {
   return `${address} ${text.slice(0, at)}`
 }
 
-/** Whether the line of /etc/hosts matches `host`, which is a name, or a name with an address. */
+/** Whether an /etc/hosts line matches `host`, which is a name with an optional address. */
 function isOfHost(line: string, host: string): boolean {
   const [address = '', ...names] = line.split(/\s+/)
   return names.some((name) => host === name || host === `${name}:${address}`)

@@ -1,4 +1,4 @@
-/** Tests that the images of services are pinned to the current digest of their tags. */
+/** Tests that a service's image is pinned to its tag's current digest. */
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { SwarmError } from '../../lib/errors.ts'
 import { at, listAt, parseJson } from '../../lib/json.ts'
@@ -14,10 +14,7 @@ beforeEach(async () => {
 
 afterEach(() => swarm.close())
 
-/**
- * Sets the digest that the simulated registry returns for the image. All digits of the digest are
- * the given one.
- */
+/** Makes the mock registry return a digest for the image. The digest is `digit` repeated. */
 function know(image: string, digit: string): string {
   const digest = `sha256:${digit.repeat(64)}`
   const platforms = [

@@ -11,8 +11,8 @@ import type { World } from '../command.ts'
 
 const IMAGE = ['TaskTemplate', 'ContainerSpec', 'Image']
 /**
- * Errors of the digest lookup that need no warning: the image was loaded manually, the nodes run
- * tasks without images, or the image name is invalid, which the daemon reports later anyway.
+ * Digest lookup errors that need no warning: the image was loaded manually, the nodes' runtime does
+ * not use images, or the image name is invalid (the daemon reports that later anyway).
  */
 const QUIET_CODES: readonly string[] = ['already-exists', 'unimplemented', 'invalid-argument']
 const PLATFORMS = ['TaskTemplate', 'Placement', 'Platforms']

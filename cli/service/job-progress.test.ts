@@ -1,6 +1,6 @@
 /**
- * Tests the progress of jobs with scripted samples of the API: the counts, the printed lines and
- * the end of the wait.
+ * Tests job progress with scripted API responses: the counts, the printed lines and when the wait
+ * ends.
  */
 import { describe, expect, test } from 'vitest'
 import type { Json } from '../../lib/json.ts'

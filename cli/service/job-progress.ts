@@ -16,17 +16,16 @@ import {
 } from './task-progress.ts'
 
 /**
- * If a job is incomplete and has had no active task for this time (in milliseconds), the command
- * expects no further attempt and reports that the job has failed.
+ * If an incomplete job has no active task for this many milliseconds, the command assumes that no
+ * retry is coming and reports the job as failed.
  */
 const STUCK_MS = 5_000
 
 const STATES = [...LIVE_STATES, 'complete']
 
 /**
- * Returns the progress of a job after a poll of its service, tasks and nodes. `watch` carries the
- * state from earlier polls. For jobs, `watch.convergedAtMs` is the time since which no task has
- * been active.
+ * Returns a job's progress after polling its service, tasks and nodes. `watch` carries the state
+ * from earlier polls. For jobs, `watch.convergedAtMs` is when the last active task ended.
  */
 export function jobProgressOf(watch: Watch, { service, tasks, nodes, nowMs }: Sight): Progress {
   const iteration = numberAt(service, 'JobStatus', 'JobIteration', 'Index')
@@ -51,8 +50,8 @@ export function jobProgressOf(watch: Watch, { service, tasks, nodes, nowMs }: Si
     lines.set('verify', 'job complete')
     return { watch, lines, end: { kind: 'converged' } }
   }
-  // For jobs, `convergedAtMs` is the time since which no task has been active. It starts as 0 for a
-  // job that `stack deploy` did not change, and 0 is replaced with the current time.
+  // For jobs, `convergedAtMs` is when the last active task ended. If `stack deploy` left the job
+  // unchanged, the value starts at 0, and the current time is used instead.
   const idleSinceMs = active > 0 ? undefined : watch.convergedAtMs || nowMs
   const next = { ...watch, convergedAtMs: idleSinceMs }
   if (!isKnown || idleSinceMs === undefined || nowMs - idleSinceMs < STUCK_MS)
@@ -61,9 +60,7 @@ export function jobProgressOf(watch: Watch, { service, tasks, nodes, nowMs }: Si
   return { watch: next, lines, end: { kind: 'failed', message } }
 }
 
-/**
- * Whether a job's task has not finished yet. This includes a retry that is still waiting to start.
- */
+/** Whether a job's task is unfinished. This includes a retry that is waiting to start. */
 function isAtWork(task: Json): boolean {
   const isOver = ['complete', 'shutdown', 'failed', 'rejected', 'orphaned', 'remove'].includes(
     stateOf(task),
@@ -71,10 +68,7 @@ function isAtWork(task: Json): boolean {
   return !isOver && (desiredOf(task) === 'complete' || desiredOf(task) === 'ready')
 }
 
-/**
- * Returns the newest task of each slot or node, in the order in which the slots and nodes first
- * appear.
- */
+/** Returns the newest task for each slot or node, in order of first appearance. */
 function newestByPlace(tasks: readonly Json[]): ReadonlyMap<string, Json> {
   const newest = new Map<string, Json>()
   for (const task of tasks) {

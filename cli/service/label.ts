@@ -68,8 +68,8 @@ function readEnvFile(path: string, warn?: (line: string) => void): readonly stri
 }
 
 /**
- * Describes, for a warning, what `--env-file` keeps in this value although a shell or Compose would
- * strip it: quotes, a comment or surrounding spaces.
+ * Returns warning text for the parts of a value that `--env-file` keeps but a shell or Compose
+ * would strip: quotes, a comment or surrounding spaces.
  */
 function findSurprise(value: string): string | undefined {
   if (/^(["']).*\1$/.test(value)) return 'its quotes'
@@ -78,8 +78,8 @@ function findSurprise(value: string): string | undefined {
 }
 
 /**
- * Returns the environment variables after some were removed and others added. Unchanged variables
- * keep their position, because another order would restart the tasks.
+ * Returns the environment variables with removals and additions applied. Unchanged variables keep
+ * their position, because reordering them would restart the tasks.
  */
 export function editEnv(
   entries: readonly string[],

@@ -8,8 +8,8 @@ import type { Flags } from '../command.ts'
 import { parseLabels } from './label.ts'
 
 /**
- * Returns the spec with the log driver and the log options from the flags. `section` is the part of
- * the spec in which they are stored. Throws a usage error that names an invalid option.
+ * Returns the spec with the log driver and log options from the flags. `section` is the part of the
+ * spec that holds them. If an option is invalid, throws a usage error that names it.
  */
 export function applyLogDriver(
   spec: Json,

@@ -1,6 +1,6 @@
 /**
- * Tests the output of `service logs`: frames that arrive in pieces of any size, prefixes, streams
- * and requests.
+ * Tests `service logs`: frames split into chunks of any size, line prefixes, output streams and API
+ * requests.
  */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { listAt, textAt } from '../../lib/json.ts'

@@ -1,6 +1,6 @@
 /**
- * Prints the logs of a service or a task. Each line has a prefix with its task and node
- * (`web.1.<task id>@node1    | `), and stdout and stderr stay separate.
+ * Prints the logs of a service or task. Each line is prefixed with its task and node (`web.1.<task
+ * id>@node1 | `), and stdout and stderr stay separate.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { flagAt, type Json, listAt, numberAt, textAt } from '../../lib/json.ts'
@@ -49,7 +49,7 @@ export async function printLogs({ args, flags, world, client }: Invocation): Pro
         )
       else {
         const shown = format === undefined ? line : await format(line)
-        // Control characters are not escaped, because this is the output of a container.
+        // Container output is passed through without escaping control characters.
         await world.writeBytes(stream === STDERR ? 'stderr' : 'stdout', Buffer.from(`${shown}\n`))
       }
     }
@@ -71,7 +71,7 @@ type Source = {
   readonly hasTerminal: boolean
 }
 
-/** Finds a service by name or ID. If there is none, finds a task. */
+/** Looks up a service by name or ID, falling back to a task. */
 async function findSource(client: Client, ref: string): Promise<Source> {
   const name = encodeURIComponent(ref)
   const service = await orNotFound(client.get(`/services/${name}`))
@@ -134,8 +134,8 @@ function partsOf(
 }
 
 /**
- * Returns a function that prefixes a log line with the names of its task and node. That function
- * reloads its cache of names when it sees an unknown task.
+ * Returns a function that prefixes a log line with its task and node names. The function refreshes
+ * its name cache when it sees an unknown task.
  */
 async function newPrefixer(
   client: Client,

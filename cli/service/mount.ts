@@ -1,7 +1,7 @@
 /**
- * Parses `--mount type=bind,source=/a,target=/b,readonly` and edits lists of mounts, which are
- * identified by their target. Keys of Docker that services do not support are refused with an error
- * that names the key. The server checks source and target.
+ * Parses `--mount type=bind,source=/a,target=/b,readonly` and edits mount lists, where each mount
+ * is identified by its target. A Docker key that services do not support is refused with an error
+ * that names it. The server validates the source and target.
  */
 import { compact, type Json, type JsonObject, textAt } from '../../lib/json.ts'
 import { parseBytes, parseChoice } from '../text/units.ts'
@@ -32,9 +32,9 @@ const KEYS: Readonly<Record<string, string>> = {
   'tmpfs-mode': 'tmpfs-mode',
 }
 const REFUSED = ['consistency', 'image-subpath']
-/** Keys of `--mount` that can be given without a value. */
+/** The `--mount` keys that can be given without a value. */
 const SWITCHES = ['readonly', 'volume-nocopy', 'bind-nonrecursive', 'bind-create-src']
-/** Maps the values of the key `bind-recursive` to fields of the API. */
+/** Maps `bind-recursive` values to API fields. */
 const DEPTHS: Readonly<Record<string, JsonObject>> = {
   enabled: {},
   disabled: { NonRecursive: true },
@@ -43,7 +43,7 @@ const DEPTHS: Readonly<Record<string, JsonObject>> = {
 }
 const PROPAGATIONS = ['rprivate', 'private', 'rshared', 'shared', 'rslave', 'slave']
 
-/** Returns a mount in the API's format. Throws a usage error that names an invalid key. */
+/** Returns a mount in the API's format. If a key is invalid, throws a usage error that names it. */
 export function parseMount(text: string, flag: string): JsonObject {
   const values = readValues(text, flag)
   const type = parseChoice(values.get('type') ?? 'volume', `${flag} type`, TYPES)

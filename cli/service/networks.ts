@@ -1,5 +1,5 @@
 /**
- * Applies the flag `--network` of services: a name, or
+ * Applies a service's `--network` flag, which is either a name or
  * `name=front,alias=www,ip=10.0.1.10,driver-opt=KEY=VALUE`. The API identifies networks by ID, so
  * this file looks up the IDs.
  */
@@ -68,9 +68,7 @@ async function toAttachment(
   })
 }
 
-/**
- * Returns the ID of a network. The network `host` needs no lookup, because its ID is always `host`.
- */
+/** Returns a network's ID. The `host` network needs no lookup, because its ID is always `host`. */
 async function findId(client: Client, name: string): Promise<string> {
   if (name === 'host') return name
   return textAt(await client.get(`/networks/${encodeURIComponent(name)}`), 'Id')

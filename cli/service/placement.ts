@@ -1,9 +1,8 @@
 /**
- * Applies the flags for the placement of tasks: Docker's `--placement-pref` and
- * `--generic-resource`, and tsswarm's `--affinity`, `--anti-affinity`, `--placement-strategy` and
- * `--max-unavailable`. Preferences are applied in order, so an update appends new ones at the end.
- * To replace or remove an item, an update matches generic resources by kind, and affinities by
- * service name.
+ * Applies the task placement flags: Docker's `--placement-pref` and `--generic-resource`, and
+ * tsswarm's `--affinity`, `--anti-affinity`, `--placement-strategy` and `--max-unavailable`. The
+ * order of preferences matters, so an update appends new ones at the end. To replace or remove an
+ * item, an update matches generic resources by kind, and affinities by service name.
  */
 
 import {
@@ -26,8 +25,8 @@ const AFFINITIES = [...PLACEMENT, 'Affinities']
 const GENERIC = ['TaskTemplate', 'Resources', 'Reservations', 'GenericResources']
 
 /**
- * The command whose flags are read. `service create` has one flag for each list of placement
- * settings. `service update` has two, one to add items and one to remove them.
+ * Which command is being run. `service create` has one flag per list of placement settings.
+ * `service update` has two: one to add items and one to remove them.
  */
 export type Verb = 'create' | 'update'
 
@@ -68,9 +67,8 @@ export function applyPlacement(before: Json, flags: Flags, verb: Verb): Json {
 
 type ListFlag = {
   /**
-   * The name of the flag with which `service create` adds items to a list in the service's spec,
-   * such as `placement-pref`. `service update` has two flags instead, whose names end in `-add` and
-   * `-rm`.
+   * The `service create` flag that adds items to this list, such as `placement-pref`. `service
+   * update` uses the same name with the suffixes `-add` and `-rm`.
    */
   readonly flag: string
   readonly path: readonly string[]
@@ -84,8 +82,8 @@ type ListFlag = {
 }
 
 /**
- * Returns the values that the user wants to add to a list and to remove from it. For `constraint`,
- * an update takes them from `--constraint-add` and `--constraint-rm`.
+ * Returns the values that the user wants to add to and remove from a list. For example, an update
+ * reads `constraint` from `--constraint-add` and `--constraint-rm`.
  */
 type Given = (flag: string) => {
   readonly add: readonly string[]
@@ -100,8 +98,8 @@ function listOf(flags: Flags, verb: Verb): Given {
 }
 
 /**
- * Edits a list in the service's spec with the values of the user's flags. Items are removed first,
- * and then the new ones are added. A new item replaces an existing item with the same key.
+ * Applies the user's flags to a list in the service's spec, removals first. A new item replaces an
+ * existing item with the same key.
  */
 function editList(spec: Json, given: Given, list: ListFlag): Json {
   const { flag, path, parse, keyOf } = list

@@ -1,5 +1,5 @@
 /**
- * Tests the progress of a service with scripted lists of tasks: the output, and when and how the
+ * Tests the service progress display with scripted task lists: the output, and when and how the
  * wait ends.
  */
 import { describe, expect, test } from 'vitest'
@@ -28,10 +28,7 @@ function task(
   }
 }
 
-/**
- * Passes the given lists of tasks to the code under test, one per second, and returns the last
- * progress.
- */
+/** Feeds the task lists to the code under test, one per second, and returns the final progress. */
 function play(
   service: Json,
   scenes: readonly (readonly Json[])[],

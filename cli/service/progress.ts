@@ -31,10 +31,10 @@ const DEFAULT_MONITOR_MS = 5_000
 const ROLLED_BACK = 'service update failed: the service was rolled back to its former settings'
 
 const END_STATES = ['complete', 'shutdown', 'failed', 'rejected']
-/** All states of a task in order, from the first one to the end states. */
+/** All task states in lifecycle order, ending with the terminal states. */
 const STATES = [...LIVE_STATES, ...END_STATES]
 
-/** The service, its tasks and its nodes at one moment, as the API has returned them. */
+/** The service, its tasks and its nodes, as returned by one poll of the API. */
 export type Sight = {
   readonly service: Json
   /** The tasks that were created from the service's current spec. */
@@ -46,15 +46,15 @@ export type Sight = {
 /** The state that the command keeps between two polls of the service. */
 export type Watch = {
   /**
-   * The time since which all tasks have been running. Undefined if some of them are not running.
+   * When the service converged, meaning that all of its tasks were running. Undefined while any
+   * task is not running.
    */
   readonly convergedAtMs: number | undefined
   /**
-   * The position at which each slot or node is displayed. Slots and nodes are numbered in the order
-   * in which they first appear.
+   * The display position of each slot or node. Positions are assigned in order of first appearance.
    */
   readonly places: ReadonlyMap<string, number>
-  /** Whether the user requested a rollback. If not, a rollback means that the update has failed. */
+  /** Whether the user requested a rollback. If not, a rollback means that the update failed. */
   readonly wantsRollback: boolean
   readonly attempts: Attempts
 }
@@ -62,8 +62,8 @@ export type Watch = {
 export type Progress = {
   readonly watch: Watch
   /**
-   * The lines to show, in the order of display. Each line has a key, so that a changed line
-   * replaces its earlier version.
+   * The lines to show, in display order. Each line has a key, so that a changed line replaces its
+   * earlier version.
    */
   readonly lines: ReadonlyMap<string, string>
   readonly end:
@@ -100,8 +100,8 @@ export function progressOf(watch: Watch, sight: Sight, ref: string): Progress {
   const isUpdating = status === 'updating' || status === 'rollback_started'
   const monitorMs = monitorOf(sight.service)
   const convergedAtMs = count.isConverged ? (watch.convergedAtMs ?? sight.nowMs) : undefined
-  // The status `updating` means that an update is running instead of the rollback that the user
-  // requested. A rollback that follows is then an automatic one, and counts as a failure.
+  // The status `updating` means that an update has superseded the user's rollback. Any later
+  // rollback is automatic, so it counts as a failure.
   const wantsRollback = watch.wantsRollback && status !== 'updating'
   const next: Watch = { ...watch, attempts, convergedAtMs, wantsRollback, places: count.places }
   const lines = new Map(count.lines)
@@ -200,9 +200,9 @@ function holdersOf(tasks: readonly Json[], isGlobal: boolean): ReadonlyMap<strin
 }
 
 /**
- * Returns whether the display must show `task` instead of `holder`, another task of the same slot.
- * The task whose desired state is earlier in the life cycle wins. On a tie, the actual states are
- * compared in the same way.
+ * Returns whether to display `task` instead of `holder`, another task in the same slot. The task
+ * whose desired state comes earlier in the lifecycle wins. Ties are broken the same way by actual
+ * state.
  */
 function isAhead(task: Json, holder: Json): boolean {
   const order = STATES.indexOf(desired(task)) - STATES.indexOf(desired(holder))
@@ -247,8 +247,8 @@ function linesOf(count: {
 }
 
 /**
- * Returns the text that describes a task in the progress output. While a task is being started in
- * place of a failed one, the text contains the error of the failed task.
+ * Returns a task's description for the progress output. While the task is starting in place of a
+ * failed one, the description includes the failed task's error.
  */
 function describeTask(task: Json, failures: string | undefined): string {
   const isFirst = failures === undefined || state(task) === 'running' || state(task) === 'pending'

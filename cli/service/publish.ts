@@ -1,6 +1,6 @@
 /**
- * Parses the flag `--publish` in the long form (`target=80,published=8080,mode=host`) and the short
- * form (`8080:80/tcp`, also with ranges). Also edits lists of published ports. The server checks
+ * Parses `--publish` in the long form (`target=80,published=8080,mode=host`) and the short form
+ * (`8080:80/tcp`, optionally with ranges), and edits lists of published ports. The server validates
  * modes and protocols.
  */
 import { compact, flagAt, type Json, type JsonObject, numberAt, textAt } from '../../lib/json.ts'
@@ -11,8 +11,8 @@ import { parseFields } from './csv.ts'
 const PORT_MAX = 65_535
 const PROTOCOLS = ['tcp', 'udp', 'sctp']
 /**
- * The fields of `--publish` in its long form. Docker has the first four, and the others are
- * tsswarm's own.
+ * The fields of the long form of `--publish`. The first four are Docker's, and the rest are tsswarm
+ * extensions.
  */
 const FIELDS = [
   ...['target', 'published', 'protocol', 'mode'],
@@ -20,7 +20,7 @@ const FIELDS = [
 ]
 const SHORT = /^(?:(?:(\[[^\]]*\]|[^:]*):)?(\d+(?:-\d+)?)?:)?(\d+(?:-\d+)?)(?:\/([a-z]+))?$/i
 
-/** Returns the published port in the API's format, or one port for each number of a range. */
+/** Returns the published port in the API's format. A range yields one entry per port. */
 export function parsePublish(text: string, flag: string): readonly JsonObject[] {
   return text.includes('=') ? [parseLong(text, flag)] : parseShort(text, flag)
 }

@@ -1,5 +1,5 @@
 /**
- * Applies the flags `--secret` and `--config` of services: a name, or
+ * Applies a service's `--secret` and `--config` flags, whose value is either a name or
  * `source=…,target=…,uid=…,gid=…,mode=…`. The API identifies secrets and configs by ID, so this
  * file looks up the IDs.
  */
@@ -12,8 +12,8 @@ import { parseFields } from './csv.ts'
 
 type Kind = 'Secret' | 'Config'
 /**
- * A parsed `--secret` or `--config` flag: the name of the secret or config, and the file as which
- * it appears in the container.
+ * A parsed `--secret` or `--config` flag: the name of the secret or config, and its target file in
+ * the container.
  */
 export type FileFlag = { readonly source: string; readonly file: JsonObject }
 
@@ -27,7 +27,10 @@ const KEYS: Readonly<Record<string, string>> = {
   mode: 'mode',
 }
 
-/** Parses the value of `--secret` or `--config`. Throws a usage error that names an invalid key. */
+/**
+ * Parses the value of `--secret` or `--config`. If a key is invalid, throws a usage error that
+ * names it.
+ */
 export function parseFileFlag(text: string, flag: string): FileFlag {
   const values = readValues(text, flag)
   const source = values.get('source') ?? ''
@@ -62,8 +65,8 @@ function readValues(text: string, flag: string): ReadonlyMap<string, string> {
 }
 
 /**
- * Returns the spec after adding and removing secrets and configs as the flags demand. An added file
- * replaces the one with the same target.
+ * Returns the spec with secrets and configs added and removed according to the flags. An added file
+ * replaces an existing one with the same target.
  */
 export async function applyReferences(
   client: Client,

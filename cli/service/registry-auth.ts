@@ -1,6 +1,7 @@
 /**
- * Finds the registry credentials that `docker login` stored, also in credential helpers. They are
- * sent to the daemon in the header X-Registry-Auth, but only if `--with-registry-auth` is given.
+ * Finds the registry credentials stored by `docker login`, including those in credential helpers.
+ * They are sent to the daemon in the X-Registry-Auth header, but only if `--with-registry-auth` is
+ * given.
  */
 import { spawnSync } from 'node:child_process'
 import { parseReference } from '../../lib/image-reference.ts'
@@ -12,8 +13,8 @@ const DOCKER_HUB = 'docker.io'
 const DOCKER_HUB_KEY = 'https://index.docker.io/v1/'
 
 /**
- * Returns the value of the header X-Registry-Auth. It contains the credentials for the image's
- * registry, or is empty if there are none.
+ * Returns the value of the X-Registry-Auth header: the credentials for the image's registry, or an
+ * empty string if there are none.
  */
 export function findRegistryAuth(
   image: string,

@@ -37,8 +37,8 @@ function parseOption(text: string, name: string, value: string): readonly [strin
 }
 
 /**
- * Reads a seccomp profile and returns it in base64. Its JSON is validated here, because the daemon
- * could not name the file and line in an error.
+ * Reads a seccomp profile and returns it in base64. The JSON is validated on the client, because
+ * the daemon's error could not name the file and line.
  */
 function readBase64(path: string): string {
   return Buffer.from(readJsonText(path, `seccomp profile ${path}`)).toString('base64')

@@ -148,7 +148,7 @@ export function applySettings(spec: Json, flags: Flags): Json {
   return changed
 }
 
-/** Whether the service's mode has a number of tasks that the user can set. */
+/** Whether the service's mode lets the user set a replica count. */
 export function hasReplicas(spec: Json): boolean {
   return (
     at(spec, 'Mode', 'Replicated') !== undefined || at(spec, 'Mode', 'ReplicatedJob') !== undefined

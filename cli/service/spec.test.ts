@@ -1,6 +1,6 @@
 /**
- * Tests which service specs `service create` and `service update` send for their flags. Also tests
- * that the code of the real API accepts each flag.
+ * Tests the service specs that `service create` and `service update` send for their flags, and that
+ * the real API code accepts each flag.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -428,8 +428,8 @@ describe('service create', () => {
       const args = ['service', 'create', '-d', '--with-registry-auth', image]
       await daemon.run(args, { env: { DOCKER_CONFIG: folder } })
       const [text, ...others] = daemon.asked.map(({ headers }) => headers['x-registry-auth'])
-      // The command also asks the registry for the image's digest. That request must have the same
-      // credentials as the request that creates the service.
+      // The command also looks up the image's digest. That request must carry the same credentials
+      // as the create request.
       expect(others).toEqual([text])
       return typeof text === 'string'
         ? JSON.parse(Buffer.from(text, 'base64url').toString())

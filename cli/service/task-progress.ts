@@ -1,6 +1,4 @@
-/**
- * Formats the progress or the error of a task, and chooses the colour of its state.
- */
+/** Formats a task's progress or error, and chooses a colour for its state. */
 import { type Json, textAt } from '../../lib/json.ts'
 import type { Colour } from '../text/colour.ts'
 import { ellipsis, shortId } from '../text/table.ts'
@@ -56,7 +54,7 @@ export function formatBar(share: number): string {
   return `[${bar}]`
 }
 
-/** Returns the node's name. If the node has left the swarm, returns the beginning of its ID. */
+/** Returns the node's name, or a prefix of its ID if the node has left the swarm. */
 export function labelOfNode(nodes: readonly Json[], id: string): string {
   const node = nodes.find((each) => textAt(each, 'ID') === id)
   return textAt(node, 'Spec', 'Name') || textAt(node, 'Description', 'Hostname') || shortId(id)

@@ -1,6 +1,6 @@
 /**
- * Tests the parsers for flag values with a syntax of their own: mounts, ports, lists, words, labels
- * and env files.
+ * Tests the parsers for structured flag values: mounts, ports, lists, shell words, labels and env
+ * files.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,8 +1,8 @@
 /**
- * Waits until all tasks of a service run as desired, and shows the progress. On a terminal the
- * lines are redrawn. Otherwise each change is printed as a new line. Ctrl-C stops only the waiting,
- * not the service. The API is polled five times per second, and `progress.ts` computes the lines
- * and decides when the wait ends.
+ * Waits for a service to converge, and shows its progress. On a terminal, the lines are redrawn in
+ * place. Otherwise, each change is printed on a new line. Ctrl-C stops waiting but does not affect
+ * the service. The API is polled five times per second. `progress.ts` computes the lines and
+ * decides when the wait ends.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { type Json, listAt, textAt } from '../../lib/json.ts'
@@ -18,7 +18,7 @@ import { colourOfState } from './task-progress.ts'
 const LOOK_MS = 200
 /**
  * How long the command keeps retrying while the daemon is unreachable or there is no leader. An
- * election or a restart of the daemon normally takes less time.
+ * election or a daemon restart normally takes less time.
  */
 const UNAVAILABLE_MAX_MS = 30_000
 
@@ -27,13 +27,13 @@ export type Wait = {
   /** The service's name or ID, as the user typed it. */
   readonly ref: string
   readonly isQuiet: boolean
-  /** Whether the user requested a rollback. If not, a rollback means that the update has failed. */
+  /** Whether the user requested a rollback. If not, a rollback means that the update failed. */
   readonly isRollback?: boolean
 }
 
 /**
- * Returns when all tasks run as desired, or when the user interrupts the wait. Throws
- * `failed-precondition` if the update was paused.
+ * Returns when the service converges or the user interrupts the wait. Throws `failed-precondition`
+ * if the update was paused.
  */
 export async function waitForService(world: World, client: Client, wait: Wait): Promise<void> {
   const interrupted = new AbortController()
@@ -54,8 +54,8 @@ export async function waitForService(world: World, client: Client, wait: Wait): 
 }
 
 /**
- * Polls the service until all its tasks run as desired or the signal is aborted, and returns the
- * service's name. Throws `failed-precondition` if the service fails.
+ * Polls the service until it converges or the signal is aborted, and returns the service's name.
+ * Throws `failed-precondition` if the service fails.
  */
 export async function watchService(
   world: World,
@@ -97,8 +97,8 @@ export async function watchService(
 }
 
 /**
- * Adds the last error of a task to the message about a failed service. If the update was rolled
- * back, the error comes from a task of the failed version.
+ * Adds the latest task error to a service's failure message. If the update was rolled back, the
+ * error comes from one of the failed version's tasks.
  */
 async function explainFailure(
   client: Client,
@@ -117,8 +117,8 @@ async function explainFailure(
 }
 
 /**
- * Returns a function that fetches the service's current state. That function returns undefined
- * while the daemon is unavailable, and throws if this takes too long.
+ * Returns a function that fetches the service's current state. The function returns undefined while
+ * the daemon is unavailable, and throws if the outage lasts too long.
  */
 function newLook(world: World, client: Client, id: string): () => Promise<Sight | undefined> {
   let seenMs = world.nowMs()
@@ -146,8 +146,8 @@ async function fetchSight(world: World, client: Client, id: string): Promise<Sig
 }
 
 /**
- * Returns a function that prints lines, each of which has a key. On a terminal, a new line replaces
- * the earlier one with the same key.
+ * Returns a function that prints keyed lines. On a terminal, a new line replaces the earlier one
+ * with the same key.
  */
 export function newDisplay(world: World): (lines: ReadonlyMap<string, string>) => void {
   return canRedraw(world) ? newDrawnDisplay(world) : newPlainDisplay(world)
