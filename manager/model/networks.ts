@@ -1,8 +1,8 @@
 /**
- * Determines the networks of services and tasks (see docs/overlay.md). These are the networks in
- * the service's spec, and the ingress network if the service publishes a port on all nodes. The
- * network name "host" means that a task uses the network of its node directly. The functions here
- * do not include this network.
+ * Determines which networks services and tasks are attached to (see docs/overlay.md): those in the
+ * service's spec, plus the ingress network if the service publishes a port on all nodes. The
+ * special network "host", which means that a task uses its node's network directly, is never
+ * included.
  */
 import type { Network, NetworkAddress, Service, Task } from '../../proto/gen/objects.ts'
 import type {
@@ -17,15 +17,12 @@ import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { getState, wasEnforced } from './task.ts'
 
-/**
- * The network name in a task's spec which means that the task uses the network of its node
- * directly.
- */
+/** The special network name that makes a task use its node's network directly. */
 export const HOST_NETWORK = 'host'
 
 /**
- * Docker's defaults for the address pools of the swarm, the prefix length of a subnet, and the UDP
- * port of VXLAN.
+ * Docker's defaults for the swarm's address pools, the subnet prefix length, and the VXLAN UDP
+ * port.
  */
 export const DEFAULT_POOLS: readonly string[] = ['10.0.0.0/8']
 export const DEFAULT_SUBNET_SIZE = 24
@@ -34,10 +31,7 @@ export const DATA_PATH_PORT = 4_789
 /** The driver option that sets the MTU of a network. */
 export const MTU_OPTION = 'com.docker.network.driver.mtu'
 
-/**
- * Returns the MTU that the user has set for the network, in bytes, or undefined if the user has set
- * none.
- */
+/** Returns the MTU that the user set for the network, in bytes, or undefined if none is set. */
 export function getFixedMtu({ options }: NetworkSpec): number | undefined {
   const text = options.get(MTU_OPTION)
   return text === undefined ? undefined : Number(text)
@@ -56,16 +50,14 @@ export function isMacvlan({ spec }: Network): boolean {
   return spec?.driver === 'macvlan'
 }
 
-/**
- * Returns whether the network is ready for tasks, because the allocator has assigned its addresses.
- */
+/** Returns whether the allocator has assigned the network's addresses, so that tasks can use it. */
 export function isAllocated(network: Network): boolean {
   return network.vni > 0 || isMacvlan(network)
 }
 
 /**
- * Returns the overlay network with this id or name. Returns undefined if there is none, if
- * standalone containers may not join the network, or if it has no addresses yet.
+ * Returns the overlay network with this id or name. Returns undefined if it does not exist, is not
+ * attachable by standalone containers, or has no addresses yet.
  */
 export function findAttachable(view: View, reference: string): Network | undefined {
   const [named] = view.networks.by('name', nameKey(reference))
@@ -74,8 +66,8 @@ export function findAttachable(view: View, reference: string): Network | undefin
 }
 
 /**
- * Returns the addresses of the task on its networks. Addresses on macvlan networks are included
- * only after the node has reported them.
+ * Returns the task's addresses on its networks. Macvlan addresses are included only after the node
+ * reports them.
  */
 export function listTaskAddresses({ networks, status }: Task): readonly NetworkAddress[] {
   const reported = status?.networks ?? []
@@ -93,8 +85,8 @@ export function isIngressPublished(endpoint: EndpointSpec | undefined): boolean 
 }
 
 /**
- * Returns the published ports of the service, including the port numbers that the swarm has chosen
- * so far.
+ * Returns the service's published ports, including any port numbers that the swarm has assigned so
+ * far.
  */
 export function listPorts({ spec, ports }: Service): readonly PortConfig[] {
   const chosen = [...ports]
@@ -113,8 +105,8 @@ export type TakenPort = {
 }
 
 /**
- * Returns the first of the ports that conflicts with a published port of another service. `id` is
- * the id of the service that wants to publish the ports. Returns undefined if there is no conflict.
+ * Returns the first of these ports that conflicts with another service's published port, or
+ * undefined if none does. `id` identifies the service that wants to publish them.
  */
 export function findTakenPort(
   view: View,
@@ -148,39 +140,38 @@ function areInWay(left: PortConfig, right: PortConfig): boolean {
 }
 
 /**
- * Returns whether the swarm chooses the number of the published port, because the user has not set
+ * Returns whether the published port number is assigned by the swarm because the user did not set
  * one.
  */
 export function isChosen(port: PortConfig): boolean {
   return port.publishMode === 'ingress' && port.publishedPort === 0
 }
 
-/** Returns whether both published ports lead to the same port of the tasks. */
+/** Returns whether two published ports have the same target port and protocol. */
 export function isSamePort(left: PortConfig, right: PortConfig): boolean {
   return left.protocol === right.protocol && left.targetPort === right.targetPort
 }
 
 /**
- * Returns the networks to which a task with this spec is attached, in the order of the spec. The
- * node's own network ("host") is left out.
+ * Returns the networks that a task with this spec is attached to, in spec order. The "host" network
+ * is omitted.
  */
 export function listAttachments(spec: TaskSpec | undefined): readonly NetworkAttachment[] {
   return spec?.networks.filter(({ target }) => target !== HOST_NETWORK) ?? []
 }
 
 /**
- * Returns whether the service has virtual IPs. Otherwise its name resolves to the addresses of its
- * tasks.
+ * Returns whether the service has virtual IPs. Without them, its name resolves to its tasks'
+ * addresses.
  */
 export function hasVirtualIps({ spec }: Service): boolean {
   return spec?.endpoint?.mode !== 'dnsrr'
 }
 
 /**
- * Returns whether the task's addresses can be assigned to other tasks. This is the case after the
- * agent has reported the end of the task, because the agent first removes the addresses from the
- * kernel. If a manager has ended the task without its agent, the task may still be running. In this
- * case, the task keeps its addresses until it is deleted.
+ * Returns whether the task's addresses can be reused. They can once the agent reports that the task
+ * has ended, because the agent removes them from the kernel first. A task that a manager ended
+ * without its agent may still be running, so it keeps its addresses until it is deleted.
  */
 export function hasLeftNetworks(task: Task): boolean {
   const state = getState(task)

@@ -1,13 +1,13 @@
 /**
- * Functions that derive properties from a node's object: whether the node accepts new tasks, its
- * addresses, and a uniform name of its architecture. `withNodeStatus` changes the state of a node
- * and records the time of the change.
+ * Helpers that derive properties from a node object: whether it accepts new tasks, its addresses,
+ * and its normalized architecture name. `withNodeStatus` changes a node's state and records when it
+ * changed.
  */
 import { findAddress, findHostAddress } from '../../lib/cidr.ts'
 import type { Node, NodeStatus } from '../../proto/gen/objects.ts'
 import type { Platform } from '../../proto/gen/types.ts'
 
-/** Returns the host name of a node, or its id if the host name is not known yet. */
+/** Returns a node's hostname, or its id if the hostname is not known yet. */
 export function nameOfNode({ id, description }: Node): string {
   return description?.hostname || id
 }
@@ -24,8 +24,8 @@ export function hasNetworkDriver({ description }: Node, driver: string): boolean
 }
 
 /**
- * Returns the MTU of an overlay network on this node, in bytes. It is the MTU of the node's link
- * minus the VXLAN headers. Encrypted networks lose more, because they use VXLAN over IPv6 within
+ * Returns the MTU of an overlay network on this node, in bytes: the node's link MTU minus the VXLAN
+ * headers. Encrypted networks have more overhead, because they use VXLAN over IPv6 inside
  * WireGuard.
  */
 export function getNetworkMtu(node: Node, isEncrypted: boolean): number {
@@ -42,23 +42,20 @@ const LINK_MTU = 1_500
 export const VXLAN_BYTES = { 32: 50, 128: 70 } as const
 const WIREGUARD_BYTES = { 32: 60, 128: 80 } as const
 
-/**
- * Returns the address to which other nodes send packets of overlay networks, or '' if it is not
- * known.
- */
+/** Returns the address that other nodes send overlay traffic to, or '' if it is not known. */
 export function getDataPathAddr({ description, status }: Node): string {
   return findHostAddress(description?.dataPathAddr || (status?.addr ?? '')) ?? ''
 }
 
-/** Returns the node's object with this status. `now` is the cluster time of the change. */
+/** Returns a copy of the node with this status. `now` is the cluster time of the change. */
 export function withNodeStatus(node: Node, status: NodeStatus, now: number): Node {
   const isSame = node.status?.state === status.state
   return { ...node, status, stateSinceMs: isSame ? node.stateSinceMs : now }
 }
 
 /**
- * Returns the name of an architecture as it is used by images. `x86_64` becomes `amd64`, `aarch64`
- * becomes `arm64`, all names of 32-bit ARM become `arm`, and all names of 32-bit x86 become `386`.
+ * Normalizes an architecture to the name that images use. `x86_64` becomes `amd64`, `aarch64`
+ * becomes `arm64`, all 32-bit ARM variants become `arm`, and all 32-bit x86 variants become `386`.
  */
 function normalArchitecture(architecture: string): string {
   const lower = architecture.toLowerCase()
@@ -77,8 +74,8 @@ function normalArchitecture(architecture: string): string {
     case 'x86':
       return '386'
     default:
-      // The regular expression matches all names of 32-bit ARM: armv6l, armv7l, armhf, armel and
-      // arm/v7. It also matches armv8l, which is a 64-bit processor in 32-bit mode.
+      // Matches all 32-bit ARM variants: armv6l, armv7l, armhf, armel and arm/v7. Also matches
+      // armv8l, a 64-bit processor in 32-bit mode.
       return /^arm(?:v\d|hf|el|\/v\d)/.test(lower) ? 'arm' : lower
   }
 }

@@ -1,10 +1,10 @@
 /**
- * Functions for the references from services to secrets and configs. Each reference contains an id
- * and a name. Ids are never used again, and a secret or config cannot be removed while a service
- * refers to it (see `manager/api/validate-references.ts`).
+ * Helpers for services' references to secrets and configs. Each reference has an id and a name. Ids
+ * are never reused, and a secret or config cannot be removed while a service refers to it (see
+ * `manager/api/validate-references.ts`).
  *
- * If several secrets or configs have the same name, they are versions of one object. Users see only
- * the newest version, but services can refer to any of them (see docs/secrets.md).
+ * Secrets or configs with the same name are versions of one object. Users see only the newest
+ * version, but services can refer to any of them (see docs/secrets.md).
  */
 import { type FileKind, referencesOf } from '../../proto/file-target.ts'
 import type { Config, Secret, Task } from '../../proto/gen/objects.ts'
@@ -30,7 +30,7 @@ export function isNewest(view: View, kind: FileKind, { id, spec }: Secret | Conf
   return listVersions(view, kind, spec?.annotations?.name ?? '').at(-1)?.id === id
 }
 
-/** Returns all outdated versions of secrets or configs, which a newer version has replaced. */
+/** Returns all secret or config versions that have been superseded by a newer one. */
 export function listReplaced(view: View, kind: FileKind): readonly (Secret | Config)[] {
   const newer: Iterable<Secret | Config> = view[REFERENCE_TABLES[kind]].by('newer', 'newer')
   const names = new Set([...newer].map(({ spec }) => spec?.annotations?.name ?? ''))
@@ -44,7 +44,7 @@ export function listReferences(
   return spec?.task?.container?.[REFERENCE_TABLES[kind]] ?? []
 }
 
-/** Returns the names of secrets or configs to which the spec refers although they do not exist. */
+/** Returns the names of secrets or configs that the spec refers to but that do not exist. */
 export function listMissingReferences(
   view: View,
   kind: FileKind,
@@ -57,8 +57,8 @@ export function listMissingReferences(
 }
 
 /**
- * Returns the ids of the secrets and configs that the task still needs. After its container has
- * started, the task needs none of them any more.
+ * Returns the ids of the secrets and configs that the task still needs. Once its container has
+ * started, it needs none.
  */
 export function listWaitedFor(task: Task): readonly string[] {
   const references = referencesOf(task)

@@ -1,8 +1,7 @@
 /**
- * Lists the reservations on a node: how much CPU, memory, generic resources and host ports each
- * service has reserved there. Users can see in this list why a task has to wait for a node. The
- * list is computed from a view of the store. The scheduler applies the same rules, but it updates
- * its own totals with each change.
+ * Lists the CPU, memory, generic resources and host ports that each service has reserved on a node.
+ * The list shows users why a task is waiting for a node. It is computed from a view of the store.
+ * The scheduler follows the same rules, but updates its own totals incrementally.
  */
 import type { Task } from '../../proto/gen/objects.ts'
 import type { PortConfig, Resources } from '../../proto/gen/types.ts'
@@ -22,8 +21,8 @@ export type Reservation = {
 }
 
 /**
- * Returns whether the task occupies resources of its node. This is the case from its placement
- * until it has ended.
+ * Returns whether the task holds resources on its node, which it does from the time it is placed
+ * until it ends.
  */
 export function isHolding(task: Task): boolean {
   const state = task.status?.state ?? 'new'
@@ -31,8 +30,8 @@ export function isHolding(task: Task): boolean {
 }
 
 /**
- * Returns the ports that the task opens on its node only (host mode). Ports whose number is chosen
- * later are left out.
+ * Returns the task's host-mode ports, which are open only on its own node. Ports whose number is
+ * assigned later are omitted.
  */
 export function hostPortsOf(task: Task): readonly string[] {
   const ports = task.endpoint?.ports
@@ -40,8 +39,8 @@ export function hostPortsOf(task: Task): readonly string[] {
 }
 
 /**
- * Returns the resources and ports that tasks have reserved on a node. The list has one entry for
- * each service and is sorted by the service's name.
+ * Returns the resources and ports that tasks have reserved on a node, with one entry per service,
+ * sorted by service name.
  */
 export function listReservations(view: View, nodeId: string): readonly Reservation[] {
   const byService = new Map<string, Reservation>()

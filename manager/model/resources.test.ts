@@ -1,6 +1,4 @@
-/**
- * Tests the calculations with reserved and available resources.
- */
+/** Tests the arithmetic on reserved and available resources. */
 import { expect, test } from 'vitest'
 import { emptyResources } from '../../proto/gen/types.ts'
 import { task } from '../../test/build.ts'

@@ -1,7 +1,7 @@
 /**
- * Calculations with reserved and available resources. They show whether a node has enough resources
- * for its tasks. A result can be negative if the tasks have reserved more than the node has, for
- * example after its capacity was reduced.
+ * Arithmetic on reserved and available resources, used to check whether a node has room for its
+ * tasks. A result can be negative if the tasks reserve more than the node has, for example after
+ * its capacity is reduced.
  */
 import type { Task } from '../../proto/gen/objects.ts'
 import {
@@ -12,8 +12,7 @@ import {
 } from '../../proto/gen/types.ts'
 
 /**
- * Returns the resources that the task's spec reserves. Limits, which only restrict the usage, are
- * not included.
+ * Returns the resources that the task's spec reserves. Limits only cap usage and are not included.
  */
 export function getReservations(task: Task): Resources {
   return task.spec?.resources?.reservations ?? emptyResources
@@ -37,7 +36,7 @@ export function subtractResources(left: Resources, right: Resources): Resources 
   }
 }
 
-/** Returns by how much each amount in `left` exceeds that in `right`. No amount is negative. */
+/** Returns `left` minus `right` for each resource, clamped at zero. */
 export function getExcess(left: Resources, right: Resources): Resources {
   const { nanoCpus, memoryBytes, generic } = subtractResources(left, right)
   return {
@@ -59,16 +58,14 @@ export function fitsResources(wanted: Resources, available: Resources): boolean 
   )
 }
 
-/**
- * Returns how many generic resources of this kind the list contains, both with and without names.
- */
+/** Counts the generic resources of this kind in the list, both named and unnamed. */
 export function countGeneric(resources: readonly GenericResource[], kind: string): number {
   return resources.reduce((sum, each) => (each.kind === kind ? sum + each.count : sum), 0)
 }
 
 /**
- * Adds up the numbers of generic resources of each kind, or subtracts them if `sign` is -1. The
- * result contains no names, because the names are selected later.
+ * Adds generic resource counts by kind, or subtracts them if `sign` is -1. The result has no names,
+ * because those are picked later.
  */
 function sumGeneric(
   left: readonly GenericResource[],

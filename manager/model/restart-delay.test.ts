@@ -7,7 +7,7 @@ import type { Task } from '../../proto/gen/objects.ts'
 import { type Part, task } from '../../test/build.ts'
 import { countRestarts, getRestartDelayMs, hasGrownFully } from './restart-delay.ts'
 
-/** Returns a task that failed after it had run for `ranMs`. */
+/** Returns a task that failed after running for `ranMs`. */
 function failed(ranMs: number, part: Part<Task> = {}): Task {
   const restart = { delayMs: 1_000, maxDelayMs: 10_000 }
   return task({

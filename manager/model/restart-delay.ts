@@ -1,9 +1,8 @@
 /**
  * Calculates the delay before a task is restarted. By default it is the fixed delay in the
- * service's restart policy, as in Docker Swarm. If the policy also has a maximum delay, which
- * Docker Swarm does not support, the delay doubles with each consecutive restart. Each task
- * contains the number of consecutive restarts that led to it. So the calculation needs no other
- * tasks and still works after old tasks have been deleted.
+ * service's restart policy, as in Docker Swarm. If the policy also sets a maximum delay (an
+ * extension to Docker Swarm), the delay doubles with each consecutive restart. Each task stores its
+ * own count of consecutive restarts, so the calculation still works after older tasks are deleted.
  */
 import { SECOND_MS } from '../../lib/clock.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -20,14 +19,12 @@ export function getRestartDelayMs(task: Task): number {
   return maxMs === 0 ? delayMs : Math.min(maxMs, delayMs * 2 ** countInRow(task))
 }
 
-/**
- * Returns the number of consecutive restarts to store in the successor of a task that has ended.
- */
+/** Returns the consecutive restart count for the successor of a task that has ended. */
 export function countRestarts(task: Task): number {
   return (task.spec?.restart?.maxDelayMs ?? 0) === 0 ? 0 : countInRow(task) + 1
 }
 
-/** Returns whether the restart delay of the task has reached its maximum. */
+/** Returns whether the task's restart backoff has reached its maximum. */
 export function hasGrownFully(task: Task): boolean {
   const maxMs = task.spec?.restart?.maxDelayMs ?? 0
   return maxMs > 0 && getRestartDelayMs(task) === maxMs

@@ -1,7 +1,7 @@
 /**
- * Revokes the certificates of removed nodes, because these certificates would otherwise be valid
- * until they expire. The cluster object contains a list of the removed nodes, and
- * `manager/ca/authorize.ts` refuses their certificates.
+ * Revokes the certificates of removed nodes, which would otherwise stay valid until they expire.
+ * The cluster object lists the removed nodes, and `manager/ca/authorize.ts` refuses their
+ * certificates.
  */
 import type { Cluster, Node } from '../../proto/gen/objects.ts'
 
@@ -10,7 +10,7 @@ import type { Cluster, Node } from '../../proto/gen/objects.ts'
  */
 export const REVOKED_KEEP_MS: number = 7 * 24 * 3_600_000
 
-/** Returns a copy of the cluster object in which this node is in the list of removed nodes. */
+/** Returns a copy of the cluster object with this node added to the revocation list. */
 export function revoke(cluster: Cluster, node: Node, wallMs: number): Cluster {
   const revoked = new Map([...cluster.revoked].filter(([, untilMs]) => untilMs > wallMs))
   revoked.set(node.id, Math.max(node.certificateExpiresMs, wallMs) + REVOKED_KEEP_MS)

@@ -1,8 +1,8 @@
 /**
- * Functions for the cluster's root certificate. During a rotation there is also a new root, which
- * will replace the current one. Nodes then trust both, and the new root signs their new
- * certificates. The new root is cross-signed by the current one, so nodes accept each other even if
- * some do not know the new root yet. `manager/ca/root-rotation.ts` completes the rotation.
+ * Helpers for the cluster's root certificate. During a rotation there is also a new root, which
+ * will replace the current one. Nodes trust both, and the new root signs their new certificates. It
+ * is cross-signed by the current root, so nodes accept each other even if some do not have it yet.
+ * `manager/ca/root-rotation.ts` completes the rotation.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { ClusterUpdate } from '../../proto/gen/control.ts'
@@ -16,8 +16,8 @@ import {
 import type { ClusterSpec } from '../../proto/gen/specs.ts'
 
 /**
- * Returns the root certificate that signs new certificates of nodes. During a rotation this is the
- * next root certificate.
+ * Returns the root certificate that signs new node certificates. During a rotation, this is the new
+ * root.
  */
 export function signingRoot(root: RootCa): Pick<NextRoot, 'certificatePem' | 'keyPem' | 'digest'> {
   return root.next ?? root
@@ -37,10 +37,7 @@ export function isCertifiedBy(node: Node, { certificatePem }: { certificatePem: 
   return node.description?.trustRootPem.startsWith(certificatePem.trimEnd()) === true
 }
 
-/**
- * Returns the URLs of the external certificate authorities that sign certificates with this root
- * certificate.
- */
+/** Returns the URLs of the external CAs that sign with this root certificate. */
 export function listSigners(
   { externalCas }: Pick<ClusterSpec, 'externalCas'>,
   root: { readonly certificatePem: string },
@@ -51,8 +48,7 @@ export function listSigners(
 }
 
 /**
- * Returns the root certificates of the cluster after its settings were updated. The update may
- * start a rotation to a new root certificate.
+ * Returns the cluster's root certificates after a settings update, which may start a root rotation.
  */
 export function planRotation(cluster: Cluster, { spec, nextRoot }: ClusterUpdate): RootCa {
   const root = cluster.rootCa ?? emptyRootCa

@@ -1,6 +1,6 @@
 /**
- * Tests which networks of the swarm overlap with routes of nodes, and the message that describes
- * these overlaps.
+ * Tests which swarm networks overlap with the nodes' routes, and the message that describes the
+ * overlaps.
  */
 import { expect, test } from 'vitest'
 import { emptyIpamConfig } from '../../proto/gen/specs.ts'

@@ -1,6 +1,6 @@
 /**
- * Finds swarm networks whose subnets overlap with external networks to which the nodes have routes,
- * such as an office LAN. Tasks on such a swarm network cannot reach external machines in the
+ * Finds swarm networks whose subnets overlap with an external network that the nodes have routes
+ * to, such as an office LAN. Tasks on those swarm networks cannot reach external machines in the
  * overlapping range. The allocator avoids overlaps as long as the address pools have other free
  * subnets. Nodes report only their IPv4 routes.
  */
@@ -21,8 +21,8 @@ export type SiteOverlap = {
 }
 
 /**
- * Returns the networks whose subnet overlaps with a route of a node. New networks that have no
- * subnet yet are left out.
+ * Returns the networks whose subnet overlaps with a node's route. New networks that have no subnet
+ * yet are skipped.
  */
 export function findSiteOverlaps(
   networks: Iterable<Network>,
@@ -48,8 +48,8 @@ export function findSiteOverlaps(
 }
 
 /**
- * Returns a message that says which networks of the swarm overlap with routes of nodes, and what
- * the consequences are. All networks in `found` must overlap with the same routes.
+ * Returns a message that names the swarm networks that overlap with node routes and explains the
+ * consequences. All networks in `found` must overlap with the same routes.
  */
 export function formatSiteOverlaps(found: readonly SiteOverlap[]): string {
   const networks = found.map(({ name, subnet }) => `"${name}" (${subnet})`)

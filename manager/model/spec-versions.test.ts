@@ -1,6 +1,6 @@
 /**
- * Tests that every new field of a spec has a cluster version, and that a spec is refused if the
- * cluster version does not support one of its fields.
+ * Tests that every new spec field is tagged with a cluster version, and that a spec is refused if
+ * it uses a field that the cluster version does not support.
  */
 import { join } from 'node:path'
 import { expect, test } from 'vitest'

@@ -1,9 +1,8 @@
 /**
- * Lists the fields of specs that managers with an older version of this program do not support.
- * Such a manager would store the fields but ignore their meaning. So a spec with one of these
- * fields is refused until all managers support it. All other fields have existed since cluster
- * version 2, which every manager supports. They are listed in `test/released-specs.ts`, and a test
- * finds fields that are in neither list.
+ * Lists the spec fields that managers running an older tsswarm do not support. Those managers would
+ * store the fields but ignore them, so a spec that uses one is refused until all managers support
+ * it. All other fields date from cluster version 2, which every manager supports. They are listed
+ * in `test/released-specs.ts`, and a test catches fields that are in neither list.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { isObject } from '../../lib/json.ts'
@@ -12,8 +11,8 @@ import { findYoungPart } from '../../proto/log-driver.ts'
 import type { View } from '../store/view.ts'
 
 /**
- * A field or value of a spec that older versions of tsswarm do not know. `since` is the cluster
- * version that introduced it, and `name` is its name in messages for users.
+ * A spec field or value that older versions of tsswarm do not know. `since` is the cluster version
+ * that introduced it, and `name` is its name in user-facing messages.
  */
 export type NewPart = { readonly since: number; readonly name: string }
 
@@ -22,9 +21,9 @@ function since(version: number, name: string): NewPart {
 }
 
 /**
- * The fields that managers with an older version do not support. Each key is the path of a field
- * within the spec, with the names that are used in TypeScript. If the path leads through a list, it
- * refers to each item of the list. `path=value` stands for a new value of an enum.
+ * The fields that older managers do not support. Each key is the field's path within the spec,
+ * using the TypeScript names. A path through a list applies to every item. `path=value` denotes a
+ * new enum value.
  */
 export const NEW_FIELDS: Readonly<Record<string, NewPart>> = {
   'ServiceSpec.exactDurations': since(3, 'a duration with a part of a millisecond'),
@@ -35,12 +34,12 @@ export const NEW_FIELDS: Readonly<Record<string, NewPart>> = {
 }
 
 /**
- * The cluster version that introduced most settings for log drivers: the drivers that send logs to
- * a server, the driver `none`, and all options except those that limit the size of logs.
+ * The cluster version that introduced most log driver settings: the drivers that send logs to a
+ * server, the `none` driver, and all options except the log size limits.
  */
 const LOG_DRIVERS_SINCE = 3
 
-/** A spec that users can change: that of a service, of a node or of the cluster. */
+/** A spec that users can change: a service spec, a node spec or the cluster spec. */
 export type Spec =
   | { readonly kind: 'ServiceSpec'; readonly spec: ServiceSpec }
   | { readonly kind: 'NodeSpec'; readonly spec: NodeSpec }
@@ -57,8 +56,8 @@ export function findUnspoken(view: View, spec: Spec): SwarmError | undefined {
 }
 
 /**
- * Returns a 'failed-precondition' error if the cluster version does not include this field or
- * value. Otherwise returns undefined.
+ * Returns a 'failed-precondition' error if the cluster version does not support this field or
+ * value, and undefined otherwise.
  */
 export function refuseNewPart(view: View, { name, since }: NewPart): SwarmError | undefined {
   const [cluster] = view.clusters.list()
@@ -77,8 +76,8 @@ export function refuseNewPart(view: View, { name, since }: NewPart): SwarmError 
 }
 
 /**
- * Returns the first field or value of the spec that does not exist in this cluster version. Returns
- * undefined if there is none.
+ * Returns the spec's first field or value that is too new for this cluster version, or undefined if
+ * there is none.
  */
 export function findTooNew({ kind, spec }: Spec, version: number): NewPart | undefined {
   for (const [key, part] of Object.entries(NEW_FIELDS)) {
@@ -95,10 +94,7 @@ export function findTooNew({ kind, spec }: Spec, version: number): NewPart | und
   return name === undefined ? undefined : { name, since: LOG_DRIVERS_SINCE }
 }
 
-/**
- * Returns the values that the given objects have for the property `name`. If a value is a list, its
- * items are returned.
- */
+/** Collects the property `name` from each of the given objects. List values are flattened. */
 function listMembers(values: readonly unknown[], name: string): readonly unknown[] {
   return values.flatMap((value) =>
     isObject(value) && Object.hasOwn(value, name) ? (value[name] ?? []) : [],
@@ -106,8 +102,8 @@ function listMembers(values: readonly unknown[], name: string): readonly unknown
 }
 
 /**
- * Returns whether the field has a value other than its default. A field with its default value
- * needs no check, because older managers treat it in the same way as this manager does.
+ * Returns whether the field is set to something other than its default. Defaults need no check,
+ * because older managers treat them the same way.
  */
 function isUsed(value: unknown): boolean {
   if (value instanceof Map || value instanceof Uint8Array) return [...value.keys()].length > 0

@@ -1,7 +1,7 @@
 /**
- * Functions for stacks, which are groups of services that belong together. The services of a stack
- * have Docker's label for stacks, so that Docker's clients recognise them. Each deployment with
- * `tsswarm stack deploy` is stored as a revision of the stack.
+ * Helpers for stacks, which are groups of related services. A stack's services carry Docker's stack
+ * label, so that Docker clients recognise them. Each `tsswarm stack deploy` is stored as a revision
+ * of the stack.
  */
 import { isEqual } from '../../lib/equal.ts'
 import { BUILD_LABEL } from '../../lib/stack/mapping.ts'
@@ -24,36 +24,35 @@ export function listStackServices(view: View, name: string): readonly Service[] 
 }
 
 /**
- * Returns the stored revisions of the stack, the newest first. A removed stack has none, although
- * its last revision number is still stored.
+ * Returns the stack's stored revisions, newest first. A removed stack has none, although its last
+ * revision number is kept.
  */
 export function listRevisions(view: View, name: string): readonly Stack[] {
   return listStored(view, name).filter((stack) => !isEnded(stack))
 }
 
 /**
- * Returns the last revision number, also after the stack was removed. The next revision gets a
- * higher number, so that a number never stands for two different deployments.
+ * Returns the stack's last revision number, even if the stack was removed. The next revision gets a
+ * higher number, so numbers are never reused.
  */
 export function getLastNumber(view: View, name: string): number {
   return listStored(view, name)[0]?.revision ?? 0
 }
 
 /**
- * Returns the tombstones of a removed stack. They remain in the store to preserve the number of the
- * stack's last revision.
+ * Returns the tombstones of a removed stack. They stay in the store to preserve the stack's last
+ * revision number.
  */
 export function listEnded(view: View, name: string): readonly Stack[] {
   return listStored(view, name).filter(isEnded)
 }
 
-/** The maximum number of removed stacks for which the last revision number is still stored. */
+/** The maximum number of removed stacks whose last revision number is kept. */
 const ENDED_MAX = 500
 
 /**
- * Returns the changes that delete the stored revisions of a stack that has no services left. Only
- * the number of its last revision is kept. If such numbers are stored for too many removed stacks,
- * the oldest ones are deleted.
+ * Returns the changes that delete the revisions of a stack with no services left. Only a tombstone
+ * with the last revision number is kept. If there are too many tombstones, the oldest are deleted.
  */
 export function endRevisions(view: View, name: string): readonly Change[] {
   const [newest, ...older] = listStored(view, name)
@@ -77,9 +76,9 @@ function isEnded({ services }: Stack): boolean {
 }
 
 /**
- * Returns the names of the services that were changed, added or removed after the newest revision
- * of the stack was stored. Possible causes are `docker stack deploy`, changes of single services
- * and automatic rollbacks.
+ * Returns the names of the services that were changed, added or removed since the stack's newest
+ * revision, whether by `docker stack deploy`, by an update to a single service, or by an automatic
+ * rollback.
  */
 export function listChangedSince(view: View, name: string): readonly string[] {
   const [current] = listRevisions(view, name)
@@ -92,7 +91,7 @@ export function listChangedSince(view: View, name: string): readonly string[] {
     .sort()
 }
 
-/** Returns whether both specs are equal, apart from the credentials for registries. */
+/** Returns whether two specs are equal, ignoring registry credentials. */
 export function isSameSpec(left: ServiceSpec | undefined, right: ServiceSpec | undefined): boolean {
   return isEqual(left && withoutCredentials(left), right && withoutCredentials(right))
 }
@@ -103,10 +102,7 @@ export function withoutCredentials(spec: ServiceSpec): ServiceSpec {
   return { ...spec, task: { ...task, container: { ...task.container, registryAuth: '' } } }
 }
 
-/**
- * Returns the spec without the label that identifies the source files from which its image was
- * built.
- */
+/** Returns the spec without the label that identifies the source files its image was built from. */
 export function withoutBuild(spec: ServiceSpec): ServiceSpec {
   const { annotations } = spec
   if (annotations === undefined) return spec

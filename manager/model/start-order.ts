@@ -1,8 +1,8 @@
 /**
- * Functions for services that wait for other services (docs/task-model.md). A service lists its
- * dependencies in its spec. When a user creates or changes the service, its new tasks are held back
- * until all dependencies have reached the requested state. Until then, the tasks with the previous
- * spec continue. `manager/orchestrator/start-order.ts` checks the states.
+ * Helpers for services that wait for other services (docs/task-model.md). A service lists its
+ * dependencies in its spec. When a user creates or changes the service, its new tasks do not start
+ * until all dependencies reach the requested state. In the meantime, tasks with the previous spec
+ * keep running. `manager/orchestrator/start-order.ts` checks the states.
  */
 import { isEqual } from '../../lib/equal.ts'
 import { describeAwaited } from '../../proto/dependency-goal.ts'
@@ -12,26 +12,26 @@ import { isJob } from './mode.ts'
 import { withoutCredentials } from './stacks.ts'
 
 /**
- * Returns whether tasks with the service's current spec may not start yet, because the service
- * waits for other services.
+ * Returns whether the service is waiting for other services, so that tasks with its current spec
+ * may not start yet.
  */
 export function isWaiting({ waitsFor }: Pick<Service, 'waitsFor'>): boolean {
   return waitsFor.length > 0
 }
 
 /**
- * Returns whether the task has to wait before it starts. While a service waits for other services,
- * tasks with its new spec must not start.
+ * Returns whether the task must wait before it starts. While a service is waiting for other
+ * services, tasks with its new spec must not start.
  */
 export function isHeldBack(service: Service, { specVersion }: Pick<Task, 'specVersion'>): boolean {
   return isWaiting(service) && specVersion > service.startedSpecVersion
 }
 
 /**
- * Returns the service with the spec that a successor of this task must get. While a service waits
- * for its dependencies, tasks with its new spec may not start. So the successor of a task with the
- * previous spec gets the previous spec too, and can start at once. In all other cases, the service
- * is returned unchanged.
+ * Returns the service with the spec that this task's successor should get. While a service is
+ * waiting for its dependencies, tasks with its new spec may not start. A task with the previous
+ * spec therefore passes that spec on to its successor, which can start at once. Otherwise the
+ * service is returned unchanged.
  */
 export function versionFor(service: Service, task: Task): Service {
   if (!isWaiting(service) || isHeldBack(service, task) || service.spec === undefined) return service
@@ -46,11 +46,10 @@ export function versionFor(service: Service, task: Task): Service {
 type Start = Pick<Service, 'waitsFor' | 'startedSpecVersion'>
 
 /**
- * Returns the fields that make a service with a new spec wait for its dependencies. `waitsFor`
- * lists these dependencies. `startedSpecVersion` is the last version of the spec whose tasks may
- * start in the meantime. `after` is the service with the new spec, and `before` is undefined for a
- * new service. A change that does not concern tasks, such as another number of replicas, does not
- * make the service wait.
+ * Returns the fields that make an updated service wait for its dependencies: `waitsFor` lists them,
+ * and `startedSpecVersion` is the last spec version whose tasks may start in the meantime. `after`
+ * is the updated service, and `before` is undefined for a new service. A change that does not
+ * affect tasks, such as scaling, does not make the service wait.
  */
 export function startOf(before: Service | undefined, after: Service): Start {
   const names = (after.spec?.dependencies ?? []).map(({ service }) => service)
@@ -65,8 +64,8 @@ export function startOf(before: Service | undefined, after: Service): Start {
 }
 
 /**
- * Returns whether the change of the spec replaces the service's tasks, or runs a job again. Renewed
- * registry credentials do neither.
+ * Returns whether the spec change replaces the service's tasks or reruns a job. Renewing registry
+ * credentials does neither.
  */
 export function replacesTasks(before: Service, after: Service): boolean {
   if (isJob(after)) return before.jobStatus?.iteration !== after.jobStatus?.iteration
@@ -75,9 +74,9 @@ export function replacesTasks(before: Service, after: Service): boolean {
 }
 
 /**
- * Returns the values for `previousSpec` and its version when the service is changed. Normally the
- * current spec becomes the previous one. If the current spec is still waiting for dependencies and
- * has never started, the spec of the running tasks is kept instead.
+ * Returns the new `previousSpec` and its version for a service that is being updated. Normally the
+ * current spec becomes the previous one. If the current spec never started because it is still
+ * waiting for dependencies, the running tasks' spec is kept instead.
  */
 export function formerOf(service: Service): Pick<Service, 'previousSpec' | 'previousSpecVersion'> {
   const { spec, specVersion, previousSpec, previousSpecVersion, startedSpecVersion } = service
@@ -86,14 +85,13 @@ export function formerOf(service: Service): Pick<Service, 'previousSpec' | 'prev
   return { previousSpec: spec ?? emptyServiceSpec, previousSpecVersion: specVersion }
 }
 
-/** Returns the dependencies for which the service is waiting. */
+/** Returns the dependencies that the service is waiting for. */
 export function listAwaited({ spec, waitsFor }: Service): readonly ServiceDependency[] {
   return (spec?.dependencies ?? []).filter(({ service }) => waitsFor.includes(service))
 }
 
 /**
- * Returns a string such as `waits for shop_db to be healthy`. The string is empty if the service
- * does not wait.
+ * Returns a string such as `waits for shop_db to be healthy`, or '' if the service is not waiting.
  */
 export function describeWait(service: Service): string {
   return describeAwaited(listAwaited(service))

@@ -1,6 +1,4 @@
-/**
- * Tests the creation of tasks, and that their desired and observed states can only advance.
- */
+/** Tests task creation, and that a task's desired and observed states can only advance. */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'
 import { emptyTaskStatus } from '../../proto/gen/objects.ts'
@@ -66,7 +64,7 @@ test('withDesired() stores the time of the change and refuses to go back', () =>
 
   expect([running.desiredState, running.desiredClusterMs]).toEqual(['running', 20])
   expect(withDesired(running, 'running', 99)).toBe(running)
-  // The task was ordered to end at time 30. A later removal of the task does not change this time.
+  // The task was told to stop at time 30. Removing it later does not change that timestamp.
   expect(withDesired(ended, 'remove', 40).desiredClusterMs).toBe(30)
   expect(() => withDesired(ended, 'running', 50)).toThrow('never goes down')
 })

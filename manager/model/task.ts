@@ -1,9 +1,9 @@
 /**
  * Creates tasks and changes their two states (see docs/task-model.md). The managers set the desired
  * state. The observed state is part of the task's status, which the agent usually reports. Both
- * states can only advance. The functions here also store the times of these changes, on which other
- * rules depend. Orchestrators, scheduler and request handlers decide which state a task gets and
- * when.
+ * states can only advance. These functions also record when each change happened, because other
+ * rules depend on it. The orchestrators, the scheduler and the request handlers decide which state
+ * a task gets and when.
  */
 import { assert } from '../../lib/assert.ts'
 import { newId } from '../../lib/id.ts'
@@ -27,11 +27,11 @@ import type { View } from '../store/view.ts'
 export type Stamp = { readonly now: number; readonly wallMs: number }
 
 export type TaskOrigin = {
-  /** The slot number, starting with 1, or 0 in a global service. */
+  /** The slot number, starting at 1. Always 0 in a global service. */
   readonly slot: number
   /**
-   * The node of the task, if its service is global. This field is empty for a replicated service,
-   * because the scheduler selects the node later.
+   * The task's node, for a global service. Empty for a replicated service, because the scheduler
+   * picks the node later.
    */
   readonly nodeId: string
   /**
@@ -42,19 +42,16 @@ export type TaskOrigin = {
   /** The newest task that already exists in the slot, if there is one. */
   readonly after?: Task | undefined
   readonly replaces?: Task
-  /** The earliest cluster time at which the task may start, in milliseconds. */
+  /** The earliest time the task may start, as cluster time in milliseconds. */
   readonly startAfterMs?: number
-  /**
-   * The number of consecutive restarts in this slot. The restart for which this task is created is
-   * included.
-   */
+  /** The number of consecutive restarts in this slot, including the one that creates this task. */
   readonly restartsInRow?: number
   readonly madeByUpdate?: boolean
 }
 
 /**
- * Creates a task in the state `new`, with the service's current spec. Tasks of one slot always have
- * different creation times, so that their order is known.
+ * Creates a task in the `new` state with the service's current spec. Tasks in one slot always get
+ * distinct creation times, so that they can be ordered.
  */
 export function newTask(
   service: Service,
@@ -92,9 +89,8 @@ export function newTask(
 }
 
 /**
- * Returns a new task id that begins with the last characters of the service's id. So the tasks of a
- * service are close together in the store, and a change of many of them is faster (see
- * docs/store.md).
+ * Returns a new task id that starts with the last characters of the service id. This keeps a
+ * service's tasks close together in the store, which speeds up bulk changes (see docs/store.md).
  */
 export function newTaskId(serviceId: string, random: Random): string {
   const shared = serviceId.slice(-SHARED_LENGTH)
@@ -102,9 +98,8 @@ export function newTaskId(serviceId: string, random: Random): string {
 }
 
 /**
- * The number of characters at the beginning of an id that all tasks of a service share. Clients
- * display only the first twelve characters of an id, so seven characters remain to distinguish the
- * tasks.
+ * The length of the id prefix that all of a service's tasks share. Clients display only the first
+ * twelve characters of an id, which leaves seven to tell the tasks apart.
  */
 const SHARED_LENGTH = 5
 
@@ -119,9 +114,9 @@ export function isJobTask(task: Task): boolean {
 }
 
 /**
- * Returns the task with a new desired state, which must not come before the current one. The field
- * `desiredClusterMs` stores when the task was first ordered to end. If the task is later ordered to
- * be removed, this time does not change.
+ * Returns the task with a new desired state, which must not be earlier than the current one.
+ * `desiredClusterMs` records when the task was first told to stop, and does not change if the task
+ * is later marked for removal.
  */
 export function withDesired(task: Task, desired: TaskState, now: number): Task {
   assert(compareTaskState(desired, task.desiredState) >= 0, 'a desired state never goes down', {
@@ -139,16 +134,16 @@ export function withDesired(task: Task, desired: TaskState, now: number): Task {
 }
 
 /**
- * Returns whether this observed state can replace the current one. An observed state never goes
- * back.
+ * Returns whether this observed state can replace the current one. Observed states never go
+ * backward.
  */
 export function canAdvance(task: Task, state: TaskState): boolean {
   return compareTaskState(state, getState(task)) >= 0
 }
 
 /**
- * Returns the task with a new status. Task states only advance, so the new state must not be an
- * earlier one than the current state. `now` is the cluster time, which the leader stores in the log
+ * Returns the task with a new status. Task states only advance, so the new state must not be
+ * earlier than the current one. `now` is the cluster time, which the leader stores in the log
  * entries.
  */
 export function withStatus(task: Task, status: TaskStatus, now: number): Task {
@@ -171,9 +166,8 @@ export function withStatus(task: Task, status: TaskStatus, now: number): Task {
 }
 
 /**
- * Returns a copy of the task with a new observed state. This function is used if a manager decides
- * the state without a report from the agent. The data about the task's container and ports stays
- * the same.
+ * Returns a copy of the task with an observed state that a manager sets without a report from the
+ * agent. The container and port details are preserved.
  */
 export function withManagerState(
   task: Task,
@@ -190,15 +184,15 @@ export function withManagerState(
   return withStatus(task, status, said.now)
 }
 
-/** The node to which a task is assigned, and the generic resources that the task gets there. */
+/** A task's assigned node, and the generic resources that the task gets there. */
 export type NodeAssignment = {
   readonly nodeId: string
   readonly generic: readonly GenericResource[]
 }
 
 /**
- * Returns a copy of a pending task that is assigned to a node. The fields are copied one by one for
- * speed, because this function is called for every task.
+ * Returns a copy of a pending task, assigned to a node. This runs for every task, so the fields are
+ * copied one by one for speed.
  */
 export function withAssignment(
   task: Task,
@@ -226,18 +220,18 @@ export function getState(task: Task): TaskState {
 }
 
 /**
- * Returns whether the task has failed because of its daemon, its host or the container runtime, and
- * not because of its program.
+ * Returns whether the task failed because of its daemon, its host or the container runtime, rather
+ * than its own program.
  */
 export function isUnseen(task: Task): boolean {
   return getState(task) === 'failed' && task.status?.unseen === true
 }
 
 /**
- * Returns whether the task failed because of its daemon, host or container runtime, while its
- * predecessor did not. Such a task is replaced without a delay and does not count as a failure of
- * an update. Two such failures in a row are not excused, because the task itself may be what stops
- * the daemon. `before` contains the earlier tasks of the slot.
+ * Returns whether the task failed because of its daemon, host or container runtime, and its
+ * predecessor did not. Such a task is replaced immediately and does not count as an update failure.
+ * A second such failure in a row does count, because the task itself may be crashing the daemon.
+ * `before` contains the slot's earlier tasks.
  */
 export function wasUnseen(task: Task, before: readonly Task[]): boolean {
   if (!isUnseen(task)) return false
@@ -246,22 +240,22 @@ export function wasUnseen(task: Task, before: readonly Task[]): boolean {
 }
 
 /**
- * The status message of a task that the managers have rejected because its node may no longer run
- * it, for example after a change of the node's labels. SwarmKit uses the same message.
+ * The status message of a task that the managers rejected because its node may no longer run it,
+ * for example after the node's labels changed. SwarmKit uses the same message.
  */
 export const ENFORCED_MESSAGE = 'task rejected by constraint enforcer'
 
 /**
- * Returns whether the constraint enforcer, a control loop of the managers, has rejected the task.
- * Agents can reject tasks too, so the status message is checked in addition to the state.
+ * Returns whether the task was rejected by the managers' constraint enforcer. Agents can reject
+ * tasks too, so the status message is checked as well as the state.
  */
 export function wasEnforced(task: Task): boolean {
   return getState(task) === 'rejected' && task.status?.message === ENFORCED_MESSAGE
 }
 
 /**
- * Returns whether the task will never run again. This is the case if it has ended, or if it was
- * ordered to end before it was assigned to a node.
+ * Returns whether the task will never run again: it has ended, or it was told to stop before it was
+ * assigned to a node.
  */
 export function isDead(task: Task): boolean {
   const state = getState(task)
@@ -270,7 +264,7 @@ export function isDead(task: Task): boolean {
   )
 }
 
-/** Compares the ages of two tasks of one slot, so that sorting puts the older task first. */
+/** Compares two tasks in one slot by age, for sorting oldest first. */
 export function compareAge(left: Task, right: Task): number {
   return left.createdClusterMs - right.createdClusterMs || (left.id < right.id ? -1 : 1)
 }

@@ -38,7 +38,8 @@ export function parseUnlockKey(text: string): Uint8Array {
 }
 
 /**
- * Returns the key with which managers encrypt their own keys, or undefined if autolock is disabled.
+ * Returns the key that managers use to encrypt their own keys, or undefined if autolock is
+ * disabled.
  */
 export function getUnlockKey(view: View): Uint8Array | undefined {
   for (const { unlockKey } of view.clusters.list())

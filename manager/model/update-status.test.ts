@@ -1,4 +1,4 @@
-/** Tests the meaning of each update state. The start of a rollback is tested in other files. */
+/** Tests what each update state means. Starting a rollback is tested elsewhere. */
 import { expect, test } from 'vitest'
 import { emptyUpdateStatus } from '../../proto/gen/objects.ts'
 import { isPaused, isRollback, isUnderWay } from './update-status.ts'

@@ -1,8 +1,8 @@
 /**
- * Interprets the update status of a service and starts rollbacks. A rollback returns a service to
- * its previous spec. Users can request it, or it follows a failed update. A rollback replaces tasks
- * like any other update. Its status marks it as a rollback, so that a failed rollback does not
- * start another one.
+ * Interprets a service's update status and starts rollbacks. A rollback returns a service to its
+ * previous spec, either on request or after a failed update. It replaces tasks like any other
+ * update. Its status marks it as a rollback, so that a failed rollback does not trigger another
+ * one.
  */
 
 import { emptyUpdateStatus, type Service, type UpdateStatus } from '../../proto/gen/objects.ts'
@@ -29,7 +29,7 @@ export function isPaused(status: UpdateStatus | undefined): boolean {
   return status?.state === 'paused' || status?.state === 'rollback-paused'
 }
 
-/** Returns whether the status is that of a rollback, even if it has ended. */
+/** Returns whether the status describes a rollback, including one that has ended. */
 export function isRollback(status: UpdateStatus | undefined): boolean {
   switch (status?.state) {
     case 'rollback-started':
@@ -42,9 +42,8 @@ export function isRollback(status: UpdateStatus | undefined): boolean {
 }
 
 /**
- * Returns the settings with which the service's tasks are replaced. If a rollback has restored the
- * current spec, these are the settings for rollbacks. Returns undefined if the user has not set
- * them.
+ * Returns the config for replacing the service's tasks: the rollback config if a rollback restored
+ * the current spec, and the update config otherwise. Returns undefined if the user has not set it.
  */
 export function findUpdateConfig(service: Service): UpdateConfig | undefined {
   const { spec } = service
@@ -52,8 +51,8 @@ export function findUpdateConfig(service: Service): UpdateConfig | undefined {
 }
 
 /**
- * Returns the service with its previous spec and the status of a new rollback. `message` is the
- * reason for the rollback. Returns undefined if there is no previous spec.
+ * Returns the service with its previous spec restored and its status set to a new rollback.
+ * `message` is the reason for the rollback. Returns undefined if there is no previous spec.
  */
 export function rollBack(
   service: Service,

@@ -1,6 +1,6 @@
 /**
- * Tests how many slots of a service may be stopped under its disruption budget, depending on the
- * states of the service's slots.
+ * Tests how many of a service's slots may be stopped under its disruption budget, depending on the
+ * slots' states.
  */
 import { expect, test } from 'vitest'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
@@ -30,8 +30,8 @@ function slot(number: number, part: Part<Task> = {}): Task {
 
 const starting: Part<Task> = { status: { state: 'starting' } }
 /**
- * The node of this task has returned, but the managers have not decided yet whether the task gets
- * its slot back.
+ * This task's node is back, but the managers have not yet decided whether the task gets its slot
+ * back.
  */
 const missing: Part<Task> = { lostClusterMs: 500, id: 'lost' }
 const ending: Part<Task> = { desiredState: 'shutdown' }

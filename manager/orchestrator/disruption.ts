@@ -1,9 +1,9 @@
 /**
- * Computes how many slots of a service may be stopped deliberately right now. The service's
- * `DisruptionBudget`, an extension to Docker Swarm, limits this number. Updates, drains and
- * `enforcer.ts` check it before they end a running task. Slots whose tasks have failed on their own
- * also use up the budget. The result depends only on the view, which does not show the tasks that
- * the caller has just decided to end. So the caller must subtract these itself.
+ * Computes how many of a service's slots may be stopped deliberately right now. The service's
+ * `DisruptionBudget`, an extension to Docker Swarm, sets the limit. Updates, drains and
+ * `enforcer.ts` check it before they stop a running task. Slots whose tasks failed on their own
+ * also count against the budget. The result is based only on the store, so the caller must subtract
+ * any tasks that it has just decided to stop.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isTaskDirty } from '../model/dirty.ts'
@@ -19,9 +19,9 @@ import { findFinished, isMissing, listSlots, listWanted } from './slots.ts'
 
 /**
  * Returns how many more slots may lose their last running task, or Infinity if the service has no
- * disruption budget. Slots without a running task use up the budget. Slots that have finished for
- * good do not, unless an update will start a new task in them or an earlier task may come back with
- * its node.
+ * disruption budget. Slots without a running task count against the budget. Slots that have
+ * finished for good do not, unless an update will start a new task in them or an earlier task may
+ * come back with its node.
  */
 export function countDisruptionsLeft(
   { view, now }: Pick<Round, 'view' | 'now'>,
@@ -45,26 +45,26 @@ export function countDisruptionsLeft(
 }
 
 /**
- * Returns whether the task belongs to a global service and is kept because its node is down and may
- * return. Such a task does not count as a disruption, because it cannot run on another node, and
- * its own node may never return.
+ * Returns whether this is a global service's task that is being kept in case its down node returns.
+ * It does not count as a disruption, because it cannot run anywhere else and its node may never
+ * return.
  */
 function isKeptAway(view: View, task: Task): boolean {
   return task.slot === 0 && isKept(task) && view.nodes.get(task.nodeId)?.status?.state === 'down'
 }
 
 /**
- * Returns whether the deadline for draining the task's node has passed. The task must then end,
- * even if the disruption budget of its service is used up. The result is false for tasks of global
- * services, because these services need no task on a drained node.
+ * Returns whether the drain deadline of the task's node has passed, so that the task must stop even
+ * if its service's disruption budget is used up. Always false for global services, which need no
+ * task on a drained node.
  */
 function endsNow(view: View, task: Task, now: number): boolean {
   return task.slot > 0 && isDrainOver(view, task, now)
 }
 
 /**
- * Returns whether an update will start a new task in a slot whose last task has finished. This is
- * the case if the spec of the last task is outdated and the update is not paused.
+ * Returns whether an update will start a new task in a slot whose last task has finished. It will
+ * if that task's spec is outdated and the update is not paused.
  */
 function isDue(view: View, service: Service, last: Task): boolean {
   if (isPaused(findCurrentStatus(service))) return false
@@ -73,9 +73,9 @@ function isDue(view: View, service: Service, last: Task): boolean {
 }
 
 /**
- * Returns whether the slot of this task would have no running task left if the task ended. Only
- * then does the end of the task count towards the disruption budget, which limits the number of
- * unavailable slots. `tasks` may also contain tasks of other slots.
+ * Returns whether this is the last running task in its slot. Only then does stopping it count
+ * against the disruption budget, which limits the number of unavailable slots. `tasks` may include
+ * tasks from other slots.
  */
 export function isLastAvailable(view: View, task: Task, tasks: Iterable<Task>): boolean {
   if (!isAvailable(view, task)) return false
@@ -86,9 +86,9 @@ export function isLastAvailable(view: View, task: Task, tasks: Iterable<Task>): 
 }
 
 /**
- * Returns whether this task makes its slot available. A task on a node that is down does not count,
- * because it may have stopped. A task that has been replaced and waits for the return of its node
- * does not count either.
+ * Returns whether this task makes its slot count as available. A task on a down node does not,
+ * because it may have stopped. Neither does a task that was replaced and is waiting for its node to
+ * return.
  */
 function isAvailable(view: View, task: Task): boolean {
   return isServing(view, task) && task.desiredState === 'running' && !isMissing(task)

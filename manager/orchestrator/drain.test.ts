@@ -1,7 +1,7 @@
 /**
- * Tests how tasks leave nodes that are drained or no longer satisfy the constraints. Drains must
+ * Tests how tasks leave nodes that are drained or no longer satisfy their constraints. Drains must
  * respect start-first updates, disruption budgets and deadlines. Each test runs twice. In the
- * second run, there is a new leader after every event, which must not change the result.
+ * second run the leader changes after every event, which must not affect the result.
  */
 import { describe, expect, test } from 'vitest'
 import type { Node, Task } from '../../proto/gen/objects.ts'
@@ -15,8 +15,8 @@ import { getState } from '../model/task.ts'
 const START_FIRST: Part<ServiceSpec> = { update: { parallelism: 1, order: 'start-first' } }
 const ONE_AWAY: Part<ServiceSpec> = { disruptionBudget: { maxUnavailable: 1 } }
 /**
- * With this setting, an agent stops a task after 60 seconds without contact to the managers. The
- * successor of such a task may start only after the task has ended.
+ * With this setting, an agent stops a task after 60 seconds without contact with the managers. The
+ * task's successor may start only after the task has ended.
  */
 const FENCED: Part<ServiceSpec> = { task: { disconnect: { stopAfterMs: 60_000 } } }
 const DEADLINE_MS = 100_000
@@ -125,8 +125,9 @@ describe.each([
     const story = begin({ ...ONE_AWAY, task }, 3)
     for (const id of ['n1', 'n2', 'n3']) story.set(id, 'drain')
 
-    // Each task that the drain ends must get a successor, even with the restart condition `none`.
-    // Otherwise its slot would count as finished, and the disruption budget would not protect it.
+    // Every task that the drain stops must get a successor, even with the restart condition `none`.
+    // Otherwise its slot would count as finished and would not be protected by the disruption
+    // budget.
     expect(story.states().filter((state) => state === 'running').length).toBe(2)
     expect(new Set(story.wanted().map(({ slot }) => slot)).size).toBe(3)
   })
@@ -302,7 +303,7 @@ class DrainStory {
     this.#world.advance(1_000)
   }
 
-  /** Determines whether the nodes automatically prepare tasks that must not start yet. */
+  /** Sets whether the nodes automatically prepare tasks that must not start yet. */
   set isPreparing(is: boolean) {
     this.#world.isPreparing = is
   }

@@ -1,13 +1,12 @@
 /**
- * The drain reconciler moves tasks away from nodes that are drained or no longer satisfy the
- * constraints (docs/task-model.md). This is an extension to Docker Swarm. A running task continues
- * while its successor is prepared on another node. If both tasks may run at the same time, the old
- * task continues until the successor is running. Otherwise the old task ends before the successor
- * starts, as soon as the disruption budget permits it. Tasks that are not running yet are replaced
- * at once.
+ * The drain reconciler moves tasks off nodes that are drained or no longer satisfy their
+ * constraints (docs/task-model.md). This is an extension to Docker Swarm. A running task keeps
+ * running while its successor is prepared on another node. If the two may overlap, the old task
+ * runs until the successor is running. Otherwise the old task stops first, as soon as the
+ * disruption budget allows. Tasks that are not running yet are replaced at once.
  *
- * At the drain deadline of a node, all remaining tasks on the node end at once. If the node may
- * keep its tasks after all, this reconciler ends the successors that are no longer needed.
+ * At a node's drain deadline, all its remaining tasks are stopped. If the node may keep its tasks
+ * after all, this reconciler stops the successors that are no longer needed.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isTaskDirty } from '../model/dirty.ts'
@@ -42,8 +41,8 @@ import { earlier } from './timers.ts'
 
 export function newDrainReconciler(): Reconcile {
   /**
-   * The ids of services with tasks that still have to be moved. These services are checked again
-   * after every change of their tasks.
+   * The ids of services with tasks left to move. They are rechecked whenever one of their tasks
+   * changes.
    */
   const unsettled = new Set<string>()
   return newReconciler({
@@ -79,7 +78,9 @@ function listTouched({ view, changed }: Round, unsettled: ReadonlySet<string>): 
 type Drain = {
   readonly round: Round
   readonly service: Service
-  /** The remaining disruption budget: how many more running tasks of the service may be ended. */
+  /**
+   * The remaining disruption budget: how many more of the service's running tasks may be stopped.
+   */
   left: number
 }
 
@@ -120,7 +121,7 @@ function divide(view: View, service: Service, slot: Slot): Parts {
 }
 
 /**
- * Returns the cluster time of the drain deadline for this task. At this time the task ends even if
+ * Returns the task's drain deadline, in cluster time. At the deadline, the task is stopped even if
  * it has no running successor.
  */
 function getUntilMs(view: View, task: Task): number {
@@ -128,9 +129,9 @@ function getUntilMs(view: View, task: Task): number {
 }
 
 /**
- * Ends the surplus tasks of a slot. `staying` contains the slot's tasks that may stay on their
- * nodes. If several of them are up to date, only the best one continues. Tasks that are out of date
- * are not changed here, because the update replaces them.
+ * Stops a slot's surplus tasks. `staying` contains the slot's tasks that may stay on their nodes.
+ * If several are up to date, only the best one is kept. Outdated tasks are left for the update to
+ * replace.
  */
 function endSurplus({ round, service }: Drain, staying: readonly Task[]): readonly Change[] {
   const current = staying.filter(
@@ -140,10 +141,10 @@ function endSurplus({ round, service }: Drain, staying: readonly Task[]): readon
 }
 
 /**
- * Replaces a task that must leave its node. If the task is running, its successor is prepared
- * first. The task then ends in one of three cases: another task of the slot is running, the drain
- * deadline has passed, or the task must end before its successor starts and the disruption budget
- * permits it. A task that is not running yet is replaced at once.
+ * Replaces a task that must leave its node. A task that is not running yet is replaced at once. For
+ * a running task, the successor is prepared first, and the task is stopped in one of three cases:
+ * another task in the slot is running, the drain deadline has passed, or the task must stop before
+ * its successor starts and the disruption budget allows it.
  */
 function moveOn(
   drain: Drain,
@@ -171,10 +172,9 @@ function moveOn(
 }
 
 /**
- * Returns whether the running task must end before its successor can start. It must if the
- * successor is prepared but the two may not run at the same time. It also must if no node has had
- * room for the successor for a long time, unless the task is allowed to stay until the drain
- * deadline.
+ * Returns whether the running task must stop before its successor can start. It must if the
+ * successor is prepared but the two may not overlap. It must also stop if the successor has waited
+ * a long time for a node with room, unless the task may stay until the drain deadline.
  */
 function isToMakeRoom({ round, service }: Drain, task: Task, successor: Task): boolean {
   const { view, now } = round
@@ -190,8 +190,8 @@ function isToMakeRoom({ round, service }: Drain, task: Task, successor: Task): b
 }
 
 /**
- * Returns the cluster time at which the slot must be checked again even if nothing changes. Returns
- * undefined if no further check is necessary.
+ * Returns when the slot must be rechecked even if nothing changes, in cluster time. Returns
+ * undefined if no recheck is needed.
  */
 function getLookMs({ now }: Round, staying: readonly Task[]): number | undefined {
   return staying

@@ -1,11 +1,11 @@
 /**
- * Determines which tasks are moved to another node and not simply stopped. A task is moved if its
- * node is drained or no longer satisfies the constraints, or if `rebalance.ts` has marked the task.
- * Its successor is prepared on another node before the task ends. If both tasks may run at the same
- * time, the successor also starts before the old task ends.
+ * Determines which tasks are moved to another node rather than just stopped. A task is moved if its
+ * node is drained or no longer satisfies its constraints, or if `rebalance.ts` marked it. Its
+ * successor is prepared on another node before the task stops, and is also started first if the two
+ * may overlap.
  *
- * Only tasks of replicated services are moved, because other tasks belong to a certain node. If no
- * node has room for the successor, the old task usually ends soon. It stays until the drain
+ * Only tasks of replicated services are moved, because other tasks are tied to their node. If no
+ * node has room for the successor, the old task usually stops soon. It stays until the drain
  * deadline only if its service has start-first updates or a disruption budget.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
@@ -18,16 +18,16 @@ import type { View } from '../store/view.ts'
 import { shareHostNetwork } from './overlap.ts'
 
 /**
- * Returns whether the service's tasks are moved to other nodes when their node is drained. Tasks of
- * other services are only stopped.
+ * Returns whether the service's tasks are moved to other nodes when their node is drained, rather
+ * than just stopped.
  */
 export function isMoved(service: Service): boolean {
   return service.spec?.mode?.kind === 'replicated'
 }
 
 /**
- * Returns whether the drain of a node waits for this task. If no other node has room for such a
- * task, it stays on the drained node until the drain's deadline.
+ * Returns whether a node drain waits for this task. If no other node has room for it, it stays on
+ * the drained node until the drain deadline.
  */
 export function isWaitedFor(view: View, service: Service, task: Task): boolean {
   const isDrained = view.nodes.get(task.nodeId)?.spec?.availability === 'drain'
@@ -35,11 +35,10 @@ export function isWaitedFor(view: View, service: Service, task: Task): boolean {
 }
 
 /**
- * Returns whether the new task `after` may run while the old task `before` of the same slot is
- * still running. It may if the service's updates are start-first, or if the task only moves to
- * another node and two copies cannot damage shared data. It never may if both use the host network
- * of the same node, or if they are fenced (stopped by an agent that loses contact with the
- * managers).
+ * Returns whether the new task `after` may overlap with the old task `before` in the same slot. It
+ * may if the service uses start-first updates, or if the task is only moving to another node and
+ * two copies cannot corrupt shared data. It never may if both use the same node's host network, or
+ * if they are fenced (stopped by an agent that loses contact with the managers).
  */
 export function mayRunBeside(
   view: View,
@@ -52,9 +51,9 @@ export function mayRunBeside(
 }
 
 /**
- * Returns whether the service has a single task that may write to a volume or a bind mount. Several
- * nodes can share such storage, so a second task could damage the data of a program that expects to
- * be the only writer.
+ * Returns whether the service has a single task that may write to a volume or bind mount. That
+ * storage may be shared between nodes, so a second task could corrupt the data of a program that
+ * expects to be the only writer.
  */
 function hasOwnData({ spec }: Service): boolean {
   const { mode } = spec ?? {}
@@ -65,24 +64,24 @@ function hasOwnData({ spec }: Service): boolean {
 }
 
 /**
- * Returns whether updates of the service are start-first: a new task starts while the old one is
- * still running.
+ * Returns whether the service uses start-first updates, where a new task starts while the old one
+ * is still running.
  */
 function startsFirst(service: Service): boolean {
   return findUpdateConfig(service)?.order === 'start-first'
 }
 
 /**
- * Returns whether `rebalance.ts` has marked the task to be moved to another node, so that the tasks
- * of its service are distributed evenly.
+ * Returns whether `rebalance.ts` marked the task for a move to another node, to spread its
+ * service's tasks evenly.
  */
 export function isMoving(task: Task): boolean {
   return task.moveUntilMs > 0
 }
 
 /**
- * Returns whether the task must leave its node. This is the case if the node is drained or no
- * longer satisfies the constraints, or if the tasks of the service must be distributed more evenly.
+ * Returns whether the task must leave its node: the node is drained or no longer satisfies the
+ * constraints, or the service is being rebalanced.
  */
 export function isLeaving(view: View, service: Service, task: Task): boolean {
   const node = view.nodes.get(task.nodeId)

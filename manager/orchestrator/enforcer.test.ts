@@ -1,6 +1,6 @@
 /**
- * Tests the enforcer, which ends tasks if their node may no longer run them after a change of the
- * node.
+ * Tests the enforcer, which stops tasks when a change to their node means that it may no longer run
+ * them.
  */
 import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
@@ -21,8 +21,8 @@ const zoned = (zone: string): Part<Node> => ({
 const placed = ['node.labels.zone==a']
 
 /**
- * Returns a cluster in which the service `web` has two tasks on node n1 in zone a. One has been
- * running since the cluster time 10 ms, and the other one since 20 ms.
+ * Returns a cluster where the service `web` has two tasks on node n1 in zone a. They started at
+ * cluster times 10 ms and 20 ms.
  */
 function running(
   memoryBytes = 0,
@@ -59,10 +59,7 @@ function running(
   return world
 }
 
-/**
- * The node n1, which now has less memory than before. A task with a reservation of 3 GiB no longer
- * fits.
- */
+/** Node n1 with less memory, so that a task that reserves 3 GiB no longer fits. */
 const SHRUNK = node({
   id: 'n1',
   ...zoned('a'),
@@ -178,9 +175,9 @@ test('a changed constraint rejects nothing: the update replaces tasks slot by sl
 test.each(['any', 'none'] as const)(
   'a service with a budget loses no more at once than that, restarted %s',
   (condition) => {
-    // The rejected task must get a successor, even if the restart condition is `none`. Otherwise
-    // its slot would count as finished and not as unavailable, and the disruption budget would
-    // permit the end of the second task too.
+    // The rejected task must get a successor, even with the restart condition `none`. Otherwise its
+    // slot would count as finished rather than unavailable, and the disruption budget would allow
+    // the second task to be stopped too.
     const world = running(3 * GIB, { disruptionBudget: { maxUnavailable: 1 } }, condition)
 
     world.setNode(SHRUNK)
@@ -197,7 +194,7 @@ test.each(['any', 'none'] as const)(
 test.each(['any', 'none'] as const)(
   'of fenced tasks it loses no more either, restarted %s, and each has a successor that waits for it',
   (condition) => {
-    // The task that ends here must get a successor, even if the restart condition is `none`.
+    // The task that is stopped here must get a successor, even with the restart condition `none`.
     // Otherwise the disruption budget would not protect its slot.
     const world = running(3 * GIB, { disruptionBudget: { maxUnavailable: 1 } }, condition, 12_000)
 

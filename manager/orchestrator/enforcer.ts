@@ -1,13 +1,13 @@
 /**
  * The enforcer rejects tasks that their node may no longer run. When an active node changes, the
- * enforcer checks whether the node still has enough resources for its tasks. If the resources are
- * not sufficient, the tasks that have run longest stay. For jobs and global services, the enforcer
- * also checks the constraints. For other services, `drain.ts` does this and moves the tasks.
+ * enforcer checks whether it still has enough resources for its tasks. If not, the longest-running
+ * tasks stay. For jobs and global services, the enforcer also checks the constraints. For other
+ * services, `drain.ts` checks them and moves the tasks.
  *
- * The enforcer only changes the observed state of a task to `rejected`. Then the restart reconciler
- * ends and replaces the task. Fenced tasks, which their agent stops when it loses contact with the
- * managers, are an exception: only the agent can report their end. A task stays on its node as long
- * as the service's disruption budget does not permit its end.
+ * The enforcer only sets a task's observed state to `rejected`. The restart reconciler then stops
+ * and replaces the task. The exception is fenced tasks, which their agent stops when it loses
+ * contact with the managers: only the agent can report that they ended. A task stays on its node
+ * until the service's disruption budget allows it to be stopped.
  */
 import { defined } from '../../lib/assert.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
@@ -30,10 +30,7 @@ import { replaceTask } from './restart.ts'
 import { endTasks, listSlotTasks, updateTask } from './slots.ts'
 
 export function newEnforcer(): Reconcile {
-  /**
-   * The nodes with tasks that must end but are blocked by a disruption budget, by the id of the
-   * service.
-   */
+  /** The nodes with tasks that must stop but are blocked by a disruption budget, by service id. */
   const waiting = new Map<string, Set<string>>()
   const budgets = new Budgets()
   return newReconciler({
@@ -51,8 +48,8 @@ export function newEnforcer(): Reconcile {
 type Waiting = Map<string, Set<string>>
 
 /**
- * Returns the ids of the nodes to check: those that have changed, and those with a task that is
- * blocked by the disruption budget of a service, if this service or one of its tasks has changed.
+ * Returns the ids of the nodes to check: those that changed, and those with a task that is blocked
+ * by a disruption budget, if the task's service or any of its tasks changed.
  */
 function listTouched({ view, changed }: Round, waiting: Waiting): Iterable<string> {
   if (changed.all) return [...view.nodes.list()].map((node) => node.id)
@@ -74,8 +71,8 @@ class Budgets {
   #round: Round | undefined
   readonly #left: Map<string, number> = new Map()
   /**
-   * The ids of the tasks that the enforcer has decided to end in this run. The view of the store
-   * does not show these decisions yet.
+   * The ids of the tasks that the enforcer decided to stop in this run. The store does not reflect
+   * these decisions yet.
    */
   readonly #taken: Set<string> = new Set()
 
@@ -86,8 +83,8 @@ class Budgets {
   }
 
   /**
-   * Returns whether the disruption budget permits the end of the task. If so, the task is
-   * subtracted from the budget.
+   * Returns whether the disruption budget allows stopping the task, and charges the budget if it
+   * does.
    */
   take(service: Service, task: Task): boolean {
     const round = defined(this.#round, 'a round was begun')
@@ -131,9 +128,9 @@ function lookAt(round: Round, nodeId: string, { budgets, waiting }: Memory): Loo
 }
 
 /**
- * Ends a fenced task, which is a task that its agent stops after some time without contact to the
- * managers. Such a task must not be marked as rejected, because its slot remains blocked until the
- * agent has reported the end. Unless the service is global, the task gets a successor.
+ * Stops a fenced task (one that its agent stops after losing contact with the managers). The task
+ * must not be marked as rejected, because its slot stays blocked until the agent reports that it
+ * ended. The task gets a successor unless the service is global.
  */
 function end(round: Round, task: Task): readonly Change[] {
   const service = round.view.services.get(task.serviceId)
@@ -155,7 +152,7 @@ function reject({ now, wallMs }: Round, task: Task): Change {
   )
 }
 
-/** Returns the tasks that should run on the node. The tasks that have run longest come first. */
+/** Returns the tasks that should run on the node, longest-running first. */
 function listHeld(view: View, node: Node): readonly Task[] {
   const startMs = (task: Task): number => task.runningClusterMs || Number.MAX_SAFE_INTEGER
   return [...view.tasks.by('node', node.id)]

@@ -1,8 +1,7 @@
 /**
- * Limits the effect of a bug to one object. If a reconciler fails with an exception while it
- * handles an object, only this object is skipped, and the reconciler continues with the others. The
- * leader reports the problem. Every exception in a reconciler is a bug, because reconcilers have no
- * expected errors.
+ * Confines the effect of a bug to one object. If a reconciler throws while processing an object,
+ * that object is skipped and the reconciler continues with the rest. The leader reports the
+ * exception. Reconcilers have no expected errors, so every exception is a bug.
  */
 import type { Change } from '../store/change.ts'
 import type { Problem } from '../store/round.ts'
@@ -17,8 +16,8 @@ export type Isolated = {
 }
 
 /**
- * Calls `reconcileOne` for each object and returns all changes. If the function throws an exception
- * for an object, this object is skipped.
+ * Calls `reconcileOne` for each object and returns all the changes. An object is skipped if the
+ * call throws.
  */
 export function isolated<T>(
   objects: Iterable<T>,

@@ -1,6 +1,4 @@
-/**
- * Tests which nodes get a task of a global service. The cases are those of SwarmKit's tests.
- */
+/** Tests which nodes get a task of a global service, with cases from SwarmKit. */
 import { expect, test } from 'vitest'
 import type { Node } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'

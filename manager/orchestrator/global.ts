@@ -1,10 +1,10 @@
 /**
- * The orchestrator of global services and global jobs. It keeps one task on each suitable node,
- * including nodes that join later. A node is suitable if it is active, is not down and satisfies
- * the service's constraints. The scheduler checks the platform and the resources, and leaves the
- * task pending if the node does not meet them. A paused node keeps its tasks and gets no new ones.
- * If a node is drained, down or no longer suitable, its tasks are shut down. When the node is
- * suitable again, it gets a new task.
+ * The orchestrator for global services and global jobs. It keeps one task on each eligible node,
+ * including nodes that join later. A node is eligible if it is active, is not down and satisfies
+ * the service's constraints. The scheduler checks platform and resources, and leaves the task
+ * pending if the node falls short. A paused node keeps its tasks but gets no new ones. If a node is
+ * drained, down or no longer eligible, its tasks are shut down. It gets a new task when it becomes
+ * eligible again.
  */
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
@@ -64,8 +64,8 @@ function listGlobalIds(view: View): readonly string[] {
 }
 
 /**
- * Returns the slots of a global service that must be checked next. There is one slot for each node,
- * and one for each removed node on which the service still has tasks.
+ * Returns the slots of a global service to check next: one per node, plus one for each removed node
+ * where the service still has tasks.
  */
 function lookAtService({ view }: Round, serviceId: string): Look {
   const service = view.services.get(serviceId)
@@ -103,9 +103,9 @@ function lookAtSlot(round: Round, key: string): Look {
 }
 
 /**
- * Ends tasks of a global service on a node that is down. A task that was not running is ended
- * immediately. A running task is ended only when it counts as lost and could no longer continue
- * even if the node returned.
+ * Stops a global service's tasks on a node that is down. A task that was not running is stopped
+ * immediately. A running task is stopped only once it counts as lost and could not resume even if
+ * the node returned.
  */
 function lookAtAway({ view, now }: Round, wanted: readonly Task[]): Look {
   const untilMs = (task: Task): number =>
@@ -119,7 +119,7 @@ function lookAtAway({ view, now }: Round, wanted: readonly Task[]): Look {
   return { changes: endTasks(lost, 'shutdown', now), nextMs }
 }
 
-/** Returns whether existing tasks of the service may continue on the node. */
+/** Returns whether the service's existing tasks may keep running on the node. */
 function mayKeep(service: Service, node: Node): boolean {
   return node.status?.state !== 'down' && mayKeepUp(service, node)
 }
@@ -132,8 +132,8 @@ export function mayStart(service: Service, node: Node | undefined): boolean {
 }
 
 /**
- * Returns whether existing tasks of the service may continue on the node. This function does not
- * check whether the node is down.
+ * Returns whether the service's existing tasks may keep running on the node, ignoring whether the
+ * node is down.
  */
 function mayKeepUp(service: Service, node: Node): boolean {
   return node.spec?.availability !== 'drain' && matchesPlacement(service, node)

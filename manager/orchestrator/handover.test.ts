@@ -1,6 +1,6 @@
 /**
- * Tests updates in which no node has room for both the old and the new task of a slot. The control
- * loops are those of a real leader, including its scheduler. A new leader takes over after every
+ * Tests updates where no node has room for both the old and the new task of a slot. The tests run
+ * the real leader's control loops, including the scheduler. A new leader takes over after every
  * event.
  */
 import { describe, expect, test } from 'vitest'
@@ -225,7 +225,7 @@ function create(world: Orchestration, id: string, spec: Part<ServiceSpec>): void
   for (const task of world.wantedOf(id)) if (task.nodeId !== '') report(world, task, 'running')
 }
 
-/** Returns the change that gives the service a new image, and the other settings in `task`. */
+/** Returns the change that gives the service a new image, along with the settings in `task`. */
 function newSpec(world: Orchestration, id: string, task: Part<TaskSpec> = {}): Change {
   const before = world.getService(id)
   const specVersion = before.specVersion + 1

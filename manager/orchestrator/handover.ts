@@ -1,9 +1,9 @@
 /**
- * Hands the ports and resources of an old task over to its successor if no node has room for both
- * (`overlap.ts`). The successor is assigned to the old task's node and is prepared there while the
- * old task still runs. Its field `takesRoomOf` names the old task, and it starts only after that
- * task has ended. So the two never use a port or resource at the same time. The scheduler counts
- * the reservations of both, so that no third task takes them in between.
+ * Hands an old task's ports and resources over to its successor when no node has room for both
+ * (`overlap.ts`). The successor is assigned to the old task's node and prepared there while the old
+ * task is still running. Its `takesRoomOf` field names the old task, and it starts only after that
+ * task ends, so the two never use a port or resource at the same time. The scheduler counts both
+ * reservations, so that a third task cannot take them in between.
  */
 import { defined } from '../../lib/assert.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -19,8 +19,8 @@ import { endTasks, isUnplaced, updateTask } from './slots.ts'
 import type { SlotWork } from './update-slot.ts'
 
 /**
- * The cluster version that introduced `Task.takesRoomOf`, which makes a successor wait for the
- * ports and resources of an old task. An older leader would start the successor too early.
+ * The cluster version that introduced `Task.takesRoomOf`, which makes a successor wait for an old
+ * task's ports and resources. An older leader would start the successor too early.
  */
 const HANDOVER_SINCE = 3
 const MESSAGE = 'assigned to the node of the old task, which has to end first'
@@ -50,9 +50,9 @@ export class Handovers {
   }
 
   /**
-   * Returns the changes that assign the slot's new task to the node of its old task, or undefined
-   * if this must be retried in the next run. If some managers are too old to support this, the old
-   * task is ended instead, and the scheduler then places the new one.
+   * Returns the changes that assign the slot's new task to its old task's node, or undefined if
+   * this must be retried in the next run. If some managers are too old to support handovers, the
+   * old task is stopped instead, and the scheduler places the new one.
    */
   handOver({ view, now, wallMs }: Round, { keep, old }: SlotWork): readonly Change[] | undefined {
     const after = { ...defined(keep, 'the slot has a new task'), madeByUpdate: true }
@@ -70,7 +70,7 @@ export class Handovers {
   }
 }
 
-/** Returns the generic resources for the new task. It gets those of the old task if possible. */
+/** Returns the generic resources for the new task, preferring those of the old task. */
 function chooseGeneric(view: View, before: Task, after: Task): readonly GenericResource[] {
   const total = view.nodes.get(before.nodeId)?.description?.resources?.generic ?? []
   const isOfOld = ({ kind, name }: GenericResource): boolean =>

@@ -1,6 +1,6 @@
 /**
- * Tests jobs: completions and concurrency, failures and attempts, repeated runs of a job, and nodes
- * that join and leave. The cases of SwarmKit's tests are included.
+ * Tests jobs: completions and concurrency, failures and retries, reruns, and nodes that join and
+ * leave. Includes cases from SwarmKit.
  */
 import { describe, expect, test } from 'vitest'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -116,8 +116,8 @@ describe('a replicated job', () => {
     expect(wanted(world).map((task) => [task.slot, task.jobIteration])).toEqual([[1, 2]])
     expect(world.tasksOf('job').filter((task) => task.slot === 1)).toHaveLength(1)
     world.report(active(world)[0]?.id ?? '', 'complete')
-    // The new task in the second slot has to wait, because the task of the previous run of the job
-    // is still running there.
+    // The new task in the second slot has to wait, because a task from the job's previous run is
+    // still running there.
     expect(wanted(world)).toMatchObject([{ slot: 2, desiredState: 'ready', jobIteration: 2 }])
     world.report(running?.id ?? '', 'shutdown')
     expect(wanted(world)).toMatchObject([{ slot: 2, desiredState: 'running', jobIteration: 2 }])
@@ -281,7 +281,7 @@ function wanted(world: Orchestration): readonly Task[] {
   return world.wantedOf('job').filter((task) => !isTerminal(getState(task)))
 }
 
-/** Returns the tasks of the job that have the desired state `running` and have not ended yet. */
+/** Returns the job's tasks that have the desired state `running` and have not ended yet. */
 function active(world: Orchestration): readonly Task[] {
   return wanted(world).filter((task) => task.desiredState === 'running')
 }

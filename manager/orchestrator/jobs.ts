@@ -1,12 +1,12 @@
 /**
- * The orchestrator of replicated jobs. A job has one slot for each completion that it needs. The
- * slots get their tasks in the order of their numbers, and at most `max_concurrent` tasks are
- * unfinished at the same time. If a task fails, the restart reconciler restarts it as often as the
- * restart policy permits. After that, its slot gets no more tasks.
+ * The orchestrator for replicated jobs. A job has one slot per required completion. Slots get their
+ * tasks in numerical order, with at most `max_concurrent` tasks unfinished at a time. If a task
+ * fails, the restart reconciler restarts it as often as the restart policy allows. After that, its
+ * slot gets no more tasks.
  *
- * When a task has completed, all other tasks of its slot end. There can be several tasks in a slot,
- * because a task on a lost node may complete after it was replaced. When a job runs again, the
- * tasks of its earlier runs are removed. `global.ts` handles global jobs.
+ * When a task completes, all other tasks in its slot are stopped. A slot can have several, because
+ * a task on a lost node may complete after it was replaced. When a job is rerun, the tasks from
+ * earlier runs are removed. `global.ts` handles global jobs.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
@@ -92,8 +92,8 @@ function lookAt(round: Round, serviceId: string): Look {
 }
 
 /**
- * Creates a task in a slot of a job. If a task of an earlier run of the job is still stopping in
- * this slot, the new task waits for its end.
+ * Creates a task in one of a job's slots. If a task from an earlier run is still stopping in that
+ * slot, the new task waits for it.
  */
 function createInSlot(round: Round, service: Service, number: number): Change {
   const others = listSlotTasks(round.view, `${service.id}/${number}`)

@@ -1,7 +1,7 @@
 /**
- * Tests when tasks on nodes that are down are replaced (docs/disconnect.md). If only the agent can
- * stop a task, its replacement must wait until the task is guaranteed to have stopped. A new leader
- * must decide in the same way.
+ * Tests when tasks on down nodes are replaced (docs/disconnect.md). If only the agent can stop a
+ * task, the successor must wait until the task is guaranteed to have stopped. A new leader must
+ * reach the same decision.
  */
 import { expect, test } from 'vitest'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -10,9 +10,9 @@ import { node, type Part, service } from '../../test/build.ts'
 import { Orchestration } from '../../test/orchestration.ts'
 
 /**
- * The time in milliseconds after which a task on an unreachable node is guaranteed to have stopped:
- * (30 s until the agent stops the task + 10 s of stop grace period + 10 s of margin) · 11/9. The
- * factor allows for inaccurate clocks.
+ * How long until a task on an unreachable node is guaranteed to have stopped, in milliseconds: (30
+ * s until the agent stops the task + 10 s stop grace period + 10 s margin) · 11/9. The factor
+ * allows for clock drift.
  */
 const FENCE_MS = 61_112
 const FENCED: Part<Disconnect> = { stopAfterMs: 30_000 }
@@ -136,7 +136,8 @@ test('it counts against the disruption budget', () => {
 
   world.turnNode('n2', 'ready', { spec: { availability: 'drain' }, drainUntilMs: 9e6 })
 
-  // No node can run the successor, not even if the old task ends. So the old task must continue.
+  // No node could run the successor even if the old task stopped, so the old task must keep
+  // running.
   expect(states(world)).toEqual(['n1 running', 'n2 running', ' ready'])
 })
 

@@ -1,8 +1,8 @@
 /**
  * Decides when a task counts as lost because its node is down (docs/disconnect.md). Some tasks are
- * fenced, which means that their agent stops them if it has no contact to the managers for a
- * certain time. This file also determines how long a fenced task may continue to run on a node that
- * is down. All times are computed from the store, so every leader gets the same result.
+ * fenced: their agent stops them after losing contact with the managers for a set time. This file
+ * also determines how long a fenced task may keep running on a down node. All times are computed
+ * from the store, so every leader gets the same result.
  */
 import type { Task } from '../../proto/gen/objects.ts'
 import { getFenceMs, getKeepMs, getLostAfterMs, isFenced } from '../model/disconnect.ts'
@@ -10,9 +10,9 @@ import { getState, isDead } from '../model/task.ts'
 import type { View } from '../store/view.ts'
 
 /**
- * Returns the cluster time from which the task counts as lost because its node is down. Returns
- * undefined if the node is not down. If the task was not running or its node is drained, the task
- * is lost at once.
+ * Returns the cluster time when the task starts to count as lost because its node is down, or
+ * undefined if the node is not down. A task that was not running, or whose node is drained, is lost
+ * at once.
  */
 export function findLostMs(view: View, task: Task): number | undefined {
   if (task.nodeId === '') return undefined
@@ -31,21 +31,21 @@ export function isLost(view: View, task: Task, now: number): boolean {
 }
 
 /**
- * Returns the time until which the task can get its slot back if its node returns. It is a cluster
- * time, in milliseconds.
+ * Returns the deadline for the task's node to return if the task is to get its slot back, as
+ * cluster time in milliseconds.
  */
 export function getGiveUpMs(view: View, task: Task): number {
   return (view.nodes.get(task.nodeId)?.stateSinceMs ?? 0) + getKeepMs(task)
 }
 
 /**
- * Returns the cluster time until which the container of a fenced task may still be running. A
- * fenced task is stopped by its own agent some time after the node has lost contact with the
- * managers. Returns 0 if the task is not fenced or is known to have ended, and undefined if the
- * time is not known yet.
+ * Returns the latest cluster time at which a fenced task's container may still be running. A fenced
+ * task is stopped by its own agent some time after the node loses contact with the managers.
+ * Returns 0 if the task is not fenced or is known to have ended, and undefined if the time is not
+ * known yet.
  *
- * For a removed node, the time is counted from when the task was marked as orphaned, because the
- * node had lost contact by then.
+ * For a removed node, the clock starts when the task was marked as orphaned, because the node had
+ * lost contact by then.
  */
 export function getFencedUntilMs(view: View, task: Task): number | undefined {
   if (!isFenced(task) || task.nodeId === '') return 0

@@ -1,8 +1,8 @@
 /**
- * Tests all orchestrators together, with random actions of users, nodes and agents, and random
- * changes of the leader. Certain rules must hold after every event. For example, a new leader must
- * not find more to do than a leader that has seen every change. When no more faults are injected,
- * the cluster must reach a stable state.
+ * Tests all orchestrators together, with random user, node and agent actions and random leader
+ * changes. Invariants are checked after every event. For example, a new leader must not find more
+ * work than a leader that has seen every change. Once fault injection stops, the cluster must
+ * converge.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
@@ -33,7 +33,7 @@ import { isFilled, isMissing, isUnplaced, listSlots, listWanted, type Slot } fro
 
 const SERVICES = ['web', 'agent'] as const
 const NODES = ['n1', 'n2', 'n3', 'n4'] as const
-/** The drain deadlines from which the tests choose. */
+/** The drain deadlines that the tests pick from. */
 const DRAINS_MS = [30_000, 0, 3_600_000] as const
 const LIFE: readonly TaskState[] = [
   'accepted',
@@ -119,11 +119,11 @@ test('orchestration keeps its invariants at every step and comes to rest', () =>
 class Play {
   readonly #setup: Setup
   readonly #world: Orchestration
-  /** The desired state that each task had after the previous step, by task id. */
+  /** Each task's desired state after the previous step, by task id. */
   #desired = new Map<string, string>()
   /**
-   * The counts for each service after the previous step: `#inFlight` counts the slots that were
-   * down because of the update, and `#doubled` those with two running tasks.
+   * Per-service counts from the previous step: `#inFlight` counts the slots that were down because
+   * of the update, and `#doubled` those with two running tasks.
    */
   #inFlight = new Map<string, number>()
   #doubled = new Map<string, number>()
@@ -161,8 +161,8 @@ class Play {
   }
 
   /**
-   * Ends all faults, and lets time pass until nothing changes any more. All nodes are available
-   * again, and agents start and stop tasks as requested.
+   * Clears all faults and advances time until nothing changes. All nodes become available again,
+   * and agents start and stop tasks as requested.
    */
   heal(): void {
     for (const id of NODES)
@@ -187,7 +187,7 @@ class Play {
     throw new Error('it does not come to rest')
   }
 
-  /** Checks that the cluster has reached the desired state and that no further changes follow. */
+  /** Checks that the cluster has converged on the desired state and makes no further changes. */
   checkRest(): void {
     for (const id of SERVICES) {
       const service = this.#world.getService(id)
@@ -202,8 +202,8 @@ class Play {
           expect(wanted.length).toBeLessThanOrEqual(1)
       }
       expect(['paused', 'completed', undefined]).toContain(service.updateStatus?.state)
-      // Slots whose new task could not be prepared are not checked, because their outdated task is
-      // meant to keep running.
+      // Skips slots whose new task failed to prepare, because their outdated task is meant to keep
+      // running.
       const failedIds = service.updateStatus?.failedTaskIds ?? []
       const isLeft = ({ tasks }: Slot): boolean => tasks.some(({ id }) => failedIds.includes(id))
       const updated = filled.filter((slot) => !isLeft(slot))
@@ -218,10 +218,7 @@ class Play {
     return (slot) => listWanted(slot.tasks).filter(isDirty)
   }
 
-  /**
-   * Simulates what an agent reports next about one of its tasks: the task has failed, has completed
-   * or makes progress.
-   */
+  /** Simulates an agent's next report on one of its tasks: a failure, a completion or progress. */
   #agent(a: number, b: number): void {
     const tasks = this.#listReachable()
     const task = tasks[a % Math.max(1, tasks.length)]
@@ -249,7 +246,7 @@ class Play {
     this.#world.report(task.id, defined(next, 'a task that does not run has a next state'))
   }
 
-  /** Returns the tasks that have not ended, on nodes that are reachable. */
+  /** Returns the tasks on reachable nodes that have not ended. */
   #listReachable(): readonly Task[] {
     return [...this.#world.view.tasks.list()].filter(
       (task) =>
@@ -303,7 +300,7 @@ class Play {
     this.#checkWithin(this.#doubled, service.id, { count: doubled, parallelism, waiting })
   }
 
-  /** Checks that no step stops more slots than the services' disruption budgets permit. */
+  /** Checks that no step stops more slots than the services' disruption budgets allow. */
   #checkBudgets(before: View, after: View): void {
     for (const service of after.services.list()) {
       const max = service.spec?.disruptionBudget?.maxUnavailable
@@ -323,9 +320,8 @@ class Play {
   }
 
   /**
-   * Checks that an update does not replace more slots at the same time than its parallelism
-   * permits. If the number was already higher after the previous step, it must not increase
-   * further.
+   * Checks that an update replaces no more slots at once than its parallelism allows. If the count
+   * was already over the limit after the previous step, it must not grow.
    */
   #checkWithin(
     before: Map<string, number>,
@@ -341,8 +337,8 @@ class Play {
   }
 
   /**
-   * Returns whether the update is replacing the task in this slot: it has created a new task there,
-   * and this new task has neither run nor failed yet.
+   * Returns whether the update is replacing this slot's task: it created a new task there, which
+   * has neither run nor failed yet.
    */
   #isBeingReplaced(service: Service, slot: Slot): boolean {
     const isDirty = newDirtyTest(service, (id) => this.#world.view.nodes.get(id))
@@ -358,8 +354,8 @@ class Play {
   }
 
   /**
-   * Returns whether two tasks of the slot should run at the same time, because the update is
-   * replacing one of them. Returns false if the new task has already failed.
+   * Returns whether the slot should have two tasks running at once because the update is replacing
+   * one with the other. Returns false if the new task has already failed.
    */
   #isDoubled(service: Service, slot: Slot): boolean {
     const running = listWanted(slot.tasks).filter((task) => task.desiredState === 'running')
@@ -381,16 +377,16 @@ class Play {
   }
 
   /**
-   * Checks the old task of a slot when a new task there has just been allowed to run. The old task
-   * must have stopped, unless the rules permit the new one to start earlier.
+   * Called when a new task has just been allowed to run. Checks that the slot's old task has
+   * stopped, unless the rules allow the two to overlap.
    */
   #checkStopped(task: Task): void {
     const node = this.#world.view.nodes.get(task.nodeId)
     const state = node?.status?.state
     if (this.#setup.disconnect?.stopAfterMs === 10_000) {
       // A task on an unreachable node is guaranteed to have stopped after (10 s until the agent
-      // stops the task + 10 s of stop grace period + 10 s of margin) · 11/9. The factor allows for
-      // inaccurate clocks.
+      // stops the task + 10 s stop grace period + 10 s margin) · 11/9. The factor allows for clock
+      // drift.
       const sinceMs = node?.stateSinceMs ?? task.endedClusterMs
       const isSilent = node === undefined ? getState(task) === 'orphaned' : state === 'down'
       const isOver = isSilent && sinceMs + 36_667 <= this.#world.now
@@ -409,9 +405,8 @@ function isServing(slot: Slot): boolean {
 }
 
 /**
- * Returns whether the orchestrator has deliberately stopped this slot: one of its tasks was
- * running, none is running in the later state `after`, and the node could have continued to run the
- * task.
+ * Returns whether the orchestrator deliberately stopped this slot: it had a running task, it has
+ * none in the later state `after`, and the node could have kept running the task.
  */
 function isTakenDown(slot: Slot, after: View, service: Service): boolean {
   const now = slot.tasks.map((task) => after.tasks.get(task.id) ?? task)
@@ -421,8 +416,7 @@ function isTakenDown(slot: Slot, after: View, service: Service): boolean {
     const node = after.nodes.get(task.nodeId)
     const isDrainOver =
       node?.spec?.availability === 'drain' && (isGlobal || node.drainUntilMs <= after.timeMs)
-    // The task of a global service ends at once if the service's new spec no longer permits the
-    // task's node.
+    // A global service's task stops at once if the service's new spec excludes the task's node.
     const isNamed = !isGlobal || isInZone(service, node)
     const isUp = node !== undefined && node.status?.state !== 'down' && !isDrainOver && isNamed
     const was = slot.tasks.find(({ id }) => id === task.id)
@@ -436,18 +430,15 @@ function isTakenDown(slot: Slot, after: View, service: Service): boolean {
 }
 
 /**
- * Returns the update order that applies to the service. Fenced tasks stop when their agent loses
- * contact with the managers. For them the order is always stop-first, because two fenced tasks of a
- * slot must not run at the same time.
+ * Returns the service's effective update order. It is always stop-first for fenced tasks (those
+ * that stop when their agent loses contact with the managers), because two fenced tasks in a slot
+ * must never overlap.
  */
 function orderOf({ order, disconnect }: Setup): UpdateConfig['order'] {
   return disconnect?.stopAfterMs === 10_000 ? 'stop-first' : order
 }
 
-/**
- * Returns whether the node satisfies the constraint on its zone, which is the only constraint in
- * these tests.
- */
+/** Returns whether the node satisfies the zone constraint, the only constraint in these tests. */
 function isInZone(service: Service, node: Node | undefined): boolean {
   const constraints = service.spec?.task?.placement?.constraints ?? []
   return constraints.length === 0 || node?.spec?.annotations?.labels.get('zone') === 'a'

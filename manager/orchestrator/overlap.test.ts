@@ -1,6 +1,6 @@
 /**
- * Tests when an old task ends early to make room for its successor. This must happen only if the
- * old task's node could run the new task alone, but not both tasks together.
+ * Tests when an old task is stopped early to make room for its successor. This must happen only if
+ * the old task's node has room for the new task alone, but not for both.
  */
 import { expect, test } from 'vitest'
 import type { Task } from '../../proto/gen/objects.ts'

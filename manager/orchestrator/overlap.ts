@@ -1,9 +1,9 @@
 /**
- * Determines whether the old task of a slot must end before its successor can start. Usually a node
- * has room for both. If none has, the new task stays pending, and replaces the old task on its node
- * if it would fit there (`handover.ts`). The old task may be in the way because of a published
- * port, reserved resources, or the limit on replicas per node. The result is computed from the
- * node's tasks, so every leader gets the same one.
+ * Determines whether a slot's old task must stop before its successor can start. Usually some node
+ * has room for both. If none does, the new task stays pending, and takes the old task's place on
+ * its node if it would fit there (`handover.ts`). The old task may be in the way because of a
+ * published port, reserved resources, or the limit on replicas per node. The result is computed
+ * from the node's tasks, so it is the same on every leader.
  */
 import { emptyNetwork, type Node, type Task } from '../../proto/gen/objects.ts'
 import { emptyResources, type Resources } from '../../proto/gen/types.ts'
@@ -19,8 +19,8 @@ import type { View } from '../store/view.ts'
 import { isUnplaced } from './slots.ts'
 
 /**
- * Returns whether both tasks use the host network of the same node. They cannot run at the same
- * time, because their programs would listen on the same ports.
+ * Returns whether both tasks use the same node's host network. If so, they cannot run at the same
+ * time, because they would listen on the same ports.
  */
 export function shareHostNetwork(before: Task, after: Task): boolean {
   return before.nodeId === after.nodeId && isOnHostNetwork(before) && isOnHostNetwork(after)
@@ -31,8 +31,8 @@ function isOnHostNetwork({ spec }: Task): boolean {
 }
 
 /**
- * Returns whether no node has room for the new task `after` now, but the node of the old task
- * `before` will have room when the old task has ended.
+ * Returns whether the new task `after` fits on no node right now, but will fit on the node of the
+ * old task `before` once that task ends.
  */
 export function needsRoomOf(view: View, before: Task, after: Task): boolean {
   const node = view.nodes.get(before.nodeId)
@@ -40,29 +40,29 @@ export function needsRoomOf(view: View, before: Task, after: Task): boolean {
   if (after.nodeId !== '' && after.nodeId !== node.id) return false
   if (!isOpenTo(view, node, after) || waitsForRoom(view, before)) return false
   const others = listOthers(view, before)
-  // Only one new task at a time may take over the ports and resources of an old task.
+  // Only one new task at a time may take over an old task's ports and resources.
   if (others.some(({ takesRoomOf }) => takesRoomOf === before.id)) return false
   const all = [...others, before]
   return hasRoom(view, { node, others }, after) && !hasRoom(view, { node, others: all }, after)
 }
 
 /**
- * Returns whether the task must not start yet, because the old task whose ports and resources it
- * takes over has not ended.
+ * Returns whether the task must wait to start because it takes over the ports and resources of an
+ * old task that has not ended.
  */
 export function waitsForRoom(view: View, { takesRoomOf }: Task): boolean {
   const before = takesRoomOf === '' ? undefined : view.tasks.get(takesRoomOf)
   return before !== undefined && isHolding(before)
 }
 
-/** Returns the other tasks that occupy resources on the node of this task. */
+/** Returns the other tasks that hold resources on this task's node. */
 export function listOthers(view: View, { id, nodeId }: Task): readonly Task[] {
   return [...view.tasks.by('node', nodeId)].filter((task) => task.id !== id && isHolding(task))
 }
 
 /**
- * Returns the resources that the task needs in addition to those of the tasks in `others`. If it
- * takes over the resources of one of them, the two never run together, so only the excess counts.
+ * Returns the resources that the task needs on top of those held by `others`. If it takes over from
+ * one of them, the two never run together, so only the excess counts.
  */
 export function getNeeds(task: Task, others: readonly Task[]): Resources {
   const before = findPredecessor(task, others)
@@ -70,7 +70,7 @@ export function getNeeds(task: Task, others: readonly Task[]): Resources {
   return before === undefined ? reserved : getExcess(reserved, getReservations(before))
 }
 
-/** Returns the generic resources that these tasks of one node occupy. */
+/** Returns the generic resources held by these tasks, which are all on one node. */
 export function listClaims(tasks: readonly Task[]): Claims {
   return tasks.reduce((claims, task) => {
     const named = task.assignedGeneric.filter(({ name }) => name !== '')
@@ -86,8 +86,8 @@ function findPredecessor({ takesRoomOf }: Task, others: readonly Task[]): Task |
 }
 
 /**
- * Returns whether the node accepts tasks with this spec, and has room for one more in addition to
- * its present tasks.
+ * Returns whether the node accepts tasks with this spec and has room for one more alongside its
+ * current tasks.
  */
 export function couldRunOn(view: View, node: Node, task: Task): boolean {
   const others = [...view.tasks.by('node', node.id)].filter(isHolding)
@@ -96,7 +96,7 @@ export function couldRunOn(view: View, node: Node, task: Task): boolean {
 
 /**
  * Returns whether the node is ready and meets the task's requirements, such as constraints and
- * platform. The tasks that already run on the node do not matter here.
+ * platform. Tasks already on the node are ignored.
  */
 function isOpenTo(view: View, node: Node, task: Task): boolean {
   return isNodeReady(node) && node.description?.diskFull !== true && meetsDemands(view, node, task)
@@ -134,10 +134,7 @@ function hasRoom(view: View, { node, others }: Candidate, task: Task): boolean {
   return (maxReplicas === 0 || replicas < maxReplicas) && mayBeBeside(view, wanted, task)
 }
 
-/**
- * Returns whether the services' affinities permit the task to run on the same node as the tasks in
- * `others`.
- */
+/** Returns whether service affinities allow the task to share a node with the tasks in `others`. */
 function mayBeBeside(view: View, others: readonly Task[], task: Task): boolean {
   const own = nameOf(task)
   const names = new Set(others.map(nameOf))
@@ -153,8 +150,8 @@ function mayBeBeside(view: View, others: readonly Task[], task: Task): boolean {
 }
 
 /**
- * Returns whether at most one task of the service is assigned to a node. That task is then the old
- * one, which would end to make room for the new one.
+ * Returns whether at most one of the service's tasks is assigned to any node. If there is one, it
+ * is the old task, which would stop to make room for the new one.
  */
 function isAlone(view: View, task: Task): boolean {
   const placed = [...view.tasks.by('service', task.serviceId)].filter(

@@ -125,8 +125,8 @@ test('the last task of a slot that is kept does not protect older ones', () => {
         spec: { restart },
         desiredState: 'shutdown',
         status: { state: 'failed' },
-        // The first two tasks count as restart attempts, and the last one does not. When the
-        // history of a slot is too long, restart attempts are deleted after all other tasks.
+        // The first two tasks count as restart attempts, and the last one does not. When a slot's
+        // history is too long, restart attempts are deleted last.
         ...(at < 3 && { replaces: `d${at - 1}`, startAfterMs: at }),
         createdClusterMs: at,
         endedClusterMs: at + 1,
@@ -311,8 +311,7 @@ test('a task that is deleted from its slot is not changed as well when its servi
   const reap = newReaper()
   const round = (changed: Round['changed']) =>
     reap({ view: store.view(), now: 2_000, wallMs: 0, random: newSeededRandom(1), changed })
-  // This run of the reaper only determines which slot must be checked. The next run checks the
-  // slot.
+  // This reaper run only finds the slot that needs checking. The next run checks it.
   round({ ...changedTasks([]), all: true })
 
   applyTo(store, [{ kind: 'remove', table: 'services', id: 'web' }], 2_000)

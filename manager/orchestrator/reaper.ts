@@ -1,11 +1,10 @@
 /**
- * The reaper deletes old tasks. In each slot, it keeps as many ended tasks as the cluster's history
- * limit says, and as many as are needed to count restart attempts. When a service is removed, its
- * tasks get the desired state `remove`. Such tasks are deleted as soon as no node can be running
- * them any more.
+ * The reaper deletes old tasks. In each slot, it keeps ended tasks up to the cluster's history
+ * limit, and as many as are needed to count restart attempts. When a service is removed, its tasks
+ * get the desired state `remove`, and are deleted as soon as no node can still be running them.
  *
- * The reaper also marks tasks as orphaned if no node will report their end. This is the case if
- * their node was removed, or if it has been down for a day since the tasks should have ended.
+ * The reaper also marks a task as orphaned if no node will report that it ended: either its node
+ * was removed, or the node is still down a day after the task should have ended.
  */
 import { DAY_MS } from '../../lib/clock.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
@@ -21,21 +20,17 @@ import { isSlotKey, type Look, NOTHING, newReconciler, serviceOfKey } from './re
 import { findDone, getMaxAttempts, isAttempt } from './restart-policy.ts'
 import { listSlotTasks, listWanted, updateTask } from './slots.ts'
 
-/**
- * A task on a node that is down is marked as orphaned this long after the managers ordered it to
- * end.
- */
+/** A task on a down node is marked as orphaned this long after the managers told it to stop. */
 export const ORPHAN_MS: number = DAY_MS
 /**
- * The number of ended tasks to keep in each slot if the cluster has no settings yet. It is Docker
+ * The number of ended tasks to keep per slot if the cluster has no settings yet. This is Docker
  * Swarm's default.
  */
 const HISTORY_LIMIT = 5
 
 /**
- * Creates the reaper, the control loop that deletes tasks. It checks single tasks, which may have
- * to be marked as orphaned, marked for removal, or deleted. It also checks slots, because only a
- * limited number of ended tasks is kept in each slot.
+ * Creates the reaper, the control loop that deletes tasks. It checks individual tasks, which it may
+ * mark as orphaned, mark for removal, or delete. It also checks slots, to trim their task history.
  */
 export function newReaper(): Reconcile {
   return newReconciler({
@@ -48,8 +43,8 @@ export function newReaper(): Reconcile {
 
 /**
  * Returns the ids of the tasks to check because the task, its node, its service or the history
- * limit has changed. The service matters because tasks that an update has created are kept until
- * the update ends.
+ * limit changed. The service matters because tasks created by an update are kept until the update
+ * ends.
  */
 function listTouched({ view, changed }: Round): Iterable<string> {
   if (changed.all || changed.ids.clusters.size > 0) return listIds(view.tasks.list())
@@ -97,16 +92,16 @@ function isOverdue({ view, now }: Round, task: Task): boolean {
 }
 
 /**
- * Returns the cluster time until which an orphaned task may still be running on its node, because
- * only its agent can stop it. The task's successor must not start earlier.
+ * Returns the latest cluster time at which an orphaned task may still be running on its node, where
+ * only its agent can stop it. Its successor must not start before then.
  */
 function getInWayMs(view: View, task: Task): number {
   return getState(task) === 'orphaned' ? (getFencedUntilMs(view, task) ?? 0) : 0
 }
 
 /**
- * Returns the cluster time at which the task will be marked as orphaned if its node does not
- * return. Returns undefined if the node can still report the end of the task.
+ * Returns the cluster time when the task will be marked as orphaned unless its node returns.
+ * Returns undefined if the node can still report that the task ended.
  */
 function getOrphanMs(view: View, task: Task): number | undefined {
   if (isWanted(task.desiredState) || isDead(task)) return undefined
@@ -124,10 +119,7 @@ function orphan(round: Round, task: Task): Change {
   )
 }
 
-/**
- * Deletes the oldest ended tasks of a slot if the slot has more of them than the history limit
- * permits.
- */
+/** Deletes a slot's oldest ended tasks if their number exceeds the history limit. */
 function trimSlot({ view, now }: Round, key: string): Look {
   const tasks = listSlotTasks(view, key).filter((task) => task.desiredState !== 'remove')
   const dead = tasks.filter((task) => isDead(task) && !isWanted(task.desiredState))
@@ -135,8 +127,8 @@ function trimSlot({ view, now }: Round, key: string): Look {
   if (limit < 0 || dead.length <= limit) return NOTHING
   const service = view.services.get(tasks[0]?.serviceId ?? '')
   const isFree = listWanted(tasks).length === 0
-  // The number of restart attempts is determined from the ended tasks of the slot. So tasks that
-  // count as an attempt are deleted last.
+  // Restart attempts are counted from the slot's ended tasks, so tasks that count as attempts are
+  // deleted last.
   const isKeptLonger = (task: Task): boolean => getMaxAttempts(task) > 0 && isAttempt(task, tasks)
   // Tasks that must be kept are filtered out first, so that the oldest are chosen only among those
   // that can be deleted.
@@ -152,22 +144,22 @@ function trimSlot({ view, now }: Round, key: string): Look {
   ]
     .slice(0, dead.length - limit)
     .filter((task) => !isMadeByUpdateUnderWay(task, service) && getInWayMs(view, task) <= now)
-  // A task may have been kept only because of another task that is deleted now. So the slot is
+  // A task may have been kept only for the sake of one that is being deleted, so the slot is
   // checked again.
   return { changes: removed.map(removeTask), more: removed.length === 0 ? [] : [key] }
 }
 
 /**
- * Returns whether the task was created by an update that is still running. The update needs such
- * tasks to determine which slots it has replaced, and when.
+ * Returns whether the task was created by an update that is still in progress. The update needs
+ * these tasks to know which slots it has replaced, and when.
  */
 function isMadeByUpdateUnderWay(task: Task, service: Service | undefined): boolean {
   return task.madeByUpdate && isUnderWay(service?.updateStatus)
 }
 
 /**
- * Returns whether this failed task is the reason why an older task of the slot keeps running. If
- * the failed task were deleted, the update would try to replace the older task again.
+ * Returns whether this failed task is why an older task in the slot is still running. If the failed
+ * task were deleted, the update would try to replace the older one again.
  */
 function isReasonToStay(task: Task, tasks: readonly Task[], service: Service | undefined): boolean {
   return (
@@ -178,10 +170,7 @@ function isReasonToStay(task: Task, tasks: readonly Task[], service: Service | u
   )
 }
 
-/**
- * Returns the number of ended tasks to keep in a slot. A negative number means that all of them are
- * kept.
- */
+/** Returns how many ended tasks to keep in a slot. A negative number means all of them. */
 function getHistoryLimit(view: View, dead: readonly Task[]): number {
   const [cluster] = view.clusters.list()
   const limit = cluster?.spec?.taskHistoryLimit ?? HISTORY_LIMIT

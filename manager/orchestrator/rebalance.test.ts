@@ -1,6 +1,6 @@
 /**
- * Tests how tasks are distributed evenly again when a node returns or joins. Each test runs twice.
- * In the second run, there is a new leader after every event, which must not change the result.
+ * Tests how tasks are rebalanced when a node returns or joins. Each test runs twice. In the second
+ * run the leader changes after every event, which must not affect the result.
  */
 import { describe, expect, test } from 'vitest'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -111,8 +111,8 @@ describe.each([
 })
 
 /**
- * Simulates three nodes, of which n3 has failed. All tasks of the service `web` are running on the
- * other two nodes.
+ * Simulates three nodes. Node n3 has failed, and all tasks of the service `web` are running on the
+ * other two.
  */
 class Story {
   readonly world: Orchestration
@@ -155,7 +155,7 @@ class Story {
     return counts
   }
 
-  /** Starts every task that may run, and ends every task that should end. */
+  /** Starts every task that may run, and stops every task that should stop. */
   comeUp(): void {
     for (const task of this.wanted())
       if (task.desiredState === 'running' && getState(task) !== 'running')

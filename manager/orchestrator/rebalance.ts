@@ -1,10 +1,9 @@
 /**
- * The rebalance reconciler distributes the tasks of a service evenly over the nodes again when a
- * node has returned or joined (docs/scheduler.md). This is an extension to Docker Swarm and applies
- * only to services that request it. If one node has at least two tasks more than another, the
- * reconciler marks one of these tasks to be moved. The drain reconciler then starts a successor on
- * another node before the task ends. If the successor fails, finds no room in time or does not
- * improve the distribution, the mark is removed and the task stays.
+ * The rebalance reconciler evens out a service's tasks across the nodes after a node returns or
+ * joins (docs/scheduler.md). This is an opt-in extension to Docker Swarm. If one node has at least
+ * two more tasks than another, the reconciler marks one of them to be moved. The drain reconciler
+ * then starts a successor on another node before the task stops. If the successor fails, cannot be
+ * placed in time or does not improve the balance, the mark is removed and the task stays.
  */
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { findLabel } from '../model/constraint.ts'
@@ -22,7 +21,7 @@ import { earlier } from './timers.ts'
 
 /** Tasks are moved to a node only after it has been ready for this long. */
 const STEADY_MS = 30_000
-/** The minimum time between the start of a task and the next move of a task of the same service. */
+/** After one of a service's tasks starts, none of its tasks is moved for this long. */
 const PAUSE_MS = 5_000
 /**
  * The time limit for moving a task to another node. It includes pulling the image and starting the
@@ -37,7 +36,7 @@ export function newRebalanceReconciler(): Reconcile {
 }
 
 function* listTouched({ view, changed }: Round): Iterable<string> {
-  // A changed node can affect the distribution of every service, so all services are checked.
+  // A node change can affect the balance of any service, so all services are checked.
   if (changed.all || changed.ids.nodes.size > 0) {
     for (const service of view.services.list())
       if (changed.all || isRebalanced(service)) yield service.id
@@ -83,8 +82,8 @@ function lookAt(round: Round, serviceId: string): Look {
   if (task === undefined) return NOTHING
   const quietMs = getQuietMs(slots)
   if (now < quietMs) return { changes: [], nextMs: quietMs }
-  // A node that has just returned may fail again. So it gets tasks from other nodes only after some
-  // time.
+  // A node that just returned may fail again, so tasks are moved to it only after it has been up
+  // for a while.
   const isSteady = (place: Place): boolean => getSteadyMs(place) <= now && isOpen(place)
   const ready = findMove(spread.places, spread.levels, isSteady)
   if (ready !== undefined)
@@ -97,8 +96,8 @@ function lookAt(round: Round, serviceId: string): Look {
 }
 
 /**
- * Returns whether the service is stable. This means that no update is running and that every slot
- * has exactly one task, which is running and up to date.
+ * Returns whether the service is stable: no update is in progress, and every slot has exactly one
+ * task, which is running and up to date.
  */
 function isSettled(view: View, service: Service, slots: readonly Slot[]): boolean {
   const { mode } = service.spec ?? {}
@@ -122,9 +121,9 @@ function isSettled(view: View, service: Service, slots: readonly Slot[]): boolea
 }
 
 /**
- * Returns the earliest cluster time at which another task of the service may be moved. There is a
- * short pause after each start of a task, and a long one after a failed move. A move has failed if
- * the new task has ended while the old task continues.
+ * Returns the earliest cluster time for moving another of the service's tasks. There is a short
+ * cooldown after each task start, and a long one after a failed move. A move counts as failed if
+ * the new task ended while the old one is still running.
  */
 function getQuietMs(slots: readonly Slot[]): number {
   let quietMs = 0
@@ -146,18 +145,16 @@ function getSteadyMs({ node }: Place): number {
 type Place = { readonly node: Node; readonly tasks: readonly Task[] }
 
 /**
- * Maps a node to its group on one level of the spread, such as its zone. On the lowest level, each
- * node is its own group. On higher levels, a group consists of all nodes with the same value of a
- * label.
+ * Maps a node to its group at one level of the spread hierarchy, such as its zone. At the lowest
+ * level, each node is its own group. At higher levels, nodes are grouped by the value of a label.
  */
 type Level = (node: Node) => string
 
 type Spread = { readonly places: readonly Place[]; readonly levels: readonly Level[] }
 
 /**
- * Returns how the service's tasks are distributed over all nodes. Successors of tasks that are
- * being moved are not counted. The levels of the distribution, such as zones and nodes, are the
- * same as in the scheduler.
+ * Returns how the service's tasks are spread across the nodes, not counting the successors of tasks
+ * that are being moved. The levels, such as zones and nodes, are the same as in the scheduler.
  */
 function newSpread(view: View, service: Service, slots: readonly Slot[]): Spread {
   const byNode = new Map<string, Task[]>()
@@ -184,9 +181,9 @@ function newSpread(view: View, service: Service, slots: readonly Slot[]): Spread
 }
 
 /**
- * Returns a task that should move to another node, so that the tasks are distributed more evenly.
- * The numbers of tasks are compared between groups of nodes, such as zones, and then between single
- * nodes. Returns undefined if the numbers differ by less than two everywhere.
+ * Returns a task to move to another node to improve the balance. Task counts are compared between
+ * groups of nodes, such as zones, and then between individual nodes. Returns undefined if all
+ * counts differ by less than two.
  */
 function findMove(
   places: readonly Place[],
@@ -225,7 +222,7 @@ type Move = {
   readonly spread: Spread
 }
 
-/** Returns whether the move of the task is complete or must be given up. */
+/** Returns whether the task's move is complete or must be abandoned. */
 function isOver({ view, now }: Round, { service, slot, task, spread }: Move): boolean {
   if (!isRebalanced(service) || now >= task.moveUntilMs) return true
   const successors = slot.tasks.filter(
@@ -240,10 +237,7 @@ function isOver({ view, now }: Round, { service, slot, task, spread }: Move): bo
   })
 }
 
-/**
- * Returns whether the distribution becomes more even if a task runs on the node `to` instead of the
- * node `from`.
- */
+/** Returns whether moving a task from node `from` to node `to` improves the balance. */
 function isBetter({ places, levels }: Spread, from: Node, to: Node): boolean {
   let inside = places
   for (const level of levels) {

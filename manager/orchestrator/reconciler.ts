@@ -1,11 +1,11 @@
 /**
- * The common part of all orchestrators. An orchestrator first lists the objects that changes of the
- * store may affect, as keys: ids of services, slots, nodes or tasks. It then checks these objects
- * one by one, and can schedule another check for a later time.
+ * Code shared by all orchestrators. An orchestrator first lists the keys (service, slot, node or
+ * task ids) of the objects that recent store changes may affect. It then checks them one by one,
+ * and can schedule a recheck for later.
  *
- * This file limits the number of keys and changes per round, so that rounds stay short. The
- * remaining keys wait for the next round, which has the same cluster time. They need not be
- * persisted, because a new leader begins by checking everything.
+ * This file limits the number of keys and changes per round, to keep rounds short. Leftover keys
+ * wait for the next round, which has the same cluster time. They need not be persisted, because a
+ * new leader starts by checking everything.
  */
 import { type Change, changedId } from '../store/change.ts'
 import type { Outcome, Reconcile, Round } from '../store/round.ts'
@@ -14,10 +14,7 @@ import { Timers } from './timers.ts'
 
 export type Look = {
   readonly changes: readonly Change[]
-  /**
-   * The cluster time, in milliseconds, at which the object must be checked again even if nothing
-   * changes.
-   */
+  /** When the object must be rechecked even if nothing changes, as cluster time in milliseconds. */
   readonly nextMs?: number | undefined
   /**
    * The keys of other objects that must be checked next, because the returned changes affect them
@@ -33,18 +30,18 @@ export type Plan = {
    */
   readonly listTouched: (round: Round) => Iterable<string>
   /**
-   * Returns the changes that are necessary for the object with this key. The result must depend
-   * only on the view and the time, so that every leader computes the same changes.
+   * Returns the changes needed for the object with this key. The result must depend only on the
+   * view and the time, so that every leader computes the same changes.
    */
   readonly lookAt: (round: Round, key: string) => Look
   /**
-   * Returns the object that this key identifies. This is used if the check of an object throws an
-   * exception: the object is then reported and skipped.
+   * Returns the object that this key identifies, so that it can be reported and skipped if its
+   * check throws.
    */
   readonly subjectOf: (key: string) => Subject
   /**
-   * The maximum number of objects that are checked in one round. It is chosen so that a round takes
-   * only a few milliseconds.
+   * The maximum number of objects checked per round, chosen so that a round takes only a few
+   * milliseconds.
    */
   readonly keysPerRound: number
 }
@@ -58,9 +55,8 @@ export const NOTHING: Look = { changes: [] }
 export const CHANGES_PER_ROUND = 100
 
 /**
- * Creates a control loop from the functions of an orchestrator. Each time the loop runs, it checks
- * the objects that recent changes may affect. It also checks the objects for which an earlier run
- * has requested a check at this time.
+ * Creates a control loop from an orchestrator's callbacks. Each run checks the objects that recent
+ * changes may affect, and those whose scheduled recheck is due.
  */
 export function newReconciler(plan: Plan): Reconcile {
   const timers = new Timers()
@@ -96,12 +92,12 @@ export function newReconciler(plan: Plan): Reconcile {
   }
 }
 
-/** Returns the service to which a key belongs. The key has the form `service` or `service/slot`. */
+/** Returns the service for a key of the form `service` or `service/slot`. */
 export function serviceOfKey(key: string): Subject {
   return { table: 'services', id: key.split('/', 1)[0] ?? key }
 }
 
-/** Returns whether the key stands for a slot. Such a key has the form `service/slot`. */
+/** Returns whether the key identifies a slot, that is, has the form `service/slot`. */
 export function isSlotKey(key: string): boolean {
   return key.includes('/')
 }

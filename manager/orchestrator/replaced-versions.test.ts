@@ -1,6 +1,6 @@
 /**
- * Tests what happens when the data of a secret is replaced: which tasks get which version, and how
- * long the old version is kept.
+ * Tests what happens when a secret's data is replaced: which tasks get which version, and how long
+ * the old version is kept.
  */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'
@@ -24,8 +24,8 @@ const CONTEXT = {
 }
 
 /**
- * Simulates a service `web` on three nodes with the first version of the secret `key`. If an update
- * fails, it is rolled back.
+ * Simulates a service `web` on three nodes that uses the first version of the secret `key`. Failed
+ * updates are rolled back.
  */
 function begin() {
   const update = { parallelism: 1, monitorMs: 5_000, failureAction: 'rollback' } as const
@@ -57,7 +57,7 @@ function begin() {
       world.write(changes)
       return reply.id ?? ''
     },
-    /** Starts every task that should run, and ends all others. */
+    /** Starts every task that should run, and stops all others. */
     comeUp: () => {
       for (const each of world.tasksOf('web'))
         if (isTerminal(getState(each))) continue
@@ -102,8 +102,8 @@ test('an update that fails with the new data goes back to the former', () => {
   for (let step = 0; step < 6; step++) comeUp()
   expect(idsInUse()).toEqual(['k0', 'k0', 'k0'])
   expect(versions()).toEqual(['k0', newer])
-  // The update has failed, so the service was rolled back to the old version of the secret. If the
-  // user sends the same data again, the service is updated again.
+  // The update failed, so the service was rolled back to the old version of the secret. Sending the
+  // same data again triggers another update.
   expect(replace('new')).toBe(newer)
   expect(world.getService('web').spec?.task?.container?.secrets).toMatchObject([{ id: newer }])
 })
@@ -111,7 +111,7 @@ test('an update that fails with the new data goes back to the former', () => {
 test('it is kept for a task that has not started yet, even if no service needs it', () => {
   const { world, versions, replace } = begin()
   world.write(handleServiceRemove(world.view, { id: 'web' }, CONTEXT).changes)
-  // The update is paused, so a task with the previous spec continues.
+  // The update is paused, so a task with the previous spec keeps running.
   const updateStatus = { state: 'paused', targetSpecVersion: 2 } as const
   const object = service({ id: 'db', specVersion: 2, updateStatus })
   const spec = { container: { secrets: [REFERENCE] } }

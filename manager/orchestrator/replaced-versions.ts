@@ -1,9 +1,9 @@
 /**
- * Removes versions of secrets and configs that a newer version has replaced (docs/secrets.md). An
- * old version is kept as long as one of these objects may need it:
+ * Removes secret and config versions that have been superseded (docs/secrets.md). An old version is
+ * kept as long as any of these may need it:
  * - a service whose current or previous spec refers to it, because a rollback restores the previous
  *   spec
- * - a revision of a stack
+ * - a stack revision
  * - a task that has not started yet
  */
 import { SECOND_MS } from '../../lib/clock.ts'
@@ -13,8 +13,8 @@ import type { View } from '../store/view.ts'
 import { type Look, NOTHING, newReconciler } from './reconciler.ts'
 
 /**
- * The interval for polling whether a task that has not started still needs an old version of a
- * secret or config. Polling avoids a check after every change of a task.
+ * How often to poll whether a task that has not started still needs an old version of a secret or
+ * config. Polling avoids a check on every task change.
  */
 const AGAIN_MS = 10 * SECOND_MS
 
@@ -26,10 +26,7 @@ export function newReplacedReconciler(): Reconcile {
   return newReconciler({ listTouched, lookAt, subjectOf, keysPerRound: 10 })
 }
 
-/**
- * Finds old versions of secrets and configs that no service and no stack needs any more. Returns
- * the keys by which the control loop identifies them.
- */
+/** Returns the keys of old secret and config versions that no service or stack needs anymore. */
 function listTouched({ view, changed: { all, ids } }: Round): Iterable<string> {
   const isTouched =
     all || ids.services.size + ids.secrets.size + ids.configs.size + ids.stacks.size > 0

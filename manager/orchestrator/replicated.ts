@@ -1,10 +1,9 @@
 /**
- * The orchestrator of replicated services. It ensures that a service has as many slots with a task
- * as the user has requested replicas. New tasks get the lowest free slot numbers. If there are too
- * many slots, those without a running task are removed first, and then those on the nodes with the
- * most tasks of the service. The restart reconciler replaces tasks that have failed or lost their
- * node, the update reconciler replaces outdated tasks, and the reaper removes the tasks of removed
- * services.
+ * The orchestrator for replicated services. It keeps the number of slots with a task equal to the
+ * requested number of replicas. New tasks get the lowest free slot numbers. When scaling down, it
+ * first removes slots without a running task, and then those on the nodes that run most of the
+ * service's tasks. The restart reconciler replaces tasks that failed or lost their node, the update
+ * reconciler replaces outdated tasks, and the reaper removes the tasks of removed services.
  */
 import type { Service } from '../../proto/gen/objects.ts'
 import { isWanted } from '../../proto/task-state.ts'
@@ -45,9 +44,8 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   const ids = new Set(changed.ids.services)
   for (const taskId of changed.ids.tasks) {
     const task = view.tasks.get(taskId)
-    // A changed task matters only if its slot may need a new task. So tasks that should still run
-    // are skipped, and so are tasks with the desired state `remove`, whose slots were removed
-    // deliberately.
+    // A changed task matters only if its slot may need a new task. That rules out tasks that should
+    // still run, and tasks with the desired state `remove`, whose slots were removed deliberately.
     if (task === undefined || isWanted(task.desiredState) || task.desiredState === 'remove')
       continue
     const key = slotKey(task)
@@ -77,9 +75,7 @@ function lookAt(round: Round, serviceId: string): Look {
   return { changes: [...ended, ...created], more: used.size < replicas ? [service.id] : [] }
 }
 
-/**
- * Creates a task in a slot. If an old task is still stopping there, the new task waits for its end.
- */
+/** Creates a task in a slot. If an old task is still stopping there, the new task waits for it. */
 function createInSlot(round: Round, service: Service, number: number): Change {
   const others = listSlotTasks(round.view, `${service.id}/${number}`)
   const desired = desiredInSlot(round, service, others)
@@ -87,7 +83,7 @@ function createInSlot(round: Round, service: Service, number: number): Change {
   return createTask(newTask(service, { slot: number, nodeId: '', desired, after }, round))
 }
 
-/** Returns the slots that the service keeps when its number of replicas is reduced to `count`. */
+/** Returns the slots to keep when the service is scaled down to `count` replicas. */
 function keepSlots(slots: readonly Slot[], count: number): readonly Slot[] {
   const perNode = new Map<string, number>()
   const ranked = slots.map((slot) => {

@@ -1,6 +1,6 @@
 /**
- * Tests whether the restart policy permits a new task after another one has ended. The decision
- * must depend only on the ended tasks, and not on when it is made.
+ * Tests whether the restart policy allows a new task after one has ended. The decision must depend
+ * only on the ended tasks, not on when it is made.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
@@ -9,7 +9,7 @@ import { type Part, task } from '../../test/build.ts'
 import { shouldRestart } from './restart-policy.ts'
 
 const policy = { maxAttempts: 2, windowMs: 10_000 }
-/** Returns a failed task that had replaced an earlier task. Its restart delay is 0. */
+/** Returns a failed task that replaced an earlier one. Its restart delay is 0. */
 const made = (createdClusterMs: number, part: Part<Task> = {}) =>
   task({
     id: `t${createdClusterMs}`,
@@ -26,8 +26,8 @@ const held = (createdClusterMs: number) =>
   made(createdClusterMs, { startAfterMs: createdClusterMs + 19_000 })
 
 /**
- * Returns a task that was created in the given run of a job, from the given version of the spec. If
- * a secret of the job is replaced, only the version increases, because the job does not run again.
+ * Returns a task from the given job run and spec version. Replacing one of the job's secrets bumps
+ * only the spec version, because it does not rerun the job.
  */
 const ofJob = (jobIteration: number, specVersion: number) =>
   made(90_000 + specVersion, { jobIteration, specVersion })

@@ -1,9 +1,9 @@
 /**
- * The restart policy decides whether a task gets a successor after its end. `restart-delay.ts`
- * computes the delay. The maximum number of attempts applies only if the program itself ended. If a
- * task was lost with its node, host or container runtime, it is always replaced, and this does not
- * count as an attempt. Attempts are counted from the old tasks of the slot, which the reaper keeps
- * for this purpose. So every leader gets the same result at any time.
+ * The restart policy decides whether a task gets a successor when it ends. `restart-delay.ts`
+ * computes the delay. The attempt limit applies only if the program itself exited. A task that was
+ * lost with its node, host or container runtime is always replaced, and this does not count as an
+ * attempt. Attempts are counted from the slot's old tasks, which the reaper keeps for this purpose,
+ * so every leader gets the same result at any time.
  */
 import type { Task } from '../../proto/gen/objects.ts'
 import { emptyRestartPolicy, type RestartPolicy } from '../../proto/gen/specs.ts'
@@ -11,16 +11,14 @@ import { isTerminal, isWanted } from '../../proto/task-state.ts'
 import { wasFenced } from '../model/disconnect.ts'
 import { getState, isJobTask, isUnseen, wasEnforced } from '../model/task.ts'
 
-/**
- * Returns the maximum number of restarts that the policy permits. 0 means that there is no limit.
- */
+/** Returns the maximum number of restarts that the policy allows, or 0 for no limit. */
 export function getMaxAttempts(task: Task): number {
   return task.spec?.restart?.maxAttempts ?? 0
 }
 
 /**
- * Returns whether the task gets a successor after its end. `slot` contains all tasks of the same
- * slot, and `now` is the cluster time.
+ * Returns whether the task gets a successor when it ends. `slot` contains all tasks in its slot,
+ * and `now` is the cluster time.
  */
 export function shouldRestart(task: Task, slot: readonly Task[], now: number): boolean {
   const policy = task.spec?.restart ?? emptyRestartPolicy
@@ -31,9 +29,9 @@ export function shouldRestart(task: Task, slot: readonly Task[], now: number): b
 }
 
 /**
- * Returns the task that has completed a job's slot in the given run of the job. This can also be a
- * task that was already replaced because its node was down. Returns undefined if no task has
- * completed the slot or the service is not a job.
+ * Returns the task that completed this slot in the given run of a job, even if it was already
+ * replaced because its node was down. Returns undefined if there is none or the service is not a
+ * job.
  */
 export function findDone(slot: readonly Task[], iteration: number): Task | undefined {
   return slot.findLast(
@@ -42,8 +40,8 @@ export function findDone(slot: readonly Task[], iteration: number): Task | undef
 }
 
 /**
- * Returns the tasks in a job's slot that are no longer needed, because another task of the slot has
- * already completed.
+ * Returns the tasks in a job's slot that are no longer needed because another task in the slot has
+ * completed.
  */
 export function listNeedless(slot: readonly Task[], iteration: number): readonly Task[] {
   if (findDone(slot, iteration) === undefined) return []
@@ -53,7 +51,7 @@ export function listNeedless(slot: readonly Task[], iteration: number): readonly
 function meetsCondition(task: Task, policy: RestartPolicy): boolean {
   switch (policy.condition) {
     case 'any':
-      // A completed task of a job is never restarted, regardless of the restart condition.
+      // A completed job task is never restarted, regardless of the restart condition.
       return !isJobTask(task) || getState(task) !== 'complete'
     case 'on-failure':
       return getState(task) !== 'complete'
@@ -65,8 +63,8 @@ function meetsCondition(task: Task, policy: RestartPolicy): boolean {
 }
 
 /**
- * Returns whether the program of the task ended by itself or could not start. The result is false
- * if the task ended because of a failure of its node, host or container runtime.
+ * Returns whether the task's program exited on its own or failed to start. Returns false if the
+ * task ended because its node, host or container runtime failed.
  */
 function endedByItself(task: Task): boolean {
   const state = getState(task)
@@ -75,17 +73,17 @@ function endedByItself(task: Task): boolean {
 }
 
 /**
- * Returns whether the task ended with its host or runtime, or was rejected because its node has
- * changed. The rejection of a job's task does not count, because it is an attempt of the job.
+ * Returns whether the task went down with its host or runtime, or was rejected because its node
+ * changed. A rejected job task is excluded, because it counts as one of the job's attempts.
  */
 export function endedThroughNode(task: Task): boolean {
   return isUnseen(task) || (wasEnforced(task) && !isJobTask(task))
 }
 
 /**
- * Counts the restarts with the same spec in the restart policy's window, which ends when this task
- * ended. Restart delays do not count towards the window. Otherwise a window that is shorter than
- * the delay would never contain a restart.
+ * Counts the restarts with the same spec within the restart policy's window, which ends when this
+ * task ended. Time spent in restart delays is excluded from the window. Otherwise a window shorter
+ * than the delay would never contain a restart.
  */
 function countAttempts(task: Task, slot: readonly Task[], now: number): number {
   const windowMs = task.spec?.restart?.windowMs ?? 0
@@ -110,9 +108,9 @@ function countAttempts(task: Task, slot: readonly Task[], now: number): number {
 }
 
 /**
- * Returns whether restarts of both tasks are counted together, because the tasks have the same
- * spec. Tasks of a job are counted together if they belong to the same run of the job, because the
- * spec of a running job can change when a secret is replaced (docs/secrets.md).
+ * Returns whether two tasks have the same spec, so that their restarts are counted together. Job
+ * tasks are compared by job run instead, because a running job's spec can change when a secret is
+ * replaced (docs/secrets.md).
  */
 function isOfSameSpec(task: Task, other: Task): boolean {
   return isJobTask(task)
@@ -121,10 +119,10 @@ function isOfSameSpec(task: Task, other: Task): boolean {
 }
 
 /**
- * Returns whether the task counts as a restart attempt. This is the case if it replaces a task
- * whose program had ended by itself. Such a task always has the field `startAfterMs`, even if the
- * restart has no delay. If a task is lost while it waits for its delay, its replacement gets the
- * same value and counts as the same attempt.
+ * Returns whether the task counts as a restart attempt, that is, whether it replaces a task whose
+ * program exited on its own. These tasks always have `startAfterMs` set, even if there is no
+ * restart delay. If a task is lost during its delay, its successor inherits the value and counts as
+ * the same attempt.
  */
 export function isAttempt(task: Task, slot: readonly Task[]): boolean {
   if (task.replaces === '' || task.madeByUpdate || task.startAfterMs === 0) return false
@@ -133,8 +131,8 @@ export function isAttempt(task: Task, slot: readonly Task[]): boolean {
 }
 
 /**
- * Returns the time at which the task ended or was ordered to end, whichever was earlier. Returns
- * `now` if neither has happened.
+ * Returns when the task ended or was told to stop, whichever came first. Returns `now` if neither
+ * has happened.
  */
 function getEndMs(task: Task, now: number): number {
   const endedMs = task.endedClusterMs === 0 ? now : task.endedClusterMs

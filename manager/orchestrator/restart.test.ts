@@ -13,7 +13,7 @@ import { newRestartReconciler } from './restart.ts'
 
 const three = [node({ id: 'n1' }), node({ id: 'n2' }), node({ id: 'n3' })]
 
-/** Returns a cluster in which the only task of the service `web` is running. */
+/** Returns a cluster where the service `web` has one task, which is running. */
 function running(policy: Part<RestartPolicy> = {}, spec: Part<ServiceSpec> = {}): Orchestration {
   const world = new Orchestration({
     nodes: three,

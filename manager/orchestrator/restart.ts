@@ -48,9 +48,9 @@ import {
 import { earlier } from './timers.ts'
 
 /**
- * The reason why a task that should run cannot continue. `unseen` means that the task ended
- * together with its daemon or host, which has returned. `fenced` means that the task's agent
- * stopped it because the agent had no contact to the managers.
+ * Why a task that should run cannot continue. `unseen` means that it went down with its daemon or
+ * host, which has since come back. `fenced` means that its agent stopped it after losing contact
+ * with the managers.
  */
 type Loss = 'ended' | 'unseen' | 'fenced' | 'lost' | 'drained'
 
@@ -63,8 +63,8 @@ export type SlotView = {
 }
 
 /**
- * Creates the control loop that restarts tasks. It checks one slot of a service at a time. If the
- * service itself has changed, it checks all of its slots.
+ * Creates the control loop that restarts tasks. It checks one slot at a time. When a service
+ * changes, it checks all of that service's slots.
  */
 export function newRestartReconciler(): Reconcile {
   return newReconciler({
@@ -88,9 +88,9 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   }
   for (const id of changed.ids.tasks) touch(view.tasks.get(id))
   for (const id of changed.ids.nodes) for (const task of view.tasks.by('node', id)) touch(task)
-  // A held-back task has been created but may not start yet. A change of its service, or of a node
-  // that runs another task of its slot, can unblock it. So its slot is checked after each such
-  // change.
+  // A held-back task has been created but may not start yet. It can be unblocked by a change to its
+  // service, or to a node that runs another task in its slot, so the slot is rechecked after those
+  // changes.
   const { nodes, services } = changed.ids
   if (nodes.size > 0 || services.size > 0)
     for (const task of [...view.tasks.by('desired', 'ready'), ...view.tasks.by('lost', 'lost')])
@@ -108,8 +108,8 @@ function lookAtService({ view }: Round, serviceId: string): Look {
 }
 
 /**
- * Returns whether a change of this task requires a check of its slot. A task that runs as it should
- * requires none.
+ * Returns whether a change to this task requires checking its slot. It does not if the task is
+ * running as intended.
  */
 function concerns(view: View, task: Task): boolean {
   if (task.desiredState !== 'running' || isMissing(task)) return true
@@ -132,8 +132,8 @@ function lookAtSlot(round: Round, key: string): Look {
       nextMs = earlier(nextMs, getReplaceMs(round, slot, task))
     else {
       const replaced = replaceTask(round, slot, { task, loss })
-      // The task's node is down but may return, so the task has not been replaced. Check the slot
-      // again when the deadline for the node's return has passed.
+      // The task's node is down but may return, so the task has not been replaced. Recheck the slot
+      // at the deadline for the node's return.
       if (replaced.length === 0) nextMs = earlier(nextMs, getGiveUpMs(round.view, task))
       changes.push(...replaced)
     }
@@ -149,11 +149,11 @@ function lookAtSlot(round: Round, key: string): Look {
 }
 
 /**
- * Returns the cluster time at which an ended task gets its successor. Usually the successor is
- * created at once and then waits for the restart delay. There are two exceptions:
- * - The task failed during its preparation, before it was allowed to start. Its own delay must pass
- *   first, or failed preparations would repeat in a tight loop.
- * - The enforcer rejected the task, or the task is the second in a row that ended with its host or
+ * Returns the cluster time when an ended task gets its successor. Usually the successor is created
+ * at once and then waits out the restart delay. There are two exceptions:
+ * - The task failed while being prepared, before it was allowed to start. Its own delay must pass
+ *   first, or the failure would repeat in a tight loop.
+ * - The enforcer rejected the task, or it is the second task in a row to go down with its host or
  *   runtime. The delay passes before the successor is created, because a delayed successor would
  *   count as a restart attempt.
  */
@@ -193,8 +193,8 @@ function findOwnLoss(
 }
 
 /**
- * Ends the task and creates a successor. No successor is created if there is one already or if the
- * restart policy does not permit it.
+ * Stops the task and creates a successor, unless one already exists or the restart policy forbids
+ * it.
  */
 export function replaceTask(
   round: Round,
@@ -224,8 +224,8 @@ export function replaceTask(
       desired: 'ready',
       after: tasks.at(-1),
       replaces: task,
-      // If the old task was still waiting for its own restart delay when its node was lost, its
-      // successor waits at least until the end of that delay.
+      // If the old task was still in its restart delay when its node was lost, its successor waits
+      // at least until that delay ends.
       startAfterMs: isHeld(task) ? Math.max(delayedMs, task.startAfterMs) : delayedMs,
       restartsInRow: countInRowAfter(version, task, loss),
       // If the old task was created by an update and has not run yet, its replacement also counts
@@ -239,9 +239,9 @@ export function replaceTask(
 }
 
 /**
- * Returns whether this is an update's new task that failed before it could start, while the old
- * task of the slot still runs. The old task then keeps running, and the failed task is not
- * restarted. `update-failures.ts` decides how the update continues.
+ * Returns whether this task was created by an update and failed before it could start, while the
+ * slot's old task is still running. In that case the old task keeps running, and the failed task is
+ * not restarted. `update-failures.ts` decides how the update proceeds.
  */
 function isPreparedInVain(view: View, { service, tasks }: SlotView, task: Task): boolean {
   return (
@@ -255,8 +255,8 @@ function isPreparedInVain(view: View, { service, tasks }: SlotView, task: Task):
 }
 
 /**
- * Returns whether a task on an unreachable node need not be shut down yet, because it may still be
- * running there and the node may return in time.
+ * Returns whether a task on an unreachable node can be left alone for now, because it may still be
+ * running and the node may return in time.
  */
 function mayBeKept({ view, now }: Round, service: Service, task: Task): boolean {
   const node = view.nodes.get(task.nodeId)
@@ -273,8 +273,8 @@ function mayBeKept({ view, now }: Round, service: Service, task: Task): boolean 
 /**
  * Returns whether the task is being moved to another node, in which case it gets a successor
  * regardless of the restart policy. A task is moved if its node is drained. It is also moved if its
- * node has changed and no longer permits it (`enforcer.ts`), and the service has a disruption
- * budget.
+ * service has a disruption budget and its node changed so that it may no longer run there
+ * (`enforcer.ts`).
  */
 function isOnTheMove({ view }: Round, { service, tasks }: SlotView, { task, loss }: Lost): boolean {
   if (loss === 'drained' && isMoved(service)) return true
@@ -283,9 +283,8 @@ function isOnTheMove({ view }: Round, { service, tasks }: SlotView, { task, loss
 }
 
 /**
- * Returns the number of consecutive restarts to store in the successor of a task. Only restarts
- * after the program ended by itself are counted. The number starts at 0 again if the spec has
- * changed.
+ * Returns the consecutive restart count for a task's successor. Only restarts after the program
+ * exited on its own are counted. The count resets to 0 when the spec changes.
  */
 function countInRowAfter(service: Service, task: Task, loss: Loss): number {
   if (task.specVersion !== service.specVersion) return 0
@@ -306,8 +305,8 @@ function lookAtHeld(round: Round, { service, tasks }: SlotView): Look {
   if (running.some((task) => !isDirty(task) && !isLeaving(round.view, service, task)))
     return { changes: endTasks([held], 'shutdown', round.now) }
   if (waitsForRoom(round.view, held)) return NOTHING
-  // If the service lets old and new tasks overlap, a running old task does not block the start of
-  // the new one. This applies only after the new task's node has prepared it.
+  // If the service lets old and new tasks overlap, a running old task does not block the new one,
+  // provided that the new task has been prepared on its node.
   const isLetBe = (task: Task): boolean =>
     running.includes(task) &&
     isPrepared(held) &&

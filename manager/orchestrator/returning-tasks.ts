@@ -24,15 +24,12 @@ import { getGiveUpMs } from './lost-tasks.ts'
 import { type Look, NOTHING } from './reconciler.ts'
 import { endTasks, isMissing, updateTask } from './slots.ts'
 
-/**
- * After a node has returned, its agent is expected to report the states of its tasks within this
- * time.
- */
+/** How long an agent has to report its tasks' states after its node returns. */
 const RETURN_SETTLE_MS = 5 * SECOND_MS
 
 /**
- * Decides what happens to the missing tasks of a slot, which were replaced because their nodes were
- * down. If several of them can continue, the oldest one gets the slot back.
+ * Decides the fate of a slot's missing tasks (those that were replaced because their nodes were
+ * down). If several can resume, the oldest gets the slot back.
  */
 export function lookAtMissing(round: Round, service: Service, tasks: readonly Task[]): Look {
   const changes: Change[] = []
@@ -48,9 +45,9 @@ export function lookAtMissing(round: Round, service: Service, tasks: readonly Ta
 }
 
 /**
- * Decides about a task that was replaced because its node was down. The task gets its slot back
- * (`kept`) or ends (`given-up`). If this cannot be decided yet, returns the cluster time of the
- * next check.
+ * Decides the fate of a task that was replaced because its node was down: it either gets its slot
+ * back (`kept`) or is stopped (`given-up`). If it is too early to decide, returns the cluster time
+ * of the next check.
  */
 function decideFate(
   { view, now }: Round,
@@ -78,8 +75,8 @@ function decideFate(
 
 /**
  * Returns whether the task is outdated and an update is about to replace it. Returns false while
- * the update is paused or waits for other services, because tasks with the new spec may be unable
- * to start, so the outdated task is still needed.
+ * the update is paused or waiting for other services: tasks with the new spec may be unable to
+ * start, so the outdated task is still needed.
  */
 export function isToBeUpdated(task: Task, service: Service, node: Node): boolean {
   const isHalted = isWaiting(service) || isPaused(findCurrentStatus(service))
@@ -87,8 +84,8 @@ export function isToBeUpdated(task: Task, service: Service, node: Node): boolean
 }
 
 /**
- * Returns the changes that give a task its slot back after its node has returned. The tasks that
- * replaced it end.
+ * Returns the changes that give a task its slot back after its node returns, and stop the tasks
+ * that replaced it.
  */
 function giveBack({ now }: Round, task: Task, tasks: readonly Task[]): readonly Change[] {
   const others = tasks.filter((other) => other !== task && isWanted(other.desiredState))

@@ -1,6 +1,6 @@
 /**
- * Tests rollbacks after a failed update and at the request of a user. Each test runs twice. In the
- * second run, there is a new leader after every event, which must not change the result.
+ * Tests rollbacks, both after a failed update and on request. Each test runs twice. In the second
+ * run the leader changes after every event, which must not affect the result.
  */
 
 import { describe, expect, test } from 'vitest'
@@ -20,8 +20,8 @@ describe.each([
     if (web.spec?.task === undefined) throw new Error('web has a spec')
     const specVersion = web.specVersion + 1
 
-    // After a rollback, a task can be outdated because the restored spec does not permit its node.
-    // This test makes the tasks outdated in a simpler way, by changing the spec.
+    // After a rollback, a task can be outdated because the restored spec excludes its node. This
+    // test takes a shortcut and makes the tasks outdated by changing the spec.
     const spec = { ...web.spec, task: { ...web.spec.task, forceUpdate: 1 } }
     const updateStatus: UpdateStatus = {
       ...emptyUpdateStatus,
@@ -52,7 +52,7 @@ describe.each([
       failedTaskIds: [],
     })
     expect([service.spec?.task?.forceUpdate, service.previousSpec]).toEqual([0, undefined])
-    // The update had not reached the third slot, so the old task there continues.
+    // The update never reached the third slot, so its old task keeps running.
     expect(story.world.getTask(before[2] ?? '').desiredState).toBe('running')
     for (let step = 0; step < 4; step++) story.comeUp()
     expect(story.running()).toBe(3)
@@ -254,8 +254,8 @@ describe.each([
       rollback: { parallelism: 1, delayMs: 10_000, order: 'start-first' },
     })
     story.update()
-    // The second update arrives before any task of the first update has started. It therefore ends
-    // the tasks of the first update.
+    // The second update arrives before any of the first update's tasks has started, so it stops
+    // those tasks.
     story.update()
     story.comeUp()
 

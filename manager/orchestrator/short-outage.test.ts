@@ -1,7 +1,7 @@
 /**
- * Tests a node that is disconnected for a short time (docs/disconnect.md). The node's tasks are
- * replaced at once. If they are still running when the node returns, they continue and their
- * replacements end. This is the default for all services.
+ * Tests a brief node outage (docs/disconnect.md). The node's tasks are replaced at once. If they
+ * are still running when the node returns, they are kept and their successors are stopped. This is
+ * the default for all services.
  */
 import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'

@@ -1,9 +1,9 @@
 /**
- * Slots are the places for a service's tasks. A replicated service has numbered slots, and a global
- * service has one slot on each node. A slot contains its running task and earlier tasks. It can
- * also contain a new task that must not start yet, and whose desired state is `ready`. This file
- * determines whether a slot needs a new task, and when another task may run in it. At most one task
- * of a slot has the desired state `running`, except during start-first updates.
+ * A slot is a position for one of a service's tasks. A replicated service has numbered slots, and a
+ * global service has one slot per node. A slot holds its running task and earlier tasks. It can
+ * also hold a new task that must not start yet (desired state `ready`). This file determines
+ * whether a slot needs a new task, and when another task may run in it. At most one task per slot
+ * has the desired state `running`, except during start-first updates.
  */
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import type { Service, Task } from '../../proto/gen/objects.ts'
@@ -19,19 +19,19 @@ import { getFencedUntilMs } from './lost-tasks.ts'
 import { shouldRestart } from './restart-policy.ts'
 
 /**
- * The maximum time for which a new task waits until the old task of its slot has stopped, as in
- * SwarmKit. It is extended if the old task has a long stop grace period.
+ * How long a new task waits at most for its slot's old task to stop, as in SwarmKit. The wait is
+ * longer if the old task has a long stop grace period.
  */
 export const STOP_WAIT_MS: number = MINUTE_MS
 /**
- * A new task waits for the old task of its slot to stop. If the old task has a long stop grace
- * period, the wait times out after that period plus this margin.
+ * A new task waits for its slot's old task to stop. If the old task has a long stop grace period,
+ * the wait times out after that period plus this margin.
  */
 const STOP_MARGIN_MS = 10 * SECOND_MS
 
 /**
  * How long an update waits for the scheduler to find a node for a new task. After this timeout, the
- * placement counts as hopeless, and the slot's old task no longer waits for the new one.
+ * task is considered unschedulable, and the slot's old task stops waiting for it.
  */
 export const PLACE_WAIT_MS: number = 30 * SECOND_MS
 
@@ -39,15 +39,13 @@ export type Slot = {
   readonly key: string
   /** The slot number, or 0 in a global service. */
   readonly number: number
-  /** The node to which the slot belongs in a global service. Empty in a replicated service. */
+  /** The slot's node in a global service. Empty in a replicated service. */
   readonly nodeId: string
   /** All tasks of the slot, oldest first. */
   readonly tasks: readonly Task[]
 }
 
-/**
- * Returns the slots of a service that contain at least one task, sorted by their number or node.
- */
+/** Returns the service's non-empty slots, sorted by number or node. */
 export function listSlots(view: View, service: Service): readonly Slot[] {
   const slots = new Map<string, Task[]>()
   for (const task of view.tasks.by('service', service.id)) {
@@ -81,18 +79,17 @@ export function isMissing(task: Task): boolean {
 }
 
 /**
- * Returns whether the slot needs no new task. That is so if one of its tasks should run now or
- * later, or if its newest task has ended and the restart policy permits no restart. Tasks with the
- * desired state `remove` are ignored.
+ * Returns whether the slot needs no new task: either one of its tasks should run now or later, or
+ * its newest task has ended and the restart policy allows no restart. Tasks with the desired state
+ * `remove` are ignored.
  */
 export function isFilled(tasks: readonly Task[], now: number): boolean {
   return listWanted(tasks).length > 0 || findFinished(tasks, now) !== undefined
 }
 
 /**
- * Returns the newest task of a slot that has finished for good. This means that no task of the slot
- * should run now or later, and that the restart policy permits no successor. Returns undefined if
- * the slot has not finished.
+ * If the slot has finished for good, returns its newest task, and otherwise undefined. A slot has
+ * finished if none of its tasks should run now or later and the restart policy allows no successor.
  */
 export function findFinished(tasks: readonly Task[], now: number): Task | undefined {
   const kept = tasks.filter((task) => task.desiredState !== 'remove')
@@ -102,15 +99,15 @@ export function findFinished(tasks: readonly Task[], now: number): Task | undefi
 }
 
 /**
- * Returns the cluster time at which the given tasks stop blocking their slot, so that another task
- * may start in it. Returns 0 if the slot is free now, and undefined if the time is not known yet.
+ * Returns the cluster time when the given tasks stop blocking their slot, so that another task may
+ * start in it. Returns 0 if the slot is free now, and undefined if the time is not known yet.
  *
- * A task blocks its slot until it has ended. If it was ordered to stop, the wait has a timeout.
- * Special rules apply if the task's node is unreachable:
+ * A task blocks its slot until it ends. If it was told to stop, the wait has a timeout. Special
+ * rules apply if the task's node is unreachable:
  * - If the node is down or was removed, the task does not block the slot.
- * - If the node has announced its return, the task blocks the slot until the node is back or down.
+ * - If the node said that it will return, the task blocks the slot until the node is back or down.
  * - A fenced task (one that its agent stops on losing contact with the managers) blocks the slot
- *   until it has certainly ended (`lost-tasks.ts`).
+ *   until it is guaranteed to have stopped (`lost-tasks.ts`).
  * - A task that was already replaced because its node was down does not block the slot.
  */
 export function getFreeMs(view: View, tasks: readonly Task[]): number | undefined {
@@ -134,8 +131,8 @@ export function getFreeMs(view: View, tasks: readonly Task[]): number | undefine
 }
 
 /**
- * Returns whether the task has not ended and should run now or later. Such a task blocks its slot,
- * and it is not known for how long.
+ * Returns whether the task has not ended and should run now or later, so that it blocks its slot
+ * indefinitely.
  */
 function isInWay(task: Task): boolean {
   return isWanted(task.desiredState) && !isDead(task)
@@ -147,8 +144,8 @@ export function isPrepared(task: Task): boolean {
 }
 
 /**
- * Returns whether the scheduler has tried and failed to find a node for the task. The status of
- * such a task contains the reason.
+ * Returns whether the scheduler tried and failed to find a node for the task. The task's status
+ * gives the reason.
  */
 export function isUnplaced(task: Task): boolean {
   return getState(task) === 'pending' && task.status?.error !== ''
@@ -173,9 +170,8 @@ export function listByMerit(tasks: readonly Task[]): readonly Task[] {
 }
 
 /**
- * Returns the desired state of a new task in the slot. It is `running` if the slot is free now.
- * Otherwise it is `ready`, so that the task does not start yet. It is also `ready` while the service
- * waits for other services.
+ * Returns the desired state for a new task in the slot: `running` if it can start now, and `ready`
+ * if the slot is blocked or the service is waiting for other services.
  */
 export function desiredInSlot(
   { view, now }: Pick<Round, 'view' | 'now'>,
@@ -188,8 +184,8 @@ export function desiredInSlot(
 }
 
 /**
- * Returns the changes that set the desired state of these tasks to `desired`. Tasks that already
- * have this state or the state `remove` are left out.
+ * Returns the changes that set these tasks' desired state to `desired`. Tasks that already have
+ * that state or `remove` are skipped.
  */
 export function endTasks(
   tasks: readonly Task[],

@@ -1,6 +1,6 @@
 /**
- * Tests when services start, when they wait for other services, and when they continue. The control
- * loops are the same as in a real manager.
+ * Tests when services start, when they wait for other services, and when they proceed. The tests
+ * run the same control loops as a real manager.
  */
 import { describe, expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
@@ -143,8 +143,8 @@ describe('an update that waits', () => {
     world.advance(60_000)
     expect(world.wantedOf('web')).toEqual([old])
 
-    // While the service waits for its dependency, its old version keeps running. A task of the old
-    // version that fails is restarted.
+    // While the service waits for its dependency, its old version keeps running, and failed tasks
+    // of that version are restarted.
     world.report(old.id, 'failed')
     world.advance(6_000)
     const again = newest(world, 'web')
@@ -266,7 +266,7 @@ describe('an update that waits', () => {
 
 type Specs = Readonly<Record<string, Part<ServiceSpec>>>
 
-/** Returns a cluster of two nodes with these services, as a deployment creates them. */
+/** Returns a two-node cluster with these services, created as if by a deployment. */
 function newWorld(specs: Specs): Orchestration {
   const nodes = ['n1', 'n2'].map((id) => node({ id }))
   const world = new Orchestration({ nodes })
@@ -291,7 +291,7 @@ function on(name: string, part: Partial<ServiceDependency> = {}): ServiceDepende
   return { ...emptyServiceDependency, service: name, condition: 'healthy', ...part }
 }
 
-/** Changes the image of a service, in the same way as the API's handler for service updates. */
+/** Changes a service's image the same way the API's service update handler does. */
 function change(world: Orchestration, id: string, image: string): void {
   const before = world.getService(id)
   const made = service({

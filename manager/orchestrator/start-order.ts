@@ -1,9 +1,9 @@
 /**
- * The start-order reconciler checks the dependencies of services that wait for other services. When
- * a dependency has reached the requested state, it is removed from the service's list. When the
- * list is empty, the service may start its tasks, or begin its update. If one of these tasks fails
- * later, it is restarted without waiting for the other services again. The list is part of the
- * service, so a new leader continues at the same point.
+ * The start-order reconciler checks the dependencies of services that are waiting for other
+ * services. When a dependency reaches the requested state, it is removed from the service's wait
+ * list. Once the list is empty, the service may start its tasks or begin its update. Tasks that
+ * fail later are restarted without waiting again. The list is stored in the service, so a new
+ * leader picks up where the old one left off.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import type { ServiceDependency } from '../../proto/gen/specs.ts'
@@ -21,8 +21,8 @@ import { findFinished, isMissing, isUnplaced, listSlots, type Slot } from './slo
 
 export function newStartOrderReconciler(): Reconcile {
   /**
-   * The ids of services that wait for other services. Such a service is checked again when a
-   * service for which it waits may have changed.
+   * The ids of services that are waiting for other services. Each is rechecked when one of its
+   * dependencies may have changed.
    */
   const waiting = new Set<string>()
   return newReconciler({
@@ -45,8 +45,8 @@ export function newStartOrderReconciler(): Reconcile {
 }
 
 /**
- * Returns the ids of the services to check in this round: those that have changed, and those that
- * wait for a dependency that may have changed.
+ * Returns the ids of the services to check in this round: those that changed, and those waiting for
+ * a dependency that may have changed.
  */
 function listTouched({ view, changed }: Round, waiting: ReadonlySet<string>): Iterable<string> {
   if (changed.all) return [...view.services.list()].map((service) => service.id)
@@ -54,8 +54,8 @@ function listTouched({ view, changed }: Round, waiting: ReadonlySet<string>): It
 }
 
 /**
- * Returns the waiting services that must be checked again, because one of their dependencies may
- * have changed. `waiting` contains the ids of all services that wait for a dependency.
+ * Returns the services in `waiting` that must be rechecked because one of their dependencies may
+ * have changed.
  */
 export function listConcerned(
   { view, changed }: Pick<Round, 'view' | 'changed'>,
@@ -77,8 +77,8 @@ export function listConcerned(
 
 function lookAt(round: Round, service: Service): Look {
   const { spec, waitsFor } = service
-  // All dependencies of the service are checked again, even those that were already fulfilled.
-  // While the service waits for one dependency, another one may fail.
+  // Rechecks all of the service's dependencies, even those that were already met, because one may
+  // fail while the service is waiting for another.
   const names = (spec?.dependencies ?? [])
     .filter((dependency) => !isMet(round, dependency, waitsFor))
     .map((dependency) => dependency.service)
@@ -94,9 +94,8 @@ export function findByName(view: View, name: string): Service | undefined {
 
 /**
  * Returns whether a dependency has reached the required condition. An optional dependency also
- * counts as met while its service is stuck. A dependency whose service was removed counts as met if
- * it is optional, or if it is no longer in `waitsFor`, the list of dependencies that are still
- * awaited.
+ * counts as met while its service is stuck. If its service was removed, a dependency counts as met
+ * if it is optional or no longer in the wait list (`waitsFor`).
  */
 function isMet(
   round: Round,
@@ -141,9 +140,9 @@ function isChecked(task: Task): boolean {
 }
 
 /**
- * Returns a function that tells whether a task belongs to the current version of the service. The
- * settings of a job can change although the job does not run again, for example when a secret is
- * replaced. Its last run then still counts.
+ * Returns a predicate for whether a task belongs to the service's current version. A job's spec can
+ * change without a rerun, for example when a secret is replaced. In that case its last run still
+ * counts as current.
  */
 export function newCurrentTest({ view }: Round, service: Service): (task: Task) => boolean {
   if (isJob(service)) return (task) => !isOfOldIteration(task, service)

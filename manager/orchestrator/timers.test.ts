@@ -1,4 +1,4 @@
-/** Tests the class `Timers` by comparing its results with a simple model that uses a map. */
+/** Tests `Timers` against a simple map-based model. */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { earlier, Timers } from './timers.ts'

@@ -1,8 +1,7 @@
 /**
- * Timers contains the objects that must be checked again at a later time. It stores the cluster
- * time of the next check for each object. These times are not part of the replicated store, because
- * a new leader checks all objects in its first round and computes the times again. If an object is
- * checked too early, this does no harm.
+ * Timers tracks the objects that must be rechecked later, with the cluster time of each one's next
+ * check. These times are not replicated, because a new leader checks all objects in its first round
+ * and recomputes them. Checking an object too early is harmless.
  */
 
 export class Timers {
@@ -39,8 +38,8 @@ export class Timers {
   }
 
   /**
-   * Removes all timers. This is done before all objects are checked, because each check sets the
-   * timer of its object again if necessary.
+   * Removes all timers. Called before a check of all objects, which sets each timer again if it is
+   * still needed.
    */
   clear(): void {
     this.#times.clear()
@@ -48,8 +47,8 @@ export class Timers {
   }
 
   /**
-   * Returns the cluster time, in milliseconds, at which the timers must be checked next. No timer
-   * expires earlier. Returns undefined if there are no timers.
+   * Returns when the timers must be checked next, as cluster time in milliseconds. No timer expires
+   * earlier. Returns undefined if there are no timers.
    */
   nextMs(): number | undefined {
     return this.#times.size === 0 ? undefined : this.#soonestMs

@@ -1,7 +1,7 @@
 /**
- * Chooses the slots that a rolling update replaces next. It also determines which new tasks the
- * update no longer needs. At most `parallelism` slots are replaced at the same time. The disruption
- * budget and earlier failures also limit how many running tasks may end (`disruption.ts`,
+ * Chooses the slots that a rolling update replaces next, and determines which new tasks the update
+ * no longer needs. At most `parallelism` slots are replaced at once. The disruption budget and
+ * earlier failures also limit how many running tasks may be stopped (`disruption.ts`,
  * `update-failures.ts`).
  */
 import { SECOND_MS } from '../../lib/clock.ts'
@@ -23,9 +23,8 @@ type Limits = {
 
 /**
  * Returns the slots whose replacement can start or continue now. Slots without a running task come
- * first, because their replacement interrupts nothing. They are followed by slots whose new task is
- * prepared, if their old task may end. The remaining slots come last. For these, a new task is
- * prepared first.
+ * first, because replacing them interrupts nothing. Next come slots whose new task is prepared and
+ * whose old task may be stopped. The rest come last, and need a new task prepared first.
  */
 export function chooseSlots(works: Works, { config, now, budget, room }: Limits): Works {
   const workers = config.parallelism === 0 ? Infinity : config.parallelism
@@ -33,8 +32,8 @@ export function chooseSlots(works: Works, { config, now, budget, room }: Limits)
   const due = works.filter((work) => work.kind === 'due' && !isGoing(work))
   const occupied = works.filter((work) => work.busyUntilMs > now && !due.includes(work))
   const beside = occupied.filter(isOldServing).length
-  // Count only the slots that are being replaced and have no running task. If slots with a running
-  // old task counted too, they would delay the repair of slots that are down.
+  // Count only the slots that are being replaced and have no running task. Counting slots whose old
+  // task is still running would delay the repair of slots that are down.
   const down = occupied.filter(({ isOldUp }) => !isOldUp).length
   const idle = take(
     due.filter(({ isServing, isOldUp }) => !isServing && !isOldUp),
@@ -68,16 +67,16 @@ export function chooseSlots(works: Works, { config, now, budget, room }: Limits)
 }
 
 /**
- * Returns whether the slot's replacement continues without waiting for its turn. This applies if
- * the spec changed again in the middle of the replacement, and the slot has no running task.
+ * Returns whether the slot's replacement proceeds without waiting for its turn. It does if the spec
+ * changed again mid-replacement and the slot has no running task.
  */
 function isGoing({ kind, busyUntilMs, isServing }: SlotWork): boolean {
   return kind === 'due' && busyUntilMs === Infinity && !isServing
 }
 
 /**
- * Returns the slots in which the old task can end now, because the new task is prepared. Slots
- * without a running task come first.
+ * Returns the slots whose old task can be stopped now that the new task is prepared. Slots without
+ * a running task come first.
  */
 function endForPrepared(
   prepared: Works,
@@ -92,11 +91,11 @@ function endForPrepared(
 }
 
 /**
- * Returns the slots whose new task is prepared and whose old task may end now.
+ * Returns the slots whose new task is prepared and whose old task may be stopped now.
  *
- * A start-first update stops an old task early only if no node has room for both tasks. It does so
- * for one slot at a time, and only while no other slot is being replaced, because the end of that
- * slot's old task may free enough room.
+ * A start-first update stops an old task early only if no node has room for both tasks. It does
+ * this one slot at a time, and only while no other slot is being replaced, because that replacement
+ * may free enough room.
  */
 function listPrepared(works: Works, { config, now }: Pick<Limits, 'config' | 'now'>): Works {
   const prepared = works.filter(({ kind }) => kind === 'prepared')
@@ -108,9 +107,9 @@ function listPrepared(works: Works, { config, now }: Pick<Limits, 'config' | 'no
 }
 
 /**
- * Returns the cluster time, in milliseconds, one second after the last old task ended or was told
- * to end. Until then, it is unknown whether the resources of these tasks stay free, because waiting
- * tasks may still get them.
+ * Returns the cluster time one second after the last old task ended or was told to stop, in
+ * milliseconds. Until then, pending tasks may still claim the freed resources, so they cannot be
+ * counted as free.
  */
 export function getSettledMs(works: Works): number {
   const leftMs = works
@@ -122,9 +121,9 @@ export function getSettledMs(works: Works): number {
 }
 
 /**
- * Returns whether the update should adopt a successor that another control loop has created for the
- * slot's running old task. Such a successor is held back until the update's parallelism permits
- * another replacement.
+ * Returns whether the update should adopt a successor that another control loop created for the
+ * slot's running old task. An adopted successor does not start until the update's parallelism
+ * allows another replacement.
  */
 function isToAdopt({ kind, keep, isOldUp, busyUntilMs }: SlotWork, now: number): boolean {
   const isHeld = keep?.desiredState === 'ready' && !keep.madeByUpdate

@@ -1,8 +1,8 @@
 /**
- * Determines the status of an update that waits for other services (`start-order.ts`). The update
- * fails at once if one of these services has failed for good. It is paused if it has waited for
- * `STALL_MS`, but not rolled back, because a long migration may still succeed. Unlike other paused
- * updates, it continues by itself when the other services have reached the requested state.
+ * Determines the status of an update that is waiting for other services (`start-order.ts`). The
+ * update fails at once if one of them has failed for good. After waiting for `STALL_MS`, it is
+ * paused but not rolled back, because a long migration may still succeed. Unlike other paused
+ * updates, it resumes automatically once the other services reach the requested state.
  */
 import type { Service, UpdateStatus } from '../../proto/gen/objects.ts'
 import { describeWait, isWaiting, listAwaited } from '../model/start-order.ts'
@@ -17,15 +17,15 @@ const CAUSE = 'due to its dependencies'
 
 export type Wait =
   /**
-   * The update still waits for other services. If it is still waiting at the cluster time
-   * `untilMs`, it is paused.
+   * The update is waiting for other services. If it is still waiting at the cluster time `untilMs`,
+   * it is paused.
    */
   | { readonly kind: 'waiting'; readonly status: UpdateStatus; readonly untilMs: number }
   | { readonly kind: 'overdue'; readonly status: UpdateStatus }
   | { readonly kind: 'failed'; readonly cause: string }
 
 /**
- * Decides whether an update that waits for the service's dependencies keeps waiting, is paused or
+ * Decides whether an update that is waiting for the service's dependencies keeps waiting, pauses or
  * fails.
  */
 export function assessWait(round: Round, service: Service, status: UpdateStatus): Wait {
@@ -40,8 +40,8 @@ export function assessWait(round: Round, service: Service, status: UpdateStatus)
 }
 
 /**
- * Returns whether the update status still says that the service waits for its dependencies,
- * although they are met by now. The caller then starts the update with a new status.
+ * Returns whether the service's dependencies are now met while its update status still says that it
+ * is waiting. If so, the caller starts the update with a new status.
  */
 export function isWaitOver(service: Service): boolean {
   const message = service.updateStatus?.message ?? ''
@@ -67,7 +67,7 @@ function findFailure(round: Round, service: Service): string | undefined {
 
 function findOwnFailure(round: Round, service: Service, name: string): string | undefined {
   const status = findCurrentStatus(service)
-  // A paused update counts as a failure only if it has failed tasks. Without any, a user may have
+  // A paused update counts as a failure only if it has failed tasks. Otherwise a user may have
   // paused it and may resume it.
   if (isPaused(status) && (status?.failedTaskIds.length ?? 0) > 0)
     return `the update of service ${name} is paused`

@@ -1,10 +1,9 @@
 /**
- * Evaluates failures during a rolling update. It determines which tasks count as failed, and
- * whether their share exceeds `maxFailureRatio`. It also determines how many more slots the update
- * may stop after a failure. Docker Swarm checks the ratio only after each failure, when the failed
- * slot has already been stopped. Here, the update stops no further slots as soon as one more
- * failure would exceed the ratio, so the remaining old tasks continue. Everything is computed from
- * the update's status and the tasks.
+ * Evaluates failures during a rolling update: which tasks count as failed, whether their share
+ * exceeds `maxFailureRatio`, and how many more slots the update may stop after a failure. Docker
+ * Swarm checks the ratio only after each failure, when the failed slot is already down. tsswarm
+ * takes down no more slots once one more failure would exceed the ratio, so the remaining old tasks
+ * keep running. Everything is computed from the update status and the tasks.
  */
 import { SECOND_MS } from '../../lib/clock.ts'
 import type { Service, Task, UpdateStatus } from '../../proto/gen/objects.ts'
