@@ -1,15 +1,15 @@
 /**
- * Validates the syntax of network commands in the simulator, as the tools of a real host would. It
+ * Validates the syntax of network commands in the simulator, as a real host's tools would. It
  * rejects `ip` and `bridge` commands with a missing, empty or malformed part, and invalid rulesets
- * (`ruleset-grammar.ts`). It knows only the forms of commands that tsswarm uses, so any new form
- * must be added here.
+ * (`ruleset-grammar.ts`). It recognizes only the command forms that tsswarm uses, so new forms must
+ * be added here.
  */
 import type { NetworkCommand } from '../../agent/network/command.ts'
 import { findAddress, findSubnet } from '../../lib/cidr.ts'
 import { findRulesetFault } from './ruleset-grammar.ts'
 
 /**
- * The syntax of the known commands. Words in capitals stand for values. Parts in brackets are
+ * The syntax of the known commands. Uppercase words are placeholders, and parts in brackets are
  * optional.
  */
 const LINES: readonly string[] = [

@@ -1,12 +1,11 @@
 /**
- * Checks that the cluster converges to a correct and stable state within a bounded time after the
+ * Checks that the cluster converges to a correct, stable state within a bounded time after the
  * faults end. If it does not, the first remaining problem is reported as a violation. The check
- * compares the hosts with the committed state, adds a host if tasks wait for resources, and finally
- * checks the clients' history.
+ * compares the hosts with the committed state, adds a host if tasks are waiting for resources, and
+ * finally checks the clients' history.
  *
- * Some runs heal only a subset of the nodes, called the core. All other nodes must then be marked
- * as down and are not examined further. docs/simulator.md explains the codes of the rules, such as
- * L4.
+ * Some runs heal only a subset of the nodes, called the core. The remaining nodes must be marked as
+ * down and are not examined further. docs/simulator.md explains the rule codes, such as L4.
  */
 
 import { isCertifiedBy, trustedRoots } from '../../manager/model/root-ca.ts'
@@ -23,18 +22,17 @@ import type { Workload } from './workload.ts'
 import type { World } from './world.ts'
 
 const HEALED_MS = 180_000
-/** How long waiting tasks may take to start after a host was added for them. */
+/** How long pending tasks may take to start after a host is added for them. */
 const CAPACITY_MS = 60_000
 const QUIET_STEP_MS = 2_000
 
 /**
- * Runs the simulation after the phase of faults, until the cluster is in a correct and stable
- * state. If this takes too long, it is reported as a violation.
+ * Runs the simulation after the fault phase until the cluster is correct and stable. Reports a
+ * violation if that takes too long.
  */
 export function converge(world: World, workload: Workload): void {
   settle(world, workload, HEALED_MS)
-  // Rule L4: tasks that wait for resources must start when a new host joins. So a host is added if
-  // there are such tasks.
+  // If tasks are waiting for resources, add a host. They must then start (rule L4).
   const isShort = listWaiting(world.checkers.reference.view()).length > 0
   if (isShort && world.violations.length === 0 && addHost(world))
     settle(world, workload, CAPACITY_MS)
@@ -54,8 +52,8 @@ function settle(world: World, workload: Workload, limitMs: number): void {
   const strangers = new StrangerWatch(world)
   let missing: string | undefined = 'L6: not checked yet'
   while (world.violations.length === 0 && world.schedule.nowMs < untilMs) {
-    // A request that was sent during the faults, such as a drain, may still be committed now. So
-    // each pass of this loop sets all nodes to active again.
+    // A request from the fault phase, such as a drain, may still commit late, so reset all nodes to
+    // active on each pass.
     workload.settle()
     strangers.look()
     world.run(world.schedule.nowMs + QUIET_STEP_MS)

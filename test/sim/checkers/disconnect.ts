@@ -56,8 +56,8 @@ function findLostMs(view: View, task: Task): number | undefined {
 }
 
 /**
- * Checks rule D1: the task of a down node must not be replaced before the node has been down for
- * the time that the task's spec allows.
+ * Checks that a task is not replaced until its node has been down for as long as the task's spec
+ * allows (rule D1).
  */
 function* checkSuccessor({ before, after }: Step, made: Task): Iterable<string> {
   const was = before.tasks.get(made.replaces)
@@ -66,8 +66,8 @@ function* checkSuccessor({ before, after }: Step, made: Task): Iterable<string> 
   const ran = was.desiredState === 'running' && !isMissing(was) && stateOf(was) === 'running'
   const lostMs = findLostMs(after, was)
   if (!ran || stateOf(is) !== 'running' || lostMs === undefined || isMisplaced(after, was)) return
-  // The log entry that replaces a task can also change the state of the task's node. So it is
-  // sufficient if the task counts as lost either before or after this entry.
+  // The log entry that replaces a task can also change its node's state, so accept a task that
+  // counts as lost either before or after the entry.
   const wasLost = (findLostMs(before, was) ?? Number.POSITIVE_INFINITY) <= after.timeMs
   if (!wasLost && after.timeMs < lostMs)
     yield `D1: task ${was.id} is replaced ${Math.round(lostMs - after.timeMs)} ms before it is lost`
@@ -76,7 +76,7 @@ function* checkSuccessor({ before, after }: Step, made: Task): Iterable<string> 
 }
 
 /**
- * Whether the task's node violates the placement constraints of the task, or those of the service's
+ * Whether the task's node violates the placement constraints in the task's spec or in the service's
  * current spec.
  */
 function isMisplaced(view: View, { nodeId, serviceId, spec }: Task): boolean {
@@ -86,9 +86,9 @@ function isMisplaced(view: View, { nodeId, serviceId, spec }: Task): boolean {
 }
 
 /**
- * Checks a task that was replaced because its node was down for too long. After the node's return,
- * only one of the two tasks may continue (rule D4). Until the time limit for the return has passed,
- * the old task must not be told to end (rule D5).
+ * Checks a task that was replaced because its node was down too long. Once the node returns, only
+ * one of the two tasks may keep running (rule D4). The old task must not be shut down while its
+ * node may still return in time (rule D5).
  */
 function* checkReturn({ before, after }: Step, was: Task, is: Task): Iterable<string> {
   const slot = [...after.tasks.by('slot', slotOf(is))]
@@ -122,8 +122,8 @@ function mayBeKept(view: View, service: Service, task: Task): boolean {
     service.specVersion === task.specVersion &&
     view.services.get(service.id)?.specVersion === task.specVersion &&
     satisfiesAll(node, service.spec?.task?.placement?.constraints ?? []) &&
-    // If both a task and its replacement were lost with their nodes, only the older of the two can
-    // get the slot back.
+    // If a task and its replacement were both lost with their nodes, only the older one can reclaim
+    // the slot.
     ![...view.tasks.by('slot', slotOf(task))].some(
       (other) => isMissing(other) && other.createdClusterMs < task.createdClusterMs,
     )
@@ -136,8 +136,8 @@ function isInTime(view: View, { status, stateSinceMs }: Node, task: Task): boole
 }
 
 /**
- * Checks rules D2 and D4. If a task's node is down for too long, the task must soon be replaced. If
- * the node of a replaced task returns, the task must soon get its slot back or end.
+ * Checks that a task is replaced promptly once its node has been down too long (rule D2). If the
+ * node returns, the replaced task must promptly reclaim its slot or end (rule D4).
  */
 function* checkLate(view: View, task: Task): Iterable<string> {
   const service = view.services.get(task.serviceId)
@@ -158,8 +158,9 @@ function* checkLate(view: View, task: Task): Iterable<string> {
 }
 
 /**
- * Whether the task gets no replacement elsewhere and must wait for its node to return. This applies
- * to tasks of global services, which are bound to one node, and to tasks that are never restarted.
+ * Whether the task must wait for its node to return instead of being replaced elsewhere. This
+ * applies to global service tasks, which are bound to one node, and to tasks that are never
+ * restarted.
  */
 function isHeldOn({ slot, spec }: Task): boolean {
   return slot === 0 || spec?.restart?.condition === 'none'

@@ -1,6 +1,4 @@
-/**
- * Tests the checker of events with managers that apply the same log, and with managers that do not.
- */
+/** Tests the event checker with managers whose logs match and managers whose logs differ. */
 import { expect, test } from 'vitest'
 import type { Change } from '../../../manager/store/change.ts'
 import { SnapshotReader, saveSnapshot } from '../../../manager/store/snapshot.ts'
@@ -20,7 +18,7 @@ class Managers {
   readonly #stores = new Map<string, Store>()
   #made = 0
 
-  /** Applies the changes at one manager and returns the problems that the checker finds. */
+  /** Applies the changes on one manager and returns the problems that the checker finds. */
   apply(name: string, ...changes: readonly Change[]): readonly string[] {
     applyTo(this.#storeOf(name), changes)
     return this.#look(name)

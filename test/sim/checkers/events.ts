@@ -1,9 +1,9 @@
 /**
- * Checks the event streams that users receive from managers (docs/events.md), by comparing two
+ * Checks the event streams that users receive from managers (docs/events.md) by comparing two
  * managers at a time.
  * - E1: all managers report the same content for an event.
- * - E2: all managers report events in the same order. A client that resumes its stream at another
- *   manager also sees this order, unless that manager reports a gap.
+ * - E2: all managers report events in the same order. A client that resumes its stream on another
+ *   manager sees the same order too, unless that manager reports a gap.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import {
@@ -22,13 +22,13 @@ const BYTES_MAX = 48 * 1024
 const EVENTS_WAITING_MAX = 1_000
 const FOLLOWED_MAX = 2
 /**
- * The checker compares two managers and runs whenever any manager applies log entries. If one of
- * the two is inactive for this many runs, the checker picks another manager instead.
+ * The checker compares two managers, and runs whenever any manager applies log entries. If one of
+ * the two is idle for this many runs, the checker switches to another manager.
  */
 const SILENT_MAX = 100
 /**
- * The checker also simulates a client that switches from one manager to another. This client reads
- * events only once in this many runs of the checker.
+ * The number of checker runs between two reads by the simulated client that switches between
+ * managers.
  */
 const ROUNDS_BETWEEN_READS = 40
 
@@ -37,8 +37,8 @@ type Followed = {
   readonly manager: Pick<Manager, 'feed' | 'view'>
   readonly log: EventLog
   /**
-   * Reads which changes the manager has applied, and adds their events to `log`. The checker has
-   * its own event log for each manager.
+   * Appends the events for the manager's newly applied changes to `log`, the checker's own event
+   * log for that manager.
    */
   readonly tell: () => void
   next: number
@@ -54,22 +54,22 @@ export class EventChecker {
   #next = new Map<string, string>()
   #rounds = 0
   /**
-   * The position of a simulated client in the event stream. The client switches between managers,
-   * and always resumes after this event.
+   * The simulated client's cursor in the event stream. The client resumes after this event when it
+   * switches managers.
    */
   #reader: { readonly eventId: EventId; readonly isEvent: boolean; readonly at: string } | undefined
 
   /**
-   * `reached` is called when the client has changed to another manager and has received new events
-   * from it.
+   * The `reached` callback fires when the simulated client has switched managers and received new
+   * events from the new one.
    */
   constructor(reached: () => void) {
     this.#reached = reached
   }
 
   /**
-   * Must be called each time a manager has applied log entries. Checks the events that this manager
-   * has reported to users since the last call.
+   * Checks the events that a manager reported to users since the last call. Call it whenever the
+   * manager applies log entries.
    */
   *applied(name: string, manager: Followed['manager']): Iterable<string> {
     this.#rounds++

@@ -35,8 +35,8 @@ function watch(
 }
 
 /**
- * Returns the problems that the checker finds while the hosts n1 and n2 each run one of the given
- * tasks. The callback `part` returns overrides for the properties of n1 in each second.
+ * Returns the problems that the checker finds while hosts n1 and n2 each run one of the given
+ * tasks. The `part` callback overrides n1's properties for each second.
  */
 function inspect(
   checker: FenceChecker,
@@ -80,8 +80,8 @@ test('an unknown container is exempt, but older ones beside it are not', () => {
 })
 
 test('a forgotten container does not count beside newer tasks', () => {
-  // A newer task can have an earlier creation time: after `--force-new-cluster`, cluster time
-  // continues from the surviving manager's time, so it may go back.
+  // A newer task can have an earlier creation time, because `--force-new-cluster` may set cluster
+  // time back to the surviving manager's time.
   const checker = new FenceChecker()
   const forgotten = fenced('forgotten', 20)
   checker.forget([forgotten])
@@ -90,8 +90,8 @@ test('a forgotten container does not count beside newer tasks', () => {
 })
 
 /**
- * Returns a checker that has seen the messages of one agent process. This process had its last
- * contact with the managers one second after the start of the test.
+ * Returns a checker that has seen one agent process whose last contact with the managers was one
+ * second into the test.
  */
 function inContact(): FenceChecker {
   const checker = new FenceChecker()

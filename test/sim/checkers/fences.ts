@@ -13,34 +13,36 @@ import { slotOf } from './slots.ts'
 import { isFenced } from './task-facts.ts'
 
 /**
- * After a daemon recovers from a failure, it has this long to stop the containers that it should
- * already have stopped. The time is the stop grace period plus a margin.
+ * How long a daemon that recovers from a failure has to stop overdue containers: the stop grace
+ * period plus a margin.
  */
 const STOP_MAX_MS = 15_000
 /**
- * The clocks of two nodes may run at slightly different speeds. This is the minimum speed of the
- * slower clock, relative to the faster one.
+ * The bound on clock drift between two nodes: the minimum rate of the slower clock relative to the
+ * faster one.
  */
 const RATE_MIN = 0.9
 
 export type FencedHost = {
   readonly id: string
   /**
-   * Whether the host can stop containers: its daemon runs without a stall, and its runtime answers.
+   * Whether the host can stop containers: its daemon is running and not stalled, and its runtime
+   * responds.
    */
   readonly isAble: boolean
   readonly isCloned: boolean
   readonly running: readonly Task[]
 }
 
-/** The messages that one process of an agent has exchanged with its managers. */
+/** The messages that one agent process has exchanged with its managers. */
 type Contact = {
   readonly instance: string
   readonly sent: Map<number, number>
   isTold: boolean
   /**
-   * The time at which the agent sent its last answered heartbeat, or else its first message. It
-   * counts as contact with the managers only once the agent has received its complete task list.
+   * When the agent sent its last answered heartbeat, or its first message if no heartbeat was
+   * answered. This counts as contact with the managers only after the agent receives its complete
+   * task list.
    */
   pendingMs: number | undefined
   lastMs: number | undefined
@@ -49,29 +51,26 @@ type Contact = {
 type Process = { readonly id: string; readonly instance: string }
 
 export class FenceChecker {
-  /**
-   * For each host, the time since which its daemon and its runtime have been able to stop
-   * containers.
-   */
+  /** When each host last became able to stop containers. */
   readonly #ableMs: Map<string, number> = new Map()
   /**
    * Tasks that are not checked, because their agent may lack the data that it needs to stop them in
    * time.
    */
   readonly #exempt: Set<string> = new Set()
-  /** Tasks that are unknown to the managers, although their containers run. */
+  /** Tasks whose containers are running but that the managers do not know about. */
   readonly #forgotten: Set<string> = new Set()
   readonly #contacts: Map<string, Contact> = new Map()
   /**
-   * The tasks that an agent has begun to stop because it lost contact with the managers, as `node
+   * The tasks that an agent began to stop because it lost contact with the managers, keyed as `node
    * task`. The agent finishes stopping them even if it regains contact.
    */
   readonly #stopped: Set<string> = new Set();
 
   /**
-   * Checks the running containers and yields a message for each violation of rule D3
-   * (docs/simulator.md): no new task of a slot may run while a fenced task of the same slot still
-   * runs. A fenced task is stopped by its agent if the agent loses contact with the managers.
+   * Checks that no new task runs in a slot while a fenced task of that slot is still running (rule
+   * D3 in docs/simulator.md). A fenced task is one that its agent stops when it loses contact with
+   * the managers. Yields a message for each violation.
    */
   *inspect(hosts: readonly FencedHost[], nowMs: number): Iterable<string> {
     const slots = new Map<string, { readonly host: FencedHost; readonly task: Task }[]>()
@@ -101,16 +100,15 @@ export class FenceChecker {
   }
 
   /**
-   * Excludes these tasks from the checks, because the managers have lost all record of them. The
-   * managers cannot wait for unknown containers to end before they start new tasks.
+   * Excludes tasks from the checks after the managers lose all record of them. The managers cannot
+   * wait for unknown containers to exit before they start new tasks.
    */
   forget(running: readonly Task[]): void {
     for (const { id } of running) this.#forgotten.add(id)
   }
 
   /**
-   * Records when the agent begins a session or sends a heartbeat. Other messages of the agent are
-   * ignored.
+   * Records when the agent starts a session or sends a heartbeat. Other agent messages are ignored.
    */
   said(process: Process, body: AgentMessage['body'], nowMs: number): void {
     if (body?.kind === 'hello') {
@@ -139,9 +137,9 @@ export class FenceChecker {
   }
 
   /**
-   * Returns whether this agent process may stop the task because it has lost contact with the
-   * managers. Only fenced tasks, whose time without contact is limited, may be stopped for this
-   * reason. A process that has had no contact yet may stop them at any time, because the checker
+   * Returns whether the agent process may stop the task because it lost contact with the managers.
+   * Only fenced tasks, which may run without contact for a limited time, can be stopped for this
+   * reason. A process that has not made contact yet may stop them at any time, because the checker
    * does not track contact across restarts.
    */
   stops(process: Process, task: Task, nowMs: number): boolean {

@@ -1,8 +1,8 @@
 /**
  * Checks generic resources, such as GPUs (rule T4 in docs/simulator.md). Each placed task must get
- * as many as it requests, and its node must have them. No two tasks on a node may hold the same
- * named resource, unless one is waiting to take over the other's resources (`places.ts`). The
- * checker does its own accounting, without the scheduler's code.
+ * as many as it requests, and its node must have them. Two tasks on a node may not hold the same
+ * named resource, unless one is waiting to take it over from the other (`places.ts`). The checker
+ * does its own accounting, independent of the scheduler's code.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Node, Task } from '../../../proto/gen/objects.ts'

@@ -1,6 +1,5 @@
 /**
- * Tests the checker of the Raft group by feeding it fabricated events from a healthy simulated
- * cluster.
+ * Tests the Raft group checker by feeding it fabricated events from a healthy simulated cluster.
  */
 import { expect, test } from 'vitest'
 import type { Persist } from '../../../manager/consensus/consensus-interface.ts'
@@ -12,7 +11,7 @@ import { drawServiceSpec } from '../workload/specs.ts'
 import type { World } from '../world.ts'
 import { GroupChecker } from './group.ts'
 
-/** An entry that changes the membership, without its term and index. */
+/** A membership change entry, without a term or index. */
 const CHANGE = { type: 'conf-change', data: NO_BYTES, confChange: undefined } as const
 
 test('a commit without a quorum of disks is a violation', () => {
@@ -60,7 +59,7 @@ test('an index has one configuration, checked once all committed entries have ar
   until(world, () => leader.consensus?.confState.voters.length === 4)
   const end = leader.consensus?.status().commit ?? 0
 
-  // The test first reports only some of the committed entries. The checker must not check the
+  // Report only some of the committed entries at first. The checker must not check the
   // configuration until it has seen the last one.
   expect([...group.committed(leader, [{ term, index: end - 1 }])]).toEqual([])
   expect([...group.committed(leader, [{ term, index: end }])].join()).toContain('S12')
@@ -95,9 +94,7 @@ function newPersist(entries: readonly Entry[]): Persist {
   return { sequence: 1, ...nothing, entries, mustSync: true }
 }
 
-/**
- * Commits one more log entry, without reporting to the checker that any node has stored it on disk.
- */
+/** Commits one more log entry without telling the checker that any node persisted it. */
 function commitMore(world: World, leader: SimNode, name: string): { term: number; index: number } {
   const before = leader.consensus?.status().commit ?? 0
   const spec = drawServiceSpec(name, name, world.random.split(name))

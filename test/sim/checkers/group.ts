@@ -1,13 +1,13 @@
 /**
- * Checks the invariants of the Raft group. The checker knows what is on the disks of all members.
+ * Checks the Raft group's invariants, with full knowledge of every member's disk.
  *
- * - S4: an entry that a leader commits is on the disks of a quorum. It is from the leader's own
- *   term or precedes such an entry.
+ * - S4: an entry that a leader commits is on a quorum of disks. It is from the leader's own term or
+ *   precedes an entry that is.
  * - S9: entries are removed from a log only if its snapshot covers them.
  * - S12: a membership change starts only after the previous one is applied. All members agree on
  *   the configuration at each index. A candidate has applied all membership changes that it knows
  *   to be committed. No Raft id is reused with a new data directory.
- * - S13: a leader that reaches no quorum for several seconds steps down.
+ * - S13: a leader that cannot reach a quorum for several seconds steps down.
  */
 import type { Persist } from '../../../manager/consensus/consensus-interface.ts'
 import type { ConfState } from '../../../manager/raft/message.ts'
@@ -16,8 +16,8 @@ import type { SimNode } from '../sim-node.ts'
 import type { World } from '../world.ts'
 
 /**
- * How long a leader without a quorum may continue to lead. It checks its quorum only once in each
- * election timeout, and its clock may be slow. So the limit is several election timeouts.
+ * How long a leader may keep leading without a quorum. The limit is several election timeouts,
+ * because a leader checks its quorum only once per timeout and its clock may be slow.
  */
 const ALONE_MAX_MS = 5_000
 
@@ -27,7 +27,7 @@ type Leading = { readonly term: number; readonly commit: number; readonly confSt
 
 export class GroupChecker {
   readonly #world: World
-  /** Maps the Raft id of each member to the position of the last log entry on its disk. */
+  /** The position of the last durable log entry on each member, by Raft id. */
   readonly #durable = new Map<number, Position>()
   /**
    * Maps each leader to the position of the last entry that it knew to be committed when it was
@@ -35,19 +35,19 @@ export class GroupChecker {
    */
   readonly #elected = new Map<string, Position>()
   /**
-   * Maps each leader to the term, commit index and configuration that it had after the last event
-   * that it handled. Nodes that do not lead are absent.
+   * Each current leader's term, commit index and configuration as of the last event that it
+   * handled.
    */
   readonly #leading = new Map<string, Leading>()
   /** Maps each node to the indexes of the membership changes in its log, in ascending order. */
   readonly #changes = new Map<string, readonly number[]>()
   /**
-   * Maps each membership change to the configuration after it. A key consists of the epoch (the
-   * number of the Raft group) and the log index of the change, such as `1/20`.
+   * Maps each membership change to the resulting configuration. The key is the epoch (the Raft
+   * group's number) and the change's log index, such as `1/20`.
    */
   readonly #confAt = new Map<string, string>()
   readonly #raftIds = new Set<number>()
-  /** For each leader that reaches no quorum, the time at which the checker first noticed this. */
+  /** When the checker first saw each leader cut off from its quorum. */
   readonly #aloneMs = new Map<string, number>()
 
   constructor(world: World) {
@@ -80,8 +80,8 @@ export class GroupChecker {
   }
 
   /**
-   * Checks that a quorum has stored what a leader has committed. Call it after each input that the
-   * leader processes, because the next input may change the configuration that defines the quorum.
+   * Checks that everything a leader has committed is stored on a quorum. Call it after each input
+   * to the leader, because the next input may change the configuration that defines the quorum.
    */
   *stepped(node: SimNode): Iterable<string> {
     const { consensus } = node
@@ -100,8 +100,8 @@ export class GroupChecker {
   }
 
   /**
-   * Checks the membership with which a node starts an election. It must not be older than the
-   * newest membership change that the node knows to be committed.
+   * Checks the configuration that a node uses to start an election. It must include the newest
+   * membership change that the node knows to be committed.
    */
   *campaigns(
     { id, epoch, consensus }: SimNode,
@@ -109,8 +109,8 @@ export class GroupChecker {
   ): Iterable<string> {
     if (consensus === undefined) return
     const { role, term, commit } = consensus.status()
-    // The check is skipped if the node's role or term has changed since the election began, because
-    // its configuration may have changed too.
+    // Skip the check if the node's role or term changed after the election began, because its
+    // configuration may have changed too.
     if (role !== began.role || term !== began.term) return
     const change = this.#changes.get(id)?.findLast((at) => at <= commit)
     const known = change === undefined ? undefined : this.#confAt.get(`${epoch}/${change}`)
@@ -141,7 +141,7 @@ export class GroupChecker {
     }
   }
 
-  /** Checks entries that the node has committed. The entries are in order. */
+  /** Checks newly committed entries, which must be passed in log order. */
   *committed(node: SimNode, entries: readonly Position[]): Iterable<string> {
     const { consensus } = node
     const last = entries.at(-1)
@@ -159,10 +159,7 @@ export class GroupChecker {
     if (last.index === commit) yield* this.#checkConfState(node, commit, confState)
   }
 
-  /**
-   * Checks that no leader is cut off from the quorum for too long. This function must be called
-   * about once a second.
-   */
+  /** Checks that no leader is cut off from its quorum for too long. Call it about once a second. */
   *inspect(): Iterable<string> {
     const { nowMs } = this.#world.schedule
     for (const node of this.#world.nodes.values()) {
@@ -209,8 +206,8 @@ export class GroupChecker {
 }
 
 /**
- * Whether `isSo` returns true for a majority of the current voters. During a membership change, it
- * must also return true for a majority of the previous voters.
+ * Whether the predicate `isSo` holds for a majority of the current voters and, during a membership
+ * change, for a majority of the previous voters too.
  */
 function isQuorum(
   { voters, votersOutgoing }: ConfState,

@@ -1,8 +1,8 @@
 /**
- * Counts notable situations that arise when client requests and faults coincide, such as an update
- * during an update, a drain during an update, or a full cluster. They are not errors: the counts
- * show whether a range of seeds has covered them. This class sees each committed change like a
- * checker, but never reports a problem.
+ * Counts interesting situations that arise when client requests and faults coincide, such as
+ * overlapping updates, a drain during an update, or a full cluster. These are not errors: the
+ * counts show whether a range of seeds covered them. Like a checker, this class sees every
+ * committed change, but it never reports a problem.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Service, Task } from '../../../proto/gen/objects.ts'
@@ -28,7 +28,9 @@ export class Happenings implements StepChecker {
     return []
   }
 
-  /** Called when a new leader was elected. Counts the election if a service is being updated. */
+  /**
+   * Called when a new leader is elected. Counts the election if a service update is in progress.
+   */
   elected(view: View): void {
     for (const service of view.services.list())
       if (isUpdating(service)) {

@@ -30,7 +30,8 @@ test('marking a node as down despite its heartbeats is a violation', () => {
 })
 
 test('processes that send only one heartbeat do not keep their node up', () => {
-  // Simulates an agent whose disk is full. Each of its processes sends one heartbeat and then ends.
+  // Simulates an agent whose disk is full. Each of its processes sends one heartbeat and then
+  // exits.
   const world = calmWorld()
   const leader = leaderOf(world)
   const { nowMs } = world.schedule
@@ -54,8 +55,8 @@ test('processes that send only one heartbeat do not keep their node up', () => {
 })
 
 test('simultaneous heartbeats of a node and its clone count once', () => {
-  // A clone is a second host with the same node identity. Simultaneous heartbeats of both hosts are
-  // forwarded to the leader in one message, so one lost message loses both.
+  // A clone is a second host with the same node identity. Simultaneous heartbeats from both hosts
+  // are forwarded to the leader in one message, so losing that message loses both.
   const world = calmWorld()
   const leader = leaderOf(world)
   const { nowMs } = world.schedule
@@ -110,8 +111,9 @@ test('heartbeats of a clone count only after it has replaced the original', () =
 })
 
 /**
- * Returns a test cluster and a function `judge`, which sends heartbeats through a follower and
- * returns the problem that the checker finds, if any. `judge` calls `before` before each heartbeat.
+ * Returns a test cluster and a `judge` function, which sends heartbeats through a follower and
+ * returns the problem that the checker finds, if any. `judge` runs the `before` callback ahead of
+ * each heartbeat.
  */
 function newJudge(): {
   readonly world: World

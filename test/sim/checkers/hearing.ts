@@ -1,39 +1,39 @@
 /**
- * Checks that a leader marks a node as down only after ten seconds without its heartbeats (rule L6
- * in docs/simulator.md). A heartbeat counts if it reached a healthy manager that knew the leader
- * and had a working link to it. The checker allows for three special cases:
- * - A cut link may lose a heartbeat in transit, so a violation needs three ignored heartbeats.
- * - If an agent process sent only one heartbeat, it may have died before that was forwarded.
- * - The heartbeats of a clone (a second host with the same identity) do not count while the leader
+ * Checks that a leader marks a node as down only after ten seconds without a heartbeat (rule L6 in
+ * docs/simulator.md). A heartbeat counts if it reached a healthy manager that knew the leader and
+ * could reach it. The checker allows for three special cases:
+ * - A cut link may lose a heartbeat in transit, so a violation requires three ignored heartbeats.
+ * - An agent process that sent only one heartbeat may have died before it was forwarded.
+ * - Heartbeats from a clone (a second host with the same identity) do not count while the leader
  *   refuses it (docs/sessions.md).
  *
- * The checker reads the leader's decision from its log messages, because the commit may come much
+ * The checker reads the leader's decision from its log output, because the commit may come much
  * later.
  */
 import type { SimNode } from '../sim-node.ts'
 import type { World } from '../world.ts'
 
 /**
- * Time without heartbeats after which a leader marks a node as down: five heartbeat periods of two
- * seconds.
+ * How long a leader waits without heartbeats before it marks a node as down: five heartbeat periods
+ * of two seconds each.
  */
 const DOWN_AFTER_MS = 10_000
-/** The time in milliseconds for which a heartbeat may still be in transit after it was sent. */
+/** The maximum time that a heartbeat can spend in transit, in milliseconds. */
 const ON_ITS_WAY_MS = 3_500
 const HEARD_MAX = 3
-/** If less than this time passes between two heartbeats of a node, they count as one. */
+/** Two heartbeats from a node count as one if they are closer together than this. */
 const APART_MS = 1_000
 
 export class HearingChecker {
   readonly #world: World
   /**
-   * Maps each node to the heartbeats that arrived since the election of the current leader. Each
-   * entry has the time of the heartbeat and the name of the agent process that sent it.
+   * The heartbeats received from each node since the current leader was elected. Each entry holds a
+   * timestamp and the name of the sending agent process.
    */
   #heard = new Map<string, { readonly atMs: number; readonly instance: string }[]>()
   /**
-   * Maps each node to the agent process that the current leader refuses, because it belongs to a
-   * second host with the same identity (a clone).
+   * Maps each node to the agent process that the current leader refuses as a clone (a second host
+   * with the same identity).
    */
   #refused = new Map<string, string>()
   #leader: SimNode | undefined
@@ -66,8 +66,8 @@ export class HearingChecker {
   }
 
   /**
-   * Records that this manager refuses an agent process, because it regards the process's host as a
-   * clone (a second host with the same identity).
+   * Records that the manager refused an agent process as a clone (a second host with the same
+   * identity).
    */
   refused(agent: { nodeId: string; instance: string }, manager: SimNode): void {
     if (manager === this.#leader) this.#refused.set(agent.nodeId, agent.instance)
@@ -78,8 +78,8 @@ export class HearingChecker {
    */
   turnedDown(nodeId: string, manager: SimNode): string | undefined {
     if (manager !== this.#leader) return undefined
-    // Once the node is marked as down, the leader may accept a clone of it (a second host with the
-    // same identity) that it has refused so far.
+    // Once the node is marked as down, the leader may accept a previously refused clone (a second
+    // host with the same identity).
     this.#refused.delete(nodeId)
     const { nowMs } = this.#world.schedule
     const heard = this.#heard.get(nodeId) ?? []

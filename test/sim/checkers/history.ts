@@ -1,9 +1,9 @@
 /**
- * Records the requests and answers of all clients in a run, in order. `registers.ts` checks this
- * history for linearizability at the end of the run.
+ * Records all client requests and responses in a run, in order. At the end of the run,
+ * `registers.ts` checks this history for linearizability.
  *
  * Each API object is treated as a register, identified by its kind and name. Each write stores a
- * unique label in the object, so a read shows which write it saw. A label starts with the id of the
+ * unique label in the object, so a read shows which write it saw. The label's prefix identifies the
  * object's creation (`c7`, then `c7.12`), which distinguishes a recreated object from its
  * predecessor.
  */
@@ -24,22 +24,21 @@ export type Request =
    */
   | { readonly kind: 'read' }
   /**
-   * A pseudo-request that no client sends. It records that `--force-new-cluster` has reset the
-   * object to the value that the surviving manager had.
+   * A pseudo-request that no client sends. It records that `--force-new-cluster` reset the object
+   * to the surviving manager's value.
    */
   | { readonly kind: 'restore'; readonly label: string; readonly previous: string }
 
 /**
- * The result of a request. A request without an answer may already have taken effect, or may still
- * do so later.
+ * The result of a request. An unanswered request may have taken effect, or may take effect later.
  */
 export type Answer =
   | { readonly kind: 'done' }
-  /** The request was refused, because another object has this name. */
+  /** The request was refused because the name is already taken. */
   | { readonly kind: 'exists' }
   /** The request was refused, because the object does not exist. */
   | { readonly kind: 'missing' }
-  /** The request was refused, because the object has changed since the client saw it. */
+  /** The request was refused because the object changed after the client read it. */
   | { readonly kind: 'changed' }
   | { readonly kind: 'unknown' }
   /**
@@ -51,8 +50,8 @@ export type Answer =
 export type Call = {
   readonly request: Request
   /**
-   * The logical times (event numbers) at which the request was sent and answered. If request A was
-   * answered before request B was sent, A must take effect before B.
+   * The logical times (event numbers) of the request and its response. If request A was answered
+   * before request B was sent, A must take effect before B.
    */
   readonly invokedAt: number
   answeredAt: number | undefined
@@ -68,8 +67,8 @@ export type Register = {
 export class History {
   readonly registers: Map<string, Register> = new Map()
   /**
-   * The labels of all writes that clients have requested. Each write has its own label, by which
-   * the checker recognises the contents of an object.
+   * The labels of all writes that clients requested. Each write has a unique label, so the checker
+   * can tell which write an object holds.
    */
   readonly labels: Set<string> = new Set()
   /**
@@ -90,9 +89,9 @@ export class History {
   }
 
   /**
-   * Returns a unique label for the next write to an object, by which the checker later recognises
-   * this write. `label` is the label of any earlier write to the object. The new label has the same
-   * prefix, which identifies the object's creation.
+   * Returns a unique label that lets the checker identify the next write to an object. `label` is
+   * the label of any earlier write to the same object. The new label keeps its prefix, which
+   * identifies the object's creation.
    */
   nextLabel(label: string): string {
     return `${creationOf(label)}.${++this.#labelCount}`
@@ -122,9 +121,8 @@ export class History {
   }
 
   /**
-   * Records that `--force-new-cluster` has reset all objects to the surviving manager's values,
-   * which `find` returns. Earlier requests that are still unanswered may yet reach the new Raft
-   * group.
+   * Records that `--force-new-cluster` reset all objects to the surviving manager's values, which
+   * `find` returns. Earlier unanswered requests may still reach the new Raft group.
    */
   restore(
     find: (register: Register) => { readonly label: string; readonly previous: string },
@@ -144,8 +142,8 @@ export class History {
 }
 
 /**
- * Returns the first part of a label, which identifies the creation of the object. For example, it
- * is `c7` for the label `c7.12`. Returns an empty string for an empty label.
+ * Returns a label's prefix, which identifies the object's creation: `c7` for `c7.12`. Returns an
+ * empty string for an empty label.
  */
 export function creationOf(label: string): string {
   return label.split('.')[0] ?? ''

@@ -1,6 +1,6 @@
 /**
- * Tests the checker of jobs. It must report sequences of changes that break a rule, and accept
- * correct ones.
+ * Tests the job checker. It must report sequences of changes that break a rule, and accept correct
+ * ones.
  */
 import { describe, expect, test } from 'vitest'
 import type { Service, Task } from '../../../proto/gen/objects.ts'

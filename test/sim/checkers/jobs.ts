@@ -1,10 +1,10 @@
 /**
  * Checks the rules for jobs (docs/task-model.md).
  * - J1: at most `maxConcurrent` slots are active.
- * - J2: a job has as many slots as requested completions, and a completed slot never runs again.
+ * - J2: a job has one slot per requested completion, and a completed slot never runs again.
  * - J3: failed tasks are retried only as their restart policy allows.
- * - J4: when a job runs again, tasks of its earlier run (iteration) are neither created nor
- *   started, and the leader soon ends them.
+ * - J4: when a job is rerun, no tasks are created or started for earlier runs (iterations), and the
+ *   leader promptly shuts down the remaining ones.
  *
  * `rest.ts` checks whether a job finishes.
  */
@@ -15,9 +15,9 @@ import type { Step, StepChecker } from './step.ts'
 import { isWanted, stateOf } from './task-facts.ts'
 
 /**
- * When a job runs again, the leader must end the tasks of the previous run within this time or
- * within the following number of log entries. Time alone is not enough for a violation, because a
- * stalled leader lets time pass without writing entries.
+ * When a job is rerun, the leader must shut down the previous run's tasks. It is late only after
+ * both this much time and a set number of log entries, because a stalled leader lets time pass
+ * without writing entries.
  */
 const ENDING_MS = 5_000
 const ENDING_ENTRIES = 20
@@ -26,10 +26,7 @@ const ENDING_ENTRIES = 20
 type Begun = { readonly iteration: number; readonly atMs: number; readonly index: number }
 
 export class JobChecker implements StepChecker {
-  /**
-   * Counts the tasks that were created after a failure, for each slot and iteration. The keys are
-   * written as `slot iteration`.
-   */
+  /** Counts the retries of failed tasks, keyed by `slot iteration`. */
   readonly #retries: Map<string, number> = new Map()
   /** Maps each job to its current run (iteration) and the moment when that run began. */
   readonly #begun: Map<string, Begun> = new Map();
@@ -64,8 +61,8 @@ export class JobChecker implements StepChecker {
   }
 
   /**
-   * Checks rule J4: when a job begins a new iteration, the leader soon ends the tasks of earlier
-   * iterations.
+   * Checks that when a job is rerun, the leader promptly shuts down the tasks of earlier runs (rule
+   * J4).
    */
   *#checkOld({ before }: Step, task: Task): Iterable<string> {
     const begun = this.#begun.get(task.serviceId)
@@ -100,8 +97,8 @@ export class JobChecker implements StepChecker {
 }
 
 /**
- * Checks rules J2 and J4: a task must not be started if it belongs to an earlier iteration or if
- * its slot is completed.
+ * Checks that a task is not started if its slot is completed (rule J2) or it belongs to an earlier
+ * run of the job (rule J4).
  */
 function* checkLetRun({ before }: Step, task: Task): Iterable<string> {
   const { id, serviceId, jobIteration } = task
@@ -114,8 +111,8 @@ function* checkLetRun({ before }: Step, task: Task): Iterable<string> {
 }
 
 /**
- * Checks rules J1 and J2: the numbers of active and completed slots do not exceed the limits of the
- * job's spec.
+ * Checks that the numbers of active and completed slots stay within the limits in the job's spec
+ * (rules J1 and J2).
  */
 function* checkCounts(view: View, id: string): Iterable<string> {
   const service = view.services.get(id)
@@ -136,10 +133,7 @@ function* checkCounts(view: View, id: string): Iterable<string> {
     yield `J2: job ${id} has ${taken.size} completed or active slots, ${totalCompletions} are requested`
 }
 
-/**
- * Returns the task's service from the first of these views in which the job is in the same run
- * (iteration) as the task.
- */
+/** Returns the task's service from the first view whose job iteration matches the task's. */
 function findService(views: readonly View[], task: Task): Service | undefined {
   return views
     .map((view) => view.services.get(task.serviceId))
@@ -157,7 +151,7 @@ function isRetry({ jobIteration, replaces }: Task): boolean {
 }
 
 /**
- * Whether the previous task in the slot ended by itself. A task that was lost with its node, host
+ * Whether the previous task in the slot exited on its own. A task that was lost with its node, host
  * or runtime does not count as a failed attempt.
  */
 function hasFailedBefore(views: readonly View[], { replaces, startAfterMs }: Task): boolean {

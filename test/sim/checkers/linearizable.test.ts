@@ -1,6 +1,6 @@
 /**
- * Tests `judge()`, which decides whether a history is linearizable. Its results are compared with
- * known ones, and with those of a second implementation that tries every order.
+ * Tests `judge()`, the linearizability checker, against known results and against a brute-force
+ * implementation that tries every order.
  */
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
@@ -107,8 +107,8 @@ describe('judge()', () => {
     const histories = fc.array(operation, { maxLength: 7 }).chain((list) =>
       fc.record({
         list: fc.constant(list),
-        // Random times for the operations. Each operation has two numbers: it begins at the smaller
-        // one and is answered at the larger one.
+        // Random timestamps, two per operation: the smaller one is the invocation and the larger
+        // one is the response.
         times: fc.shuffledSubarray(
           Array.from({ length: 2 * list.length }, (_, at) => at),
           { minLength: 2 * list.length },

@@ -24,14 +24,11 @@ export type Operation<S extends string> = {
 export type Verdict =
   | { readonly kind: 'linearizable' }
   /**
-   * The history is not linearizable. No order of the operations explains the answer of the
-   * operation at position `at`.
+   * The history is not linearizable: no ordering explains the response to the operation at index
+   * `at`.
    */
   | { readonly kind: 'violated'; readonly at: number }
-  /**
-   * The search for a valid order of the operations was aborted, because there were too many
-   * possibilities.
-   */
+  /** The search for a valid ordering was aborted because the search space grew too large. */
   | { readonly kind: 'undecided' }
 
 /**
@@ -41,22 +38,19 @@ export type Verdict =
 type Configuration<S> = {
   readonly state: S
   /**
-   * Positions of the operations that have already taken effect, although their answers come later
-   * in the history. The list is in ascending order.
+   * The indexes, in ascending order, of operations that have taken effect but whose responses come
+   * later in the history.
    */
   readonly early: readonly number[]
-  /**
-   * Positions of the operations that have taken effect, although the history contains no answer to
-   * them.
-   */
+  /** The indexes of operations that have taken effect but were never answered. */
   readonly lost: readonly number[]
 }
 
 const CONFIGURATIONS_MAX = 1_000_000
 
 /**
- * Decides whether a history is linearizable. No two events may have the same time, because the
- * times define their order.
+ * Decides whether a history is linearizable. Timestamps must be unique, because they define the
+ * order of events.
  */
 export function judge<S extends string>(
   operations: readonly Operation<S>[],
@@ -102,8 +96,8 @@ function demand<S extends string>(
   const { operations, pending, configurationsMax } = search
   const seen = new Least<S>()
   const reached: Configuration<S>[] = []
-  // The work queue of the search: possible states of the object, each with the pending operations
-  // that produced it. `open[n]` contains those that use `n` unanswered operations, and the search
+  // The search's work queue of possible object states, each with the pending operations that
+  // produced it. `open[n]` holds the states that applied `n` unanswered operations. The search
   // starts at `n` = 0.
   const open: Configuration<S>[][] = []
   const push = (one: Configuration<S>): void => {
@@ -147,23 +141,22 @@ function after<S extends string>(
 }
 
 /**
- * A set of configurations without redundant members. A configuration is a possible state of the
- * object plus the pending operations that produced it. It is redundant if another one differs only
- * by having used a subset of its unanswered operations.
+ * A set of configurations with no redundant members. A configuration is a possible object state
+ * plus the pending operations that produced it. It is redundant if an otherwise equal one applied
+ * only a subset of its unanswered operations.
  */
 class Least<S extends string> {
   size = 0
   /**
-   * The members of this set, grouped by a key made of their `state` and `early` fields. For each
-   * member of a group, the value lists the unanswered operations that it has used (its `lost`
-   * field).
+   * The set's members, grouped by their `state` and `early` fields. Each member is stored as its
+   * `lost` field: the unanswered operations that it applied.
    */
   #lost = new Map<string, (readonly number[])[]>()
 
   /**
-   * Adds a configuration, unless the set already has an equal one, or one that differs only by
-   * using a subset of its unanswered operations. Returns whether it was added. Callers must add
-   * configurations in ascending order of their number of unanswered operations.
+   * Adds a configuration and returns true, unless the set has an otherwise equal one that applied
+   * the same unanswered operations or a subset of them. Callers must add configurations with fewer
+   * unanswered operations first.
    */
   add({ state, early, lost }: Configuration<S>): boolean {
     const key = `${early.join(',')} ${state}`

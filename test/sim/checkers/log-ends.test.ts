@@ -1,4 +1,4 @@
-/** Tests the class that records, for each term, up to which index a log was safely on disk. */
+/** Tests the class that records the last durable log index in each term. */
 import { expect, test } from 'vitest'
 import type { Persist } from '../../../manager/consensus/consensus-interface.ts'
 import { LogEnds } from './log-ends.ts'

@@ -11,22 +11,19 @@ export class LogEnds {
   #term: number
   #index: number
   /**
-   * For each Raft term, the index of the last log entry on disk. If this index changed during the
-   * term, only the latest value is stored.
+   * The index of the last durable log entry in each Raft term. Only the latest value per term is
+   * kept.
    */
   readonly #ends = new Map<number, number>()
 
-  /**
-   * `term` and `index` are the current term and the index of the last log entry that the disk
-   * contains at the start.
-   */
+  /** `term` and `index` are the disk's initial term and last log index. */
   constructor(term: number, index: number) {
     this.#term = term
     this.#index = index
     this.#ends.set(term, index)
   }
 
-  /** Records a write that has been synced. Call it in the order of the writes. */
+  /** Records a synced write. Calls must be made in write order. */
   persisted({
     hardState,
     entries,

@@ -1,5 +1,5 @@
 /**
- * Tests for how long an agent is allowed to stop a task whose assignment was lost together with the
+ * Tests how long an agent is allowed to stop a task whose assignment was lost along with the
  * quorum.
  */
 import { expect, test } from 'vitest'

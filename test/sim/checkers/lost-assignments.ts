@@ -1,11 +1,11 @@
 /**
- * Tracks tasks whose assignment to a node was lost together with the quorum. In the surviving
- * manager's log, such a task still waits for a node, but an agent may already run it. The agent's
- * next task list lacks the task, so the agent stops it. The checkers must accept this stop,
- * although the task should run.
+ * Tracks tasks whose node assignment was lost along with the quorum. In the surviving manager's
+ * log, such a task is still waiting for a node, but an agent may already be running it. The task is
+ * missing from the agent's next task list, so the agent stops it. The checkers must accept this
+ * stop even though the task should run.
  *
- * The exception ends once the managers have assigned the task again and the agent has received that
- * assignment. So this class records the log index of each new assignment.
+ * The exception ends once the managers reassign the task and the agent receives that assignment, so
+ * this class records the log index of each reassignment.
  */
 
 import type { View } from '../../../manager/store/view.ts'
@@ -17,8 +17,8 @@ import { stateOf } from './task-facts.ts'
 
 export class LostAssignments implements StepChecker {
   /**
-   * The tasks whose assignment to a node was lost, by task id. The value is the index of the log
-   * entry that assigned the task again, or undefined while the task still waits for a node.
+   * Maps each task whose node assignment was lost to the log index of its reassignment, or to
+   * undefined while it is waiting for a node.
    */
   #assignedAt = new Map<string, number | undefined>()
 
@@ -38,8 +38,9 @@ export class LostAssignments implements StepChecker {
   }
 
   /**
-   * Whether the agent may still stop a task whose assignment was lost with the quorum. It may until
-   * it receives the task's new assignment. `index` is the log index of the agent's last task list.
+   * Whether the agent may still stop a task whose assignment was lost with the quorum. This is
+   * allowed until the agent receives the new assignment. `index` is the log index of the agent's
+   * last task list.
    */
   isLost(taskId: string, { index }: Pick<AssignmentMark, 'index'>): boolean {
     const assignedAt = this.#assignedAt.get(taskId)

@@ -1,6 +1,6 @@
 /**
- * Tests the checkers of generic resources and of affinities. They must report sequences of changes
- * that break a rule, and accept correct ones.
+ * Tests the generic resource and affinity checkers. They must report sequences of changes that
+ * break a rule, and accept correct ones.
  */
 import { describe, expect, test } from 'vitest'
 import type { Service, Task } from '../../../proto/gen/objects.ts'

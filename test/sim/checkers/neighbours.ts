@@ -1,10 +1,10 @@
 /**
  * Checks affinities between services (rule T7 in docs/simulator.md; docs/scheduler.md). With an
- * affinity, a task is placed only on a node that has a task of the other service. The first task of
- * a service with an affinity for itself may start anywhere. With an anti-affinity, tasks of the two
- * services are never placed on the same node. Services are identified by their present names. Tasks
- * that should end or have no node yet are ignored. The rules apply only when a task is placed: a
- * task that already has a node may stay there.
+ * affinity, a task is placed only on a node that has a task of the other service. If a service has
+ * an affinity for itself, its first task may start anywhere. With an anti-affinity, tasks of the
+ * two services are never placed on the same node. Services are identified by their current names.
+ * Tasks that are shutting down or have no node yet are ignored. The rules apply only at placement
+ * time: a task that already has a node may stay there.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
@@ -27,8 +27,8 @@ export class NeighbourChecker implements StepChecker {
 }
 
 /**
- * Checks anti-affinities. One log entry may place two tasks, and their order is unknown. The order
- * makes no difference, because neither task may be placed alongside the other.
+ * Checks anti-affinities. If one log entry places two tasks, their order is unknown, but it does
+ * not matter because anti-affinity is symmetric.
  */
 function* checkFar(view: View, task: Task): Iterable<string> {
   const shunned = findShunned(view, task, task.nodeId)
@@ -37,9 +37,9 @@ function* checkFar(view: View, task: Task): Iterable<string> {
 }
 
 /**
- * Checks that a task with an affinity to another service was placed on a node with a task of that
- * service. The check is skipped if the same log entry also changed tasks of that service, because
- * one of them may have been on the node when the scheduler chose it.
+ * Checks that a task with an affinity for another service was placed on a node that has a task of
+ * that service. The check is skipped if the same log entry changed that service's tasks, because
+ * one of them may have been on the node at scheduling time.
  */
 function* checkNear({ before, after, tasks }: Step, task: Task): Iterable<string> {
   for (const { service, isAnti } of task.spec?.placement?.affinities ?? []) {
@@ -56,8 +56,8 @@ function* checkNear({ before, after, tasks }: Step, task: Task): Iterable<string
 }
 
 /**
- * Whether this task may be placed on the node according to its own affinities and those of the
- * tasks there.
+ * Whether the task's own affinities, and those of the tasks already on the node, allow placing it
+ * there.
  */
 export function mayBeBeside(view: View, task: Task, nodeId: string): boolean {
   const { affinities = [] } = task.spec?.placement ?? {}

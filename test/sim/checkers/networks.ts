@@ -1,8 +1,8 @@
 /**
  * Checks the rules for overlay networks (docs/overlay.md), independently of the production code.
- * - W1: no address of a network and no published port is used twice.
- * - W2: a task that waits for a node has an address on each of its networks.
- * - W3: no node sends connections to a task that never ran.
+ * - W1: no network address or published port is used twice.
+ * - W2: a task that is waiting for a node has an address on each of its networks.
+ * - W3: no node routes connections to a task that never ran.
  * - W4: when the cluster is stable, the network tables in each node's kernel match the committed
  *   state.
  */
@@ -15,17 +15,14 @@ import type { Step, StepChecker } from './step.ts'
 import { hasEnded, stateOf } from './task-facts.ts'
 
 export class AddressChecker implements StepChecker {
-  /**
-   * Maps each address to the object that uses it. A key consists of the network's id and the
-   * address.
-   */
+  /** The object that uses each address, keyed by network id and address. */
   readonly #owners: Map<string, string> = new Map()
   /** Maps each task, service or node to the addresses that it uses. */
   readonly #had: Map<string, readonly string[]> = new Map();
 
   *check({ after, changed, tasks, services }: Step): Iterable<string> {
-    // First, all changed objects release their addresses, because one log entry may take an address
-    // from one object and give it to another.
+    // Release the addresses of all changed objects first, because one log entry may move an address
+    // from one object to another.
     const held = changed.map(
       ({ table, id }) => [`${table}/${id}`, listHeld(after, table, id)] as const,
     )
@@ -70,8 +67,8 @@ function listHeld(view: View, table: string, id: string): readonly NetworkAddres
 }
 
 /**
- * Whether the task's network links may still exist on its node. This is the case until its agent
- * has reported the task's end.
+ * Whether the task's network interfaces may still exist on its node, which is true until its agent
+ * reports that the task has ended.
  */
 function mayBeThere(task: Task): boolean {
   const isManagersWord =
@@ -113,9 +110,9 @@ function keyOf({ protocol, publishedPort }: PortConfig): string {
 }
 
 /**
- * Checks rule W3: returns a description of a task that never ran, although the node's network
- * tables send connections to it. `view` must not be older than the state from which the tables were
- * made.
+ * Checks that the node's network tables do not route connections to a task that never ran (rule
+ * W3). Returns a description of any such task. `view` must be at least as new as the state that the
+ * tables were built from.
  */
 export function findUnbornBackend(
   view: View,
@@ -132,8 +129,8 @@ export function findUnbornBackend(
 }
 
 /**
- * Checks rule W4: compares `held`, the network tables in the node's kernel, with the tables that
- * follow from the committed state. Returns the first difference.
+ * Compares `held`, the network tables in the node's kernel, with the tables expected from the
+ * committed state (rule W4). Returns the first difference.
  */
 export function findWrongTable(
   view: View,
@@ -147,8 +144,8 @@ export function findWrongTable(
   for (const network of view.networks.list()) {
     const table = found.get(network.id)
     found.delete(network.id)
-    // The network tables do not contain tasks whose node has no address, because other nodes cannot
-    // reach these tasks.
+    // The network tables omit tasks whose node has no address, because other nodes cannot reach
+    // them.
     const on = there.filter((task) => isOn(task, network) && isReachable(view, task.nodeId))
     const hasTask = on.some((task) => task.nodeId === nodeId)
     const isIngress = network.spec?.ingress === true

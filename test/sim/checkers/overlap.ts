@@ -1,8 +1,8 @@
 /**
  * Compares the running containers with the committed state. During faults, two containers of one
- * slot may run at the same time, because the older one may be on an unreachable host. Once its host
- * has been reachable for OVERLAP_MAX_MS, the older container must have ended. A container that its
- * agent reported as ended must not run.
+ * slot may run at the same time, because the older one may be on an unreachable host. Once that
+ * host has been reachable for OVERLAP_MAX_MS, the older container must have exited. A container
+ * that its agent reported as ended must not be running.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
@@ -11,8 +11,8 @@ import { slotOf } from './slots.ts'
 import { stateOf } from './task-facts.ts'
 
 /**
- * If two containers of one slot are running, the older one must end within this time after its host
- * has become reachable, in milliseconds.
+ * How long the older of two containers in the same slot may keep running after its host becomes
+ * reachable, in milliseconds.
  */
 export const OVERLAP_MAX_MS = 30_000
 
@@ -21,8 +21,8 @@ export type Host = {
   /** Whether the host is up and its agent has a session. */
   readonly isReached: boolean
   /**
-   * Whether this host has ever been cloned, so that a second host had its identity. The clone may
-   * have reported task states that do not match the containers of this host.
+   * Whether a second host ever had this host's identity. That clone may have reported task states
+   * that do not match this host's containers.
    */
   readonly isCloned: boolean
   /** Tasks whose containers run on the host. */
@@ -33,15 +33,15 @@ type Running = { readonly host: Host; readonly task: Task }
 
 export class OverlapChecker {
   /**
-   * Tracks the tasks that should end but still overlap with another task of their slot. It maps
-   * each task's id to the time since which its host has been reachable.
+   * The tasks that should have stopped but still overlap with another task in their slot. Maps each
+   * task id to when its host became reachable.
    */
   #sinceMs: ReadonlyMap<string, number> = new Map();
 
   /**
-   * Checks the containers that run on the hosts. A container that was reported as ended must not
-   * run, and two containers of one slot may run at the same time only for a limited time. `view` is
-   * the committed state of the cluster.
+   * Checks the running containers against `view`, the committed state. A container that was
+   * reported as ended must not be running, and two containers in one slot may overlap only for a
+   * limited time.
    */
   *inspect(view: View, hosts: readonly Host[], nowMs: number): Iterable<string> {
     const slots = new Map<string, Running[]>()
@@ -58,8 +58,8 @@ export class OverlapChecker {
     this.#sinceMs = sinceMs
     for (const running of slots.values())
       for (const one of running.length > 1 ? running : []) {
-        // Two tasks that should both run are allowed here: an update may start new tasks before it
-        // stops old ones. Other checkers examine such updates.
+        // An overlap is allowed if both tasks should be running, because an update may start new
+        // tasks before it stops old ones. Other checkers cover those updates.
         if (view.tasks.get(one.task.id)?.desiredState === 'running') continue
         const since = isReached(view, one.host) ? (before.get(one.task.id) ?? nowMs) : nowMs
         sinceMs.set(one.task.id, since)
@@ -81,9 +81,9 @@ function describe(running: readonly Running[], { host, task }: Running, lastedMs
 }
 
 /**
- * Checks a task whose container is running on this host: the task's agent must not have reported
- * that the task has ended. The states `rejected` and `orphaned` are ignored, because managers may
- * set them while the container still runs.
+ * Checks that a task with a running container was not reported as ended. The `rejected` and
+ * `orphaned` states are ignored, because managers may set them while the container is still
+ * running.
  */
 function* checkEnded({ id }: Host, task: Task): Iterable<string> {
   const state = stateOf(task)

@@ -1,7 +1,7 @@
 /**
- * Finds out whether a waiting task could be placed now. It examines every node and its tasks, and
- * does not use the scheduler's code. Some tasks have to wait, for example because a host port is in
- * use on all nodes, or because a zone has no nodes.
+ * Determines whether a pending task could be placed now, by examining every node and its tasks
+ * without using the scheduler's code. Some tasks have to wait, for example because a host port is
+ * taken on all nodes or a zone has no nodes.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Node, Task } from '../../../proto/gen/objects.ts'

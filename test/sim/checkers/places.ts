@@ -1,12 +1,12 @@
 /**
  * Checks the placement of tasks on nodes.
- * - T4: reservations fit into the node's resources.
- * - T5: no host port is used twice on a node, and the limit of replicas per node is respected.
+ * - T4: reservations fit within the node's resources.
+ * - T5: no host port is used twice on a node, and the per-node replica limit is respected.
  * - T7: hard constraints are satisfied when the task is assigned.
  *
- * A new task may be placed to take over the resources of an old task of its slot. Only the larger
- * of the two counts towards the limits. In return, the new task must not run until the old one has
- * ended, so the limits always hold for the tasks that may run.
+ * A new task may be placed so that it takes over the resources of an old task in its slot. Only the
+ * larger of the two counts toward the limits. The new task must not run until the old one has
+ * ended, so the limits always hold for running tasks.
  *
  * The checker has its own evaluator for the constraints that simulated clients use.
  */
@@ -34,8 +34,8 @@ export function listPlaced(view: View, nodeId: string): readonly Task[] {
 }
 
 /**
- * Returns the peak demand of one node's tasks for a resource. `amountOf` returns the demand of one
- * task. If a successor is waiting to take over an old task's resources, only the larger of their
+ * Returns the peak demand for a resource among one node's tasks. `amountOf` returns a single task's
+ * demand. If a successor is waiting to take over an old task's resources, only the larger of their
  * two demands counts.
  */
 export function sumNeeds(there: readonly Task[], amountOf: (task: Task) => number): number {
@@ -46,8 +46,8 @@ export function sumNeeds(there: readonly Task[], amountOf: (task: Task) => numbe
 }
 
 /**
- * Checks a new task that is waiting to take over the resources of an old task. It must have the old
- * task's node and slot, be its only such successor, and not run yet.
+ * Checks a new task that is waiting to take over an old task's resources. It must share the old
+ * task's node and slot, be the only task waiting for them, and not be running yet.
  */
 function* checkHandover({ after: view }: Step, task: Task): Iterable<string> {
   const old = task.takesRoomOf === '' ? undefined : view.tasks.get(task.takesRoomOf)
@@ -83,9 +83,8 @@ function* checkPlacement(step: Step, task: Task, there: readonly Task[]): Iterab
     if (demandOf(task)[field] > 0 && reserved > total)
       yield `T4: node ${node.id} has ${reserved} ${unit} reserved of ${total} with task ${task.id}`
   }
-  // One log entry can contain several changes, and the checker does not know at which point among
-  // them the node was chosen. So it accepts a node that was eligible either before or after the
-  // entry.
+  // A log entry can contain several changes, and the checker cannot tell when the node was chosen.
+  // So it accepts a node that was eligible either before or after the entry.
   if (!isEligible(step.before, task) && !isEligible(step.after, task))
     yield `T7: task ${task.id} was given to node ${node.id} (${describe(node)}), which it is not allowed on`
 }
@@ -96,8 +95,8 @@ const AMOUNTS = [
 ] as const
 
 /**
- * Checks rule T5, the limit of replicas per node. If one log entry places several tasks of a
- * service, their specs may have different limits, and the highest one applies.
+ * Checks the per-node replica limit (rule T5). If one log entry places several tasks of a service
+ * and their specs have different limits, the highest one applies.
  */
 function* checkReplicas(
   placed: readonly Task[],
@@ -113,7 +112,7 @@ function* checkReplicas(
     yield `T5: node ${task.nodeId} has ${count} tasks of service ${task.serviceId} with task ${task.id}, ${max} are allowed`
 }
 
-/** Whether `other` counts towards the limit of replicas per node for `task`. */
+/** Whether `other` counts toward the per-node replica limit of `task`. */
 export function isReplicaOf(other: Task, task: Task): boolean {
   return other.serviceId === task.serviceId && isWanted(other)
 }
@@ -133,7 +132,7 @@ export function isReady(node: Node): boolean {
   return node.status?.state === 'ready' && (node.spec?.availability ?? 'active') === 'active'
 }
 
-/** Whether constraints and platforms allow the task on the node, without regard to other tasks. */
+/** Whether the task's constraints and platforms allow it on the node, ignoring other tasks. */
 export function mayRun(task: Task, node: Node): boolean {
   const { constraints = [], platforms = [] } = task.spec?.placement ?? {}
   const own = node.description?.platform
@@ -168,7 +167,7 @@ export function satisfiesAll(node: Node, constraints: readonly string[]): boolea
 }
 
 /**
- * Evaluates a constraint, `key==value` or `key!=value`. It only knows the keys that simulated
+ * Evaluates a `key==value` or `key!=value` constraint. Supports only the keys that simulated
  * clients use.
  */
 function satisfies(node: Node, constraint: string): boolean {

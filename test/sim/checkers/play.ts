@@ -1,6 +1,6 @@
 /**
- * A harness for testing the checkers of the committed state. A test describes a few log entries and
- * gets back the problems that the checker reports for them.
+ * A test harness for the checkers that examine committed state. A test describes a few log entries
+ * and gets back the problems that the checker reports.
  */
 import type { Change } from '../../../manager/store/change.ts'
 import { newEntry } from '../../../manager/store/entry.ts'

@@ -1,6 +1,5 @@
 /**
- * Tests the checker of the clients' history. It must accept linearizable histories and report
- * others.
+ * Tests the client history checker. It must accept linearizable histories and report all others.
  */
 import { expect, test } from 'vitest'
 import { type Answer, History, type Kind, type Request } from './history.ts'

@@ -1,23 +1,20 @@
 /**
- * Checks rule S10: the history of every API object is linearizable. Each object is modelled as a
+ * Checks that every API object's history is linearizable (rule S10). Each object is modelled as a
  * register that holds the unique label of its last write.
- * - A creation requires an empty register.
- * - An update or removal requires the value that the client had seen.
+ * - A create requires an empty register.
+ * - An update or removal requires the value that the client last saw.
  * - A list reads all registers of its kind.
- * - The cluster may roll an update back by itself, if the service's spec allows this.
+ * - The cluster may roll back an update automatically if the service's spec allows it.
  */
 import { type Call, creationOf, type History, type Register } from './history.ts'
 import { judge, type Operation } from './linearizable.ts'
 
-/**
- * The maximum number of requests shown in the report about an object whose history is not
- * linearizable.
- */
+/** The maximum number of requests to show when reporting a non-linearizable history. */
 const SHOWN = 12
 
 /**
- * The state of an object, written as `label previous`. Each write of a client has its own label.
- * `label` belongs to the current spec, and `previous` to the spec that a rollback would restore.
+ * An object's state, written as `label previous`. Every client write has a unique label: `label`
+ * identifies the current spec, and `previous` the spec that a rollback would restore.
  */
 type State = string
 
@@ -42,8 +39,8 @@ function operationsOf(register: Register, history: History): readonly Operation<
 }
 
 /**
- * Returns the given state of an object, and all states into which the cluster can change it by
- * itself, for example by a rollback.
+ * Returns the given object state, plus every state that the cluster can reach from it without a
+ * client request, for example by a rollback.
  */
 function changedByCluster(state: State, { rollsBack, movedOn }: History): readonly State[] {
   const states = new Set([state])
@@ -69,8 +66,8 @@ function nextOf(register: Register, { request, answer }: Call, state: State): re
       if (!isDone) return [state]
       return label === request.from && previous !== '' ? [`${previous} ${label}`] : []
     case 'remove':
-      // The removed object must be the one that the client meant. Objects are matched by the label
-      // from their creation. Clients never create nodes, so a node is matched by its id alone.
+      // The removed object must be the one that the client meant, so compare their creation labels.
+      // Clients never create nodes, so a node is matched by its id alone.
       if (isDone) return isSame(register, label, request.creation) ? [' '] : []
       return answer.kind === 'missing' && isThere(register, request, label) ? [] : [state]
     case 'read':
@@ -83,8 +80,8 @@ function nextOf(register: Register, { request, answer }: Call, state: State): re
 }
 
 /**
- * Whether the object that the client's request refers to still exists. A secret or config whose
- * data was replaced does not, because the new version is a separate object.
+ * Whether the object that the request refers to still exists. Replacing the data of a secret or
+ * config creates a separate object, so the old version counts as gone.
  */
 function isThere(
   { kind }: Register,
@@ -100,9 +97,9 @@ function isSame({ kind }: Register, label: string, creation: string): boolean {
 }
 
 /**
- * Whether the cluster could have refused the request in this way while the object held the write
- * identified by `label`. Version conflicts are always possible for services and nodes, because the
- * cluster itself updates them too.
+ * Whether the cluster could have returned this refusal while the object held the write identified
+ * by `label`. Version conflicts are always possible for services and nodes, because the cluster
+ * updates them too.
  */
 function isRefusalPossible(
   register: Register,

@@ -1,4 +1,4 @@
-/** Tests which events of a simulated run are selected for the report of a violation. */
+/** Tests which events from a simulated run are included in a violation report. */
 import { expect, test } from 'vitest'
 import { selectRelevant } from './relevant.ts'
 

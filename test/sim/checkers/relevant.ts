@@ -1,7 +1,6 @@
 /**
- * Selects the events to show with a violation: events that name its objects or nodes, faults,
- * changes of leader, and the last few events. The complete trace is shown when the seed is run
- * again with `--trace`.
+ * Selects the events to show with a violation: those that mention its objects or nodes, faults,
+ * leader changes, and the last few events. Rerun the seed with `--trace` to see the full trace.
  */
 
 /** The number of events at the end of a run that are always shown with a violation. */
@@ -9,12 +8,12 @@ const LAST = 8
 const OBJECT = /\b[0-9a-z]{25}\b/g
 const NODE = /\b[mwr]\d+\b/g
 /**
- * Matches the lines of the trace about faults, violations and new leaders. These lines are always
- * shown when a run has violated a rule.
+ * Matches trace lines about faults, violations and new leaders, which every violation report
+ * includes.
  */
 const ALWAYS = /^[\d.]+ (?:fault |healed|VIOLATION|\S+ leader term )/
 
-/** Returns at most `count` of the lines, in order. `…` marks places where lines are left out. */
+/** Returns at most `count` of the lines, in order, with `…` marking omitted lines. */
 export function selectRelevant(
   lines: readonly string[],
   violations: readonly string[],

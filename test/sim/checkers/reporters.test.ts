@@ -1,6 +1,6 @@
 /**
- * Tests the checker that decides from which sessions task reports may be accepted. The tests feed
- * it fabricated events from a healthy simulated cluster.
+ * Tests the checker that decides which sessions may report task statuses, by feeding it fabricated
+ * events from a healthy simulated cluster.
  */
 import { expect, test } from 'vitest'
 import { newEntry } from '../../../manager/store/entry.ts'
@@ -51,7 +51,7 @@ class Watch {
     this.checker.refused({ nodeId: 'w1', instance }, leaderOf(this.world))
   }
 
-  /** Lets time pass while each heartbeat of the session is answered. */
+  /** Advances time while answering every heartbeat in the session. */
   beat(held: Held, forMs: number): void {
     for (let waitedMs = 0; waitedMs < forMs; waitedMs += 2_000) {
       const sequence = ++this.#sequence
@@ -77,7 +77,7 @@ function statusOf(state: TaskState): TaskStatus | undefined {
   return task({ status: { state } }).status
 }
 
-/** Returns a committed change in which a starting task of the node `w1` reaches this state. */
+/** Returns a committed change that moves a starting task on node `w1` to the given state. */
 function stepTo(state: TaskState): Step {
   const before = task({ id: 't1', nodeId: 'w1', status: { state: 'starting' } })
   const store = storeWith({ tasks: [before] })

@@ -1,8 +1,8 @@
 /**
  * Checks that a manager stores a task status only if the agent reported it in the node's current
  * session (rule T9 in docs/simulator.md). If two hosts have the same node identity, the leader
- * refuses one of them as a clone, and none of the clone's reports may be stored. The checker
- * derives the duration of this refusal from the heartbeats of the accepted host.
+ * refuses one as a clone and must store none of its reports. The checker works out how long the
+ * refusal lasts from the accepted host's heartbeats.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import type { AgentMessage, SessionMessage } from '../../../proto/gen/dispatcher.ts'
@@ -13,9 +13,9 @@ import type { World } from '../world.ts'
 import type { Step, TaskStep } from './step.ts'
 
 /**
- * Two hosts can have the same identity, for example after a virtual machine was copied. The leader
- * accepts one of them and refuses the other as a clone. After each heartbeat of the accepted host,
- * the clone is refused for at least this many milliseconds.
+ * Two hosts can have the same identity, for example after a VM is copied. The leader accepts one
+ * and refuses the other as a clone. Each heartbeat from the accepted host keeps the clone refused
+ * for at least this many milliseconds.
  */
 const REFUSED_MS = 8_000
 /**
@@ -32,7 +32,7 @@ const REFUSAL_MAX_MS = 50_000
 export type Held = {
   readonly manager: SimNode
   readonly node: SimNode
-  /** The name of the agent process that has this session. */
+  /** The name of the agent process that owns this session. */
   readonly instance: string
   readonly session: number
 }
@@ -53,8 +53,8 @@ type Report = {
 }
 
 /**
- * Records that the current leader refuses an agent process, because it regards the process's host
- * as a clone (a second host with the same identity).
+ * Records that the current leader refuses an agent process as a clone (a second host with the same
+ * identity).
  */
 type Refusal = {
   readonly instance: string
@@ -70,7 +70,7 @@ export class ReporterChecker {
   readonly #world: World
   /** Maps each manager and node id to the node's latest session with that manager. */
   readonly #current = new Map<SimNode, Map<string, Held>>()
-  /** Maps each session to the time at which the agent's first message, `hello`, arrived. */
+  /** When each session's first message, `hello`, arrived from the agent. */
   readonly #helloMs = new Map<Held, number>()
   /**
    * Maps each task to the statuses that agents have reported for it. Equal reports are stored only
@@ -79,14 +79,11 @@ export class ReporterChecker {
   readonly #reports = new Map<string, Report[]>()
   #leader: { readonly node: SimNode; readonly term: number } | undefined
   /**
-   * Maps each node to the agent process that the current leader refuses, because it belongs to a
-   * second host with the same identity (a clone).
+   * Maps each node to the agent process that the current leader refuses as a clone (a second host
+   * with the same identity).
    */
   #refusals = new Map<string, Refusal>()
-  /**
-   * For each session, maps the number of each heartbeat to the time of its arrival, by the leader's
-   * clock.
-   */
+  /** The arrival time of each heartbeat on the leader's clock, by session and sequence number. */
   #heartbeats = new Map<Held, Map<number, number>>()
 
   constructor(world: World) {
@@ -105,8 +102,8 @@ export class ReporterChecker {
   }
 
   /**
-   * Records that this manager refuses an agent process as a clone. It does so because another host
-   * with the same identity has recently sent a heartbeat.
+   * Records that the manager refused an agent process as a clone, because another host with the
+   * same identity recently sent a heartbeat.
    */
   refused(agent: { readonly nodeId: string; readonly instance: string }, manager: SimNode): void {
     const leader = this.#leader
@@ -117,9 +114,9 @@ export class ReporterChecker {
   }
 
   /**
-   * Checks one event of a session between an agent and a manager. The events must come in the order
-   * in which the manager sees them. Returns a description of the broken rule, or undefined if the
-   * event is correct.
+   * Checks one event in a session between an agent and a manager. Events must be passed in the
+   * order that the manager sees them. Returns a description of the violation, or undefined if there
+   * is none.
    */
   happened(held: Held, event: SessionEvent): string | undefined {
     switch (event.kind) {
@@ -137,8 +134,8 @@ export class ReporterChecker {
   }
 
   /**
-   * Checks a committed log entry that was proposed in this term: an agent must have reported every
-   * task status in it.
+   * Checks that every task status in a committed log entry was reported by an agent. `term` is the
+   * term of the entry's proposal.
    */
   *check({ tasks }: Step, term: number): Iterable<string> {
     for (const task of tasks) {
@@ -197,8 +194,8 @@ export class ReporterChecker {
   }
 
   /**
-   * Records the time on the leader's clock at which a heartbeat reaches any manager. This is a
-   * lower bound for the time at which the leader receives the forwarded heartbeat.
+   * Records when a heartbeat reaches any manager, on the leader's clock. The leader cannot receive
+   * the forwarded heartbeat any earlier.
    */
   #heard(held: Held, sequence: number): void {
     if (this.#leader === undefined) return
@@ -207,8 +204,8 @@ export class ReporterChecker {
   }
 
   /**
-   * Processes the leader's answer to a heartbeat. While the leader refuses a clone (a second host
-   * with the same identity), each answered heartbeat of the accepted host extends the refusal.
+   * Processes the leader's response to a heartbeat. While the leader refuses a clone (a second host
+   * with the same identity), each answered heartbeat from the accepted host extends the refusal.
    */
   #answered(held: Held, sequence: number): void {
     const heardMs = this.#heartbeats.get(held)?.get(sequence)
@@ -237,7 +234,7 @@ export class ReporterChecker {
     if (reports.some((report) => report.isCurrent && !this.#isClones(report, term)))
       return undefined
     const [report] = reports
-    // Managers can reject a task too, so an agent need not have reported a rejected task.
+    // Managers can reject tasks too, so a `rejected` status does not need an agent report.
     if (report === undefined && status.state === 'rejected') return undefined
     const what = `task ${id} became ${status.state}`
     if (report === undefined)

@@ -1,5 +1,5 @@
 /**
- * Tests which states of a cluster count as stable. Each table describes a small cluster and the
+ * Tests which cluster states count as stable. Each test case describes a small cluster and the
  * first problem that the checker must find in it.
  */
 import { describe, expect, test } from 'vitest'
@@ -39,8 +39,8 @@ const dead = (id: string, part: Part<Task> = {}): Task =>
 const once: Part<Task> = { spec: { restart: { condition: 'none' } } }
 const isDown: Part<Node> = { status: { state: 'down' } }
 /**
- * A task of a global service. Because of `keep: 'original'`, the task may continue if its node was
- * down and has returned.
+ * A global service task. With `keep: 'original'`, it may keep running when its node comes back from
+ * an outage.
  */
 const kept: Part<Task> = { slot: 0, spec: { disconnect: { keep: 'original' } } }
 const updated: Part<Service> = {

@@ -1,8 +1,8 @@
 /**
- * Checks that the committed state has converged after all faults have ended, so that no work is
- * left (rules L1 to L7 in docs/simulator.md). Two kinds of waiting count as converged: a paused
- * update, whose service may have tasks of two specs, and a task that fits on no node and says so in
- * its status. `converge.ts` also compares the state with the containers on the hosts.
+ * Checks that the committed state converges after all faults end, with no work left to do (rules L1
+ * to L7 in docs/simulator.md). Two kinds of waiting count as converged: a paused update, which may
+ * leave tasks with two different specs, and a task that fits on no node and says so in its status.
+ * `converge.ts` also compares the state with the containers on the hosts.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Node, Service, Task } from '../../../proto/gen/objects.ts'
@@ -18,8 +18,8 @@ type Survey = {
 }
 
 /**
- * Returns the first problem, or undefined if the state is stable. The string begins with the code
- * of the rule that is broken.
+ * Returns the first problem, prefixed with the code of the violated rule, or undefined if the state
+ * is stable.
  */
 export function findUnrest(view: View): string | undefined {
   for (const service of view.services.list()) {
@@ -37,7 +37,7 @@ export function findUnrest(view: View): string | undefined {
   return undefined
 }
 
-/** Returns the tasks that should run but still wait for a node. */
+/** Returns the tasks that should run but are still waiting for a node. */
 export function listWaiting(view: View): readonly Task[] {
   return [...view.tasks.list()].filter((task) => stateOf(task) === 'pending' && isWanted(task))
 }
@@ -55,8 +55,8 @@ function listSlots(view: View, service: Service): ReadonlyMap<string, readonly T
 }
 
 /**
- * Checks rules L1 and L2: the service has as many slots as its spec requests, and one task in each
- * slot.
+ * Checks that the service has as many slots as its spec requests, with one task in each (rules L1
+ * and L2).
  */
 function findMissingSlots(survey: Survey, service: Service): string | undefined {
   let filled = 0
@@ -81,9 +81,9 @@ function findMissingSlots(survey: Survey, service: Service): string | undefined 
 }
 
 /**
- * Checks rule L1 for jobs. Each slot must be completed, have used up its attempts, or wait for a
- * node. While a slot waits for a node, later slots need not have begun. No task may still be
- * running, and all tasks of earlier iterations must have been ordered to end.
+ * Checks that a job has converged (rule L1). Each slot must be completed, out of attempts, or
+ * waiting for a node. While a slot waits for a node, later slots do not have to start. No task may
+ * still be running, and all tasks from earlier iterations must have been told to stop.
  */
 function findUnfinishedJob({ view, slots }: Survey, service: Service): string | undefined {
   const { iteration = 0 } = service.jobStatus ?? {}
@@ -128,9 +128,8 @@ function listPlaces(view: View, service: Service): readonly string[] {
 }
 
 /**
- * Returns the problem of a slot, if there is one. The slot must have one task that runs or waits
- * for a node. If an update starts new tasks before it stops old ones, the new task may wait while
- * the old one runs.
+ * Returns the slot's problem, if any. A slot must have one task that is running or waiting for a
+ * node. In a start-first update, the new task may wait while the old one runs.
  */
 function findProblem(tasks: readonly Task[]): string | undefined {
   const wanted = tasks.filter((task) => isWanted(task) && !isMissing(task))
@@ -156,8 +155,8 @@ function isFinished(view: View, tasks: readonly Task[]): boolean {
   if (newest === undefined || !(hasEnded(newest) || isAway(view, newest))) return false
   const { condition = 'any', maxAttempts = 0 } = newest.spec?.restart ?? {}
   if (condition === 'none') return true
-  // The limit on restart attempts applies only to tasks whose program exited, not to tasks that
-  // were lost with their node.
+  // The restart attempt limit applies only to tasks whose program exited, not to tasks that were
+  // lost with their node.
   if (!hasEnded(newest)) return false
   if (condition === 'on-failure' && stateOf(newest) === 'complete') return true
   if (maxAttempts === 0) return false
@@ -174,7 +173,7 @@ function mustRun({ spec }: Service, node: Node): boolean {
   return isReady(node) && satisfiesAll(node, spec?.task?.placement?.constraints ?? [])
 }
 
-/** Checks rule L3: each update has ended, and its status agrees with the tasks. */
+/** Checks that every update has ended and that its status matches its tasks (rule L3). */
 function findUnfinishedUpdate(survey: Survey, service: Service): string | undefined {
   const state = service.updateStatus?.state
   const waits = [...survey.slots.values()]
@@ -194,16 +193,16 @@ function findUnfinishedUpdate(survey: Survey, service: Service): string | undefi
 }
 
 /**
- * Whether this task of a global service is waiting for its down node to return. Updates do not wait
- * for such tasks.
+ * Whether this global service task is waiting for its node to come back up. Updates do not wait for
+ * such tasks.
  */
 function isKeptAway(view: View, task: Task): boolean {
   return task.slot === 0 && keepMsOf(task) > 0 && isAway(view, task)
 }
 
 /**
- * Whether an update has failed in this slot: its new task has ended and is not replaced. The old
- * task then continues to run.
+ * Whether the update failed in this slot: the new task ended and is not being replaced, so the old
+ * task keeps running.
  */
 function wasGivenUp(tasks: readonly Task[], service: Service): boolean {
   return tasks.some(
@@ -211,20 +210,20 @@ function wasGivenUp(tasks: readonly Task[], service: Service): boolean {
   )
 }
 
-/** Checks rule L5: the number of ended tasks that are kept in each slot is limited. */
+/** Checks that each slot keeps no more ended tasks than the history limit allows (rule L5). */
 function findLongHistory({ view, slots }: Survey, service: Service): string | undefined {
   const [cluster] = view.clusters.list()
   const limit = cluster?.spec?.taskHistoryLimit ?? 0
   if (limit < 0) return undefined
   for (const [slot, tasks] of slots) {
-    // Ended tasks of an update in progress do not count towards the history limit. The managers
-    // keep them to know which slots the update has already processed.
+    // Ended tasks from an ongoing update do not count toward the history limit. The managers keep
+    // them to track which slots the update has processed.
     const dead = tasks.filter(
       (task) =>
         !isWanted(task) &&
         task.desiredState !== 'remove' &&
         hasEnded(task) &&
-        // A completed task of a job is kept, because it shows that its slot is completed.
+        // A job's completed task is kept as the record that its slot is done.
         !(task.jobIteration > 0 && stateOf(task) === 'complete') &&
         !(isUpdating(service) && task.madeByUpdate),
     )
@@ -237,8 +236,8 @@ function findLongHistory({ view, slots }: Survey, service: Service): string | un
 }
 
 /**
- * Checks rules L4 and L7. If a task waits, it must have a valid reason, which its status contains.
- * A task that should end must have ended, unless its node is down.
+ * Checks that a waiting task has a valid reason in its status, and that a task that should stop has
+ * stopped unless its node is down (rules L4 and L7).
  */
 function findUnsettled(view: View, task: Task): string | undefined {
   const state = stateOf(task)
@@ -264,9 +263,8 @@ function findUnsettled(view: View, task: Task): string | undefined {
 }
 
 /**
- * Whether the task is still on a drained node although it should have left. Until the drain's
- * deadline, it may stay if it fits on no other node or if the service's disruption budget is used
- * up.
+ * Whether the task has overstayed on a drained node. It may stay until the drain deadline if it
+ * fits on no other node or the service's disruption budget is used up.
  */
 function isOnDrained(view: View, task: Task): boolean {
   const node = view.nodes.get(task.nodeId)

@@ -16,7 +16,7 @@ import { StackChecker } from './stacks.ts'
 import type { StepChecker } from './step.ts'
 import { UpdateChecker } from './updates.ts'
 
-/** Returns new checkers, in the order in which they check each change. */
+/** Returns fresh checkers, in the order that they run on each change. */
 export function newRules(): readonly StepChecker[] {
   return [
     new PlaceChecker(),

@@ -1,9 +1,10 @@
 /**
- * Checks that a host never encrypts two different log records with the same key and nonce.
- * Otherwise, two copies of the disk from different times would reveal both records. The key is
- * derived from the salt in a file's first sector, the nonce from a record's sequence number
- * (docs/log.md). A nonce counts as used when it is written, even if a crash undoes the write. The
- * checker finds salt and sequence numbers in the written bytes itself, without the production code.
+ * Checks that a host never encrypts two different log records with the same key and nonce. Nonce
+ * reuse would let anyone with two copies of the disk from different times recover both records. The
+ * key is derived from the salt in a file's first sector, and the nonce from the record's sequence
+ * number (docs/log.md). A nonce counts as used once it is written, even if a crash undoes the
+ * write. The checker parses the salts and sequence numbers from the written bytes without using the
+ * production code.
  */
 const HEADER_BYTES = 512
 const MAGIC_BYTES = 8
@@ -23,12 +24,11 @@ export class SealChecker {
    * with it.
    */
   readonly #used = new Map<string, string>()
-  /** The encryption key of each file that is being written, by the file's path. */
+  /** The encryption key of each file being written, by path. */
   readonly #keys = new Map<string, string>()
   /**
-   * The encryption key of the most recently renamed log segment, until the next write to a segment
-   * claims it. The checker does not see the new name of a renamed file, so it assumes that this
-   * write goes to the renamed segment.
+   * The encryption key of the most recently renamed log segment. The checker does not see a renamed
+   * file's new name, so it assigns this key to the next segment that is written.
    */
   #renamedKey: string | undefined;
 
@@ -82,8 +82,8 @@ function magicOf(header: Uint8Array): string {
 }
 
 /**
- * Returns a string that identifies the encryption key of a log file. It consists of the values in
- * the file's header from which the key is derived.
+ * Returns a string that identifies a log file's encryption key. It consists of the header fields
+ * that the key is derived from.
  */
 function keyOf(header: Uint8Array): string {
   return `${magicOf(header)}/${Buffer.from(header.subarray(SALT_AT, SALT_END)).toString('base64')}`

@@ -23,8 +23,8 @@ import {
 } from './task-facts.ts'
 
 /**
- * If a task was told to stop but its end is never reported, the next task of its slot must wait at
- * least this long after the stop request.
+ * How long after a stop request the slot's next task must wait if the old task is never reported as
+ * ended.
  */
 const STOP_WAIT_MS = 60_000
 const STOP_GRACE_MS = 10_000
@@ -37,8 +37,8 @@ export class SlotChecker implements StepChecker {
    */
   readonly #taken: Map<string, number> = new Map()
   /**
-   * The tasks that an update has created on purpose, to replace the old task of a slot.
-   * Replacements for tasks that were lost or ended by themselves are not included.
+   * The tasks that an update created to replace a slot's old task. Replacements for tasks that were
+   * lost or exited on their own are not included.
    */
   readonly #takers: Set<string> = new Set();
 
@@ -59,7 +59,7 @@ export class SlotChecker implements StepChecker {
       this.#taken.set(service.id, this.#countTaken(view, service))
   }
 
-  /** Checks rule T8: an update replaces no more slots at once than its parallelism allows. */
+  /** Checks that an update replaces no more slots at once than its parallelism allows (rule T8). */
   *#checkUpdate(view: View, id: string): Iterable<string> {
     const service = view.services.get(id)
     if (service === undefined) {
@@ -78,9 +78,8 @@ export class SlotChecker implements StepChecker {
 
   /**
    * Returns how many slots the update is replacing. A slot counts until its new task has run or
-   * failed. New tasks that fit on no node do not count. The parallelism limits the slots without a
-   * running task and the slots with two tasks separately, so the larger of both numbers is
-   * returned.
+   * failed. New tasks that fit on no node do not count. The parallelism applies separately to slots
+   * with no running task and slots with two tasks, so this returns the larger count.
    */
   #countTaken(view: View, service: Service): number {
     const down = new Set<string>()
@@ -97,7 +96,7 @@ export class SlotChecker implements StepChecker {
 }
 
 /**
- * Returns whether the task has to wait for a node. Its status then contains an error that explains
+ * Returns whether the task is stuck waiting for a node, with an error in its status that explains
  * why.
  */
 export function isUnplaced(task: Task): boolean {
@@ -105,8 +104,8 @@ export function isUnplaced(task: Task): boolean {
 }
 
 /**
- * Returns the number of an update's new tasks that do not affect their slot yet, because they have
- * no node or are waiting while the old task still runs.
+ * Counts an update's new tasks that do not affect their slot yet, because they have no node or are
+ * waiting while the old task runs.
  */
 function countWaiting(view: View, id: string): number {
   return [...view.tasks.by('service', id)].filter(
@@ -115,9 +114,8 @@ function countWaiting(view: View, id: string): number {
 }
 
 /**
- * Whether the new task of an update is still waiting, and the slot is therefore unchanged. This is
- * the case if no node has room for the task, or if it is not running yet while another task of the
- * slot is running.
+ * Whether an update's new task is still waiting, which leaves its slot unchanged. This is the case
+ * if no node has room for the task, or if it is not running yet and another task in the slot is.
  */
 export function isWaiting(view: View, task: Task): boolean {
   const isNew = task.madeByUpdate && isWanted(task) && stateOf(task) !== 'running'
@@ -132,9 +130,9 @@ function isServed(view: View, task: Task): boolean {
 }
 
 /**
- * Whether this log entry makes an update begin to replace the task's slot. Either the update has
- * created `task` to replace one that could have continued, or an existing `task` has become part of
- * the update.
+ * Whether an update starts replacing the task's slot in this log entry. Either the update created
+ * `task` to replace one that could have kept running, or an existing `task` became part of the
+ * update.
  */
 function isTaker({ before, after }: Step, was: Task | undefined, task: Task): boolean {
   if (!task.madeByUpdate || was?.madeByUpdate === true) return false
@@ -151,8 +149,8 @@ function isTaker({ before, after }: Step, was: Task | undefined, task: Task): bo
 }
 
 /**
- * Whether the task merely replaces an up-to-date task that an update had created in its slot but
- * that never ran.
+ * Whether the task only replaces an earlier up-to-date task that an update created but that never
+ * ran.
  */
 function standsIn({ before, after }: Pick<Step, 'before' | 'after'>, task: Task): boolean {
   const service = after.services.get(task.serviceId)
@@ -194,8 +192,8 @@ function isLetRun(task: TaskStep): task is TaskStep & { readonly after: Task } {
  * running, unless the update order is start-first or the other task has to leave its node.
  */
 function* checkLetRun({ before, after }: Step, task: Task): Iterable<string> {
-  // With the order `start-first`, a new task may run at the same time as the old task of its slot.
-  // It may also run at the same time as tasks that earlier updates are stopping.
+  // With `start-first`, a new task may overlap with the old task in its slot, and with tasks that
+  // earlier updates are still stopping.
   const isBeside = isStartFirst(before, task) || isStartFirst(after, task)
   for (const other of after.tasks.by('slot', slotOf(task))) {
     const isMoved = mustLeave(before, other) || mustLeave(after, other)
@@ -243,7 +241,7 @@ function configOf({ spec, updateStatus }: Service): UpdateConfig | undefined {
   return isRollback ? spec?.rollback : spec?.update
 }
 
-/** Returns the name of the task's slot, in the form that the store uses. */
+/** Returns the store's key for the task's slot. */
 export function slotOf(task: Task): string {
   return task.slot > 0 ? `${task.serviceId}/${task.slot}` : `${task.serviceId}/${task.nodeId}`
 }

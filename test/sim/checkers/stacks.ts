@@ -1,13 +1,13 @@
 /**
- * Checks the deployments of the simulator's sample stack (`workload/stacks.ts`), which has a
- * database, a migration job and a web service. See docs/stacks.md.
- * - Y1: a deployment changes all services and stores its revision in one step.
- * - Y2: a migration starts only after the database of its deployment was healthy.
+ * Checks deployments of the simulator's sample stack (`workload/stacks.ts`), which has a database,
+ * a migration job and a web service. See docs/stacks.md.
+ * - Y1: a deployment changes all services and stores its revision atomically.
+ * - Y2: a migration starts only after its deployment's database has become healthy.
  * - Y3: the web service starts with a new image only after that image's migration.
- * - Y4: a migration that has completed never starts again.
+ * - Y4: a completed migration never starts again.
  *
- * Y2 to Y4 do not apply to the images of a rollback, in which services do not wait for each other.
- * `rest.ts` checks that a deployment ends.
+ * Y2 to Y4 do not apply to rollbacks, where services do not wait for each other. `rest.ts` checks
+ * that each deployment finishes.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Stack, Task } from '../../../proto/gen/objects.ts'
@@ -25,14 +25,12 @@ export class StackChecker implements StepChecker {
   /** The images whose migration has completed. */
   readonly #migrated = new Set<string>()
   /**
-   * The images whose migration reported success while its run of the job was still the current one.
-   * Only these must never run again. A task on a lost node may report success too late, after a
-   * user has repeated the deployment.
+   * The images whose migration reported success during the job's current run. Only these must never
+   * run again, because a task on a lost node may report success after a user has already
+   * redeployed.
    */
   readonly #confirmed = new Set<string>()
-  /**
-   * The images that a rollback has restored. The rules for the start order do not apply to them.
-   */
+  /** The images restored by a rollback. The start order rules do not apply to them. */
   readonly #restored = new Set<string>()
   /**
    * The deployments seen so far in the stack's revisions. If one appears a second time, it is a

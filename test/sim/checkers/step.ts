@@ -1,7 +1,7 @@
 /**
- * Defines a step: the effect of one committed log entry on the replicated state. It consists of the
- * states before and after the entry, and a list of the changed objects. Checkers only compare the
- * changed objects and do not read the whole state.
+ * Defines a step: the effect of one committed log entry on the replicated state. A step holds the
+ * states before and after the entry and a list of the changed objects, so that checkers do not have
+ * to scan the whole state.
  */
 import { changedId, fromStoreChange } from '../../../manager/store/change.ts'
 import type { TableName, View } from '../../../manager/store/view.ts'
@@ -11,7 +11,7 @@ import type { StoreEntry } from '../../../proto/gen/store.ts'
 export type Step = {
   readonly before: View
   readonly after: View
-  /** The changed tasks, in the order of the log entry. */
+  /** The changed tasks, in the order that they appear in the log entry. */
   readonly tasks: readonly TaskStep[]
   /** Ids of the changed nodes and services. */
   readonly nodes: readonly string[]
@@ -30,15 +30,15 @@ export type TaskStep = {
 }
 
 /**
- * A checker that examines each step and returns the problems. Each problem begins with the code of
- * the rule that is broken.
+ * A checker that examines each step and returns any problems, each prefixed with the code of the
+ * violated rule.
  */
 export interface StepChecker {
   check(step: Step): Iterable<string>
   /**
-   * Called when the whole state was replaced by that of a surviving manager, after the quorum was
-   * lost for good. The rules for ordinary changes do not apply to this replacement, so the checker
-   * starts anew from this state.
+   * Called when a surviving manager's state replaces the whole state after a permanent loss of
+   * quorum. The rules for ordinary changes do not apply, so the checker starts over from this
+   * state.
    */
   restored?(view: View): void
 }

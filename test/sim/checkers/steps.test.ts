@@ -1,7 +1,7 @@
 /**
- * Tests the checkers of the committed state. They must report sequences of changes that break a
- * rule, and accept correct ones. Each table describes changes to a small cluster and the rule that
- * must be reported.
+ * Tests the checkers that examine committed state. They must report sequences of changes that break
+ * a rule, and accept correct ones. Each test case describes changes to a small cluster and the
+ * violation that must be reported.
  */
 import { describe, expect, test } from 'vitest'
 import type { Service, Task } from '../../../proto/gen/objects.ts'

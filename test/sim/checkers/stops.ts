@@ -1,9 +1,9 @@
 /**
- * Checks that an agent stops or removes a container only if a committed state demands it (rule T9
- * in docs/simulator.md). If a task was reported as running and should still run, an agent that ends
- * it must be acting on outdated state. The exceptions are:
+ * Checks that an agent stops or removes a container only if a committed state requires it (rule T9
+ * in docs/simulator.md). An agent that stops a task that was reported as running and should keep
+ * running must be acting on stale state. The exceptions are:
  * - tasks that this host's agent never reported as running, even if a clone of the host did;
- * - tasks that have reached their limit of consecutive failed health checks;
+ * - tasks that reached their limit of consecutive failed health checks;
  * - tasks whose assignment was lost with the quorum.
  */
 import type { OperationKind } from '../../../agent/task.ts'

@@ -1,13 +1,13 @@
 /**
- * Determines properties of tasks for the checkers, for example whether a task should run. The
- * functions do not use the production code, so that the checkers also find mistakes in that code.
+ * Computes task properties for the checkers, such as whether a task should run. These functions
+ * avoid the production code, so that the checkers can find bugs in it.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import type { Service, Task } from '../../../proto/gen/objects.ts'
 import { emptyTaskSpec } from '../../../proto/gen/specs.ts'
 import { type TaskState, TaskStateNumber } from '../../../proto/gen/types.ts'
 
-/** Returns the state in which the task was last observed. */
+/** Returns the task's last observed state. */
 export function stateOf(task: Task): TaskState {
   return task.status?.state ?? 'new'
 }
@@ -19,7 +19,7 @@ export function isWanted({ desiredState }: Task): boolean {
 
 /**
  * Whether the scheduler has placed the task, so that it holds resources and ports on its node. A
- * node id alone does not prove this, because a global task has one from its creation.
+ * node id alone does not prove this, because global tasks are created with one.
  */
 export function isPlaced(task: Task): boolean {
   const number = TaskStateNumber[stateOf(task)]
@@ -27,8 +27,8 @@ export function isPlaced(task: Task): boolean {
 }
 
 /**
- * Whether the task has ended. A task that should end and was never assigned to an agent counts as
- * ended.
+ * Whether the task has ended. A task that was told to stop before it was assigned to an agent
+ * counts as ended.
  */
 export function hasEnded(task: Task): boolean {
   const number = TaskStateNumber[stateOf(task)]
@@ -45,8 +45,8 @@ export function isFenced(task: Task): boolean {
 }
 
 /**
- * Returns how long the task's node may be down for the task to still get its slot back, in
- * milliseconds. 0 means that the task never gets its slot back.
+ * Returns how long the task's node can be down before the task can no longer reclaim its slot, in
+ * milliseconds. 0 means that it never reclaims its slot.
  */
 export function keepMsOf({ spec, jobIteration }: Task): number {
   const { disconnect } = spec ?? {}
@@ -55,9 +55,8 @@ export function keepMsOf({ spec, jobIteration }: Task): number {
 }
 
 /**
- * Returns the time after which a task with a fence is guaranteed to have stopped, in milliseconds
- * since its node went down. A fence means that the agent stops the task when it loses contact with
- * the managers.
+ * Returns how long after its node goes down a fenced task is guaranteed to have stopped, in
+ * milliseconds. An agent stops its fenced tasks when it loses contact with the managers.
  */
 export function fenceMsOf({ spec }: Task): number {
   const graceMs = spec?.container?.stopGraceMs ?? 10_000
@@ -80,8 +79,7 @@ export function isMissing(task: Task): boolean {
 }
 
 /**
- * Whether one of the two tasks was placed to take over the other's resources once that one has
- * ended.
+ * Whether one of the two tasks was placed to take over the other's resources after the other ends.
  */
 export function shareRoom(left: Task, right: Task): boolean {
   return left.takesRoomOf === right.id || right.takesRoomOf === left.id

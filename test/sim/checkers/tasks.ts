@@ -6,8 +6,8 @@
  * - T3: a task never changes its node.
  * - T6: a task keeps its ports.
  *
- * The table of which side may write which state deliberately repeats the one in docs/task-model.md.
- * `reported` records the states that agents have reported.
+ * The table of which side may write each state deliberately duplicates the one in
+ * docs/task-model.md. `reported` records the states that agents have reported.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
@@ -16,7 +16,7 @@ import { satisfiesAll } from './places.ts'
 import type { Step, StepChecker, TaskStep } from './step.ts'
 import { hasEnded, isPlaced, stateOf } from './task-facts.ts'
 
-/** Says which side may write each observed state of a task: managers, agents or either of them. */
+/** Which side may write each observed task state: managers, agents or either. */
 const OWNER: Readonly<Record<TaskState, 'manager' | 'agent' | 'either' | 'nobody'>> = {
   new: 'manager',
   pending: 'manager',
@@ -39,10 +39,10 @@ const OWNER: Readonly<Record<TaskState, 'manager' | 'agent' | 'either' | 'nobody
 /** The final states that agents can report. */
 const ENDS: readonly TaskState[] = ['complete', 'shutdown', 'failed', 'rejected']
 
-/** All desired states of a task. New tasks get one of the first two. */
+/** All possible desired states. New tasks start in one of the first two. */
 const DESIRED: readonly TaskState[] = ['ready', 'running', 'shutdown', 'remove']
 
-/** How long managers wait for the end of a task whose node is down. */
+/** How long managers wait for a task on a down node to end before they mark it as orphaned. */
 const ORPHAN_MS = 24 * 3_600_000
 
 /** Fields that are written once, when the task is created. */
@@ -70,9 +70,9 @@ export class TaskChecker implements StepChecker {
   readonly #reported = new Map<string, Set<string>>()
 
   /**
-   * Creates the checker. `wasCloned` tells whether a second host (a clone) has ever had a node's
-   * identity. The published ports of that node's tasks are not checked, because the clone may have
-   * reported the ports of its own containers.
+   * Creates the checker. `wasCloned` returns whether a second host (a clone) ever had a node's
+   * identity. Published ports are not checked on such nodes, because the clone may have reported
+   * its own containers' ports.
    */
   constructor(wasCloned: (nodeId: string) => boolean = () => false) {
     this.#wasCloned = wasCloned
@@ -115,8 +115,8 @@ export class TaskChecker implements StepChecker {
   }
 
   /**
-   * Checks rule T1: a task is removed only when no node can run it any more. A single log entry may
-   * record the end of the task and also remove it.
+   * Checks that a task is removed only when no node can run it anymore (rule T1). A single log
+   * entry may both end the task and remove it.
    */
   *#checkRemoved(step: Step, task: Task): Iterable<string> {
     if (!isPlaced(task) || mayBeOrphaned(step, task)) return
@@ -127,8 +127,8 @@ export class TaskChecker implements StepChecker {
   }
 
   /**
-   * Checks rule T1: some observed states may only be written by managers, and others only if the
-   * task's agent has reported them.
+   * Checks who wrote an observed task state (rule T1). Some states may be written only by managers,
+   * and others only if the task's agent reported them.
    */
   *#checkOwner(step: Step, before: Task | undefined, after: Task): Iterable<string> {
     const state = stateOf(after)
@@ -139,7 +139,7 @@ export class TaskChecker implements StepChecker {
     if (owner === 'nobody') yield `T1: task ${after.id} is observed as ${state}`
     if (owner === 'agent' && !wasReported)
       yield `T1: task ${after.id} became ${state}, which ${after.nodeId || 'no node'} never reported`
-    // An agent can only report states of a task that an earlier log entry has assigned to its node.
+    // An agent can report on a task only after an earlier log entry assigned the task to its node.
     if (owner === 'agent' && (was === 'new' || was === 'pending'))
       yield `T1: task ${after.id} became ${state} before it was assigned`
     if (state === 'orphaned' && !mayBeOrphaned(step, after))
@@ -150,8 +150,8 @@ export class TaskChecker implements StepChecker {
 }
 
 /**
- * Checks rules T1 and T2 for a new task: it must belong to an existing service and be in an early
- * state.
+ * Checks that a new task belongs to an existing service and starts in an early state (rules T1 and
+ * T2).
  */
 function* checkMade({ before, after }: Step, task: Task): Iterable<string> {
   if (!after.services.get(task.serviceId) && !before.services.get(task.serviceId))
@@ -188,8 +188,8 @@ function* checkWrittenOnce(before: Task, after: Task): Iterable<string> {
 }
 
 /**
- * Checks rule T6: a task keeps its ports until it ends. Its last report may lack them, because an
- * agent that has lost its state does not know the ports.
+ * Checks that a task keeps its ports until it ends (rule T6). Its last report may omit them,
+ * because an agent that lost its state does not know the ports.
  */
 function* checkPorts(before: Task, after: Task): Iterable<string> {
   if (hasEnded(after)) return
@@ -199,8 +199,8 @@ function* checkPorts(before: Task, after: Task): Iterable<string> {
 }
 
 /**
- * Whether the managers may mark the task as orphaned and stop waiting for its end. They may if its
- * node was removed or has been down for long enough.
+ * Whether the managers may mark the task as orphaned and stop waiting for it to end. This requires
+ * that its node was removed or has been down long enough.
  */
 function mayBeOrphaned({ before, after }: Step, task: Task): boolean {
   const isLost = (view: Step['after']): boolean => {

@@ -1,5 +1,5 @@
 /**
- * Tests the checker of updates. It must report sequences of changes that break a rule, and accept
+ * Tests the update checker. It must report sequences of changes that break a rule, and accept
  * correct ones.
  */
 import { describe, expect, test } from 'vitest'
@@ -57,7 +57,7 @@ const ofOther: Part<Task> = { specVersion: 1, spec: { container: { image: 'v3' }
 const old = (slot: number): Task =>
   made(slot, { id: `old${slot}`, madeByUpdate: false, specVersion: 1 })
 const told: Part<Task> = { desiredState: 'shutdown' }
-/** Returns a service that the cluster is rolling back by itself. */
+/** Returns a service that the cluster is rolling back automatically. */
 const back = (part: Part<Service> = {}): Service =>
   service({
     id: 'web',

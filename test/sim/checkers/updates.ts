@@ -1,11 +1,11 @@
 /**
  * Checks updates and rollbacks; `slots.ts` checks how many slots they replace at once.
- * - U1: an update completes only after its tasks were monitored for the monitor time.
- * - U2: a task that ends within that time counts as a failure, and too many failures end the
+ * - U1: an update completes only after its tasks have passed the monitor period.
+ * - U2: a task that ends within that period counts as a failure, and too many failures stop the
  *   update.
- * - U3: an update has as many workers as its parallelism allows, and each worker waits for the
- *   delay after every slot.
- * - U4: the status only makes allowed transitions. A failed update returns to exactly the previous
+ * - U3: an update works on as many slots as its parallelism allows, and waits for its delay after
+ *   each one.
+ * - U4: the status makes only allowed transitions. A failed update returns to exactly the previous
  *   spec. A failed rollback is paused, never rolled back.
  */
 import { isEqual } from '../../../lib/equal.ts'
@@ -21,8 +21,8 @@ import { hasEnded, isUpToDate, isWanted, stateOf } from './task-facts.ts'
 /** How long an update monitors its new tasks if the service has no update config. */
 const MONITOR_MS = 5_000
 /**
- * An update's monitor time must be longer than its delay between two tasks. If the configured
- * monitor time is too short, the update uses the delay plus this margin.
+ * An update's monitor period must be longer than its delay between tasks. If the configured period
+ * is too short, the update uses the delay plus this margin.
  */
 const MARGIN_MS = 1_000
 
@@ -34,8 +34,8 @@ type State = UpdateStatus['state'] | 'none'
  */
 const FROM: Readonly<Record<State, readonly State[]>> = {
   none: [],
-  // An update that was completed starts again if tasks with an old spec appear later, for example
-  // because their node was paused during the update.
+  // A completed update restarts if tasks with an old spec turn up later, for example because their
+  // node was paused during the update.
   updating: ['none', 'completed', 'rollback-completed'],
   paused: ['none', 'updating', 'completed', 'rollback-completed'],
   completed: ['updating'],
@@ -63,8 +63,8 @@ export class UpdateChecker implements StepChecker {
 }
 
 /**
- * Checks rule U4: the update's status only makes allowed transitions, and the specs only change
- * together with their version.
+ * Checks that the update status makes only allowed transitions, and that a spec never changes
+ * without its version (rule U4).
  */
 function* checkStatus(before: Service, after: Service): Iterable<string> {
   const { id } = after
@@ -89,8 +89,8 @@ function* checkStatus(before: Service, after: Service): Iterable<string> {
 }
 
 /**
- * Whether the transition to the update state `is` can be explained by a single log entry that both
- * completes a rollback and begins the next update.
+ * Whether a single log entry that both completes a rollback and starts the next update would
+ * explain the transition to the state `is`.
  */
 function isByCompletion(before: Service, is: State): boolean {
   const hasConverged = (before.updateStatus?.convergedClusterMs ?? 0) > 0
@@ -102,9 +102,9 @@ function isByCompletion(before: Service, is: State): boolean {
 }
 
 /**
- * Returns the state of the update to the service's current spec. It ignores a status from an
- * earlier spec version. It also ignores the status of waiting for other services, because the
- * update begins only after that wait.
+ * Returns the update state for the service's current spec, ignoring any status left from an earlier
+ * spec version. Waiting for other services is ignored too, because the update starts only after
+ * that wait.
  */
 function stateAt({ updateStatus, specVersion }: Service): State {
   if (updateStatus?.targetSpecVersion !== specVersion) return 'none'
@@ -113,8 +113,8 @@ function stateAt({ updateStatus, specVersion }: Service): State {
 }
 
 /**
- * Checks rule U1 when an update is marked as completed: its tasks must have been monitored long
- * enough.
+ * Checks that an update's tasks were monitored long enough before it is marked as completed (rule
+ * U1).
  */
 function* checkEnd(
   { before: earlier, after: view }: Step,
@@ -126,9 +126,9 @@ function* checkEnd(
   if (after.specVersion !== before.specVersion || stateAt(before) === state) return
   const monitorMs = monitorOf(configOf(after))
   for (const task of view.tasks.by('service', after.id)) {
-    // An update does not wait for tasks that fit on no node, so this check ignores them. It also
-    // looks at each task's state before the log entry, because the entry that completes the update
-    // may place the task too.
+    // Ignore tasks that fit on no node, because an update does not wait for them. Use each task's
+    // state from before the log entry, because the entry that completes the update may also place
+    // the task.
     const was = earlier.tasks.get(task.id)
     const isLeftOut = isUnplaced(task) || (was !== undefined && isUnplaced(was))
     if (!isOfUpdate(task, after) || !isWanted(task) || isLeftOut) continue
@@ -140,8 +140,8 @@ function* checkEnd(
 }
 
 /**
- * Checks rule U2: a task that ends by itself within the monitor time must be counted as a failure
- * of the update.
+ * Checks that a task that exits on its own within the monitor period counts as an update failure
+ * (rule U2).
  */
 function* checkCounted({ before, after }: Step, { before: was, after: task }: TaskStep) {
   if (was === undefined || task === undefined || !isWanted(was) || isWanted(task)) return
@@ -174,15 +174,15 @@ function isToRun(view: View, { nodeId, serviceId }: Task): boolean {
 }
 
 /**
- * Whether a manager may have requested the task's end before the task ended. One log entry may
- * contain both, and their order is then unknown.
+ * Whether a manager may have told the task to stop before it ended. If one log entry contains both
+ * changes, their order is unknown.
  */
 function isToldInTime(was: Task, task: Task): boolean {
   const wasOver = TaskStateNumber[stateOf(was)] >= TaskStateNumber.complete
   return !wasOver && task.desiredClusterMs <= task.endedClusterMs
 }
 
-/** Checks rule U2: an update stops when its failures exceed the allowed ratio. */
+/** Checks that an update stops when its failures exceed the allowed ratio (rule U2). */
 function* checkTooMany(step: Step, before: Service, after: Service): Iterable<string> {
   const { failedTaskIds = [] } = after.updateStatus ?? {}
   const isCounted = failedTaskIds.length > (before.updateStatus?.failedTaskIds.length ?? 0)
@@ -198,8 +198,8 @@ function countSlots(view: View, id: string): number {
 }
 
 /**
- * Whether creating this task begins the update of its slot. It does not if the task merely replaces
- * one that this update, or an earlier update to the same spec, had created.
+ * Whether creating this task starts the update of its slot. It does not if the task only replaces
+ * one created by this update or by an earlier update to the same spec.
  */
 function isBegun({ before: view, after: now }: Step, { before, after }: TaskStep): boolean {
   if (before !== undefined || after?.madeByUpdate !== true) return false
@@ -210,8 +210,8 @@ function isBegun({ before: view, after: now }: Step, { before, after }: TaskStep
 }
 
 /**
- * Whether the slot has a new task because its old one has ended by itself. Such a task gets the
- * current spec in any case, so it does not count towards the update's parallelism.
+ * Whether the slot has a new task because its old one exited on its own. A restarted task gets the
+ * current spec anyway, so it does not count toward the update's parallelism.
  */
 function isRestarted(view: View, serviceId: string, slot: string): boolean {
   const made = [...view.tasks.by('service', serviceId)].filter(
@@ -224,8 +224,8 @@ function isRestarted(view: View, serviceId: string, slot: string): boolean {
 }
 
 /**
- * Checks rule U3: an update waits for its delay after each slot. Until the delay after a new task's
- * start is over, the slot still counts towards the update's parallelism.
+ * Checks that an update waits for its delay after each slot (rule U3). A slot counts toward the
+ * update's parallelism until that delay has passed since its new task started.
  */
 function* checkDelay({ before, after }: Step, id: string): Iterable<string> {
   const [was, service] = [before.services.get(id), after.services.get(id)]
@@ -235,8 +235,8 @@ function* checkDelay({ before, after }: Step, id: string): Iterable<string> {
   if (parallelism === 0 || delayMs === 0) return
   const known = listBusy(before, was, { timeMs: after.timeMs, delayMs })
   const now = listBusy(after, service, { timeMs: after.timeMs, delayMs })
-  // Slots that an earlier update to the same spec was already replacing do not count as newly begun
-  // by the current update.
+  // The current update did not start the slots that an earlier update to the same spec was already
+  // replacing, so do not count them as new.
   const begun = listBusy(before, was, { timeMs: after.timeMs, delayMs, isAnyVersion: true })
   const isNew = [...now].some((slot) => !begun.has(slot) && !isRestarted(after, id, slot))
   const waiting = [...after.tasks.by('service', id)].filter((task) => isWaiting(after, task))
@@ -248,9 +248,9 @@ function* checkDelay({ before, after }: Step, id: string): Iterable<string> {
 type Busy = { readonly timeMs: number; readonly delayMs: number; readonly isAnyVersion?: boolean }
 
 /**
- * Returns the slots that the update is replacing at the moment. Their new task is not running yet,
- * or it started so recently that the update's delay is not over. With `isAnyVersion`, new tasks of
- * an earlier update to the same spec count as well.
+ * Returns the slots that the update is currently replacing: those whose new task is not running yet
+ * or is still within the update delay. With `isAnyVersion`, new tasks from an earlier update to the
+ * same spec count too.
  */
 function listBusy(
   view: View,
@@ -268,8 +268,8 @@ function listBusy(
 }
 
 /**
- * Whether the task belongs to the current update. A task that was lost and replaced does not belong
- * to it, although the task may return with its node.
+ * Whether the task belongs to the current update. A task that was lost and replaced does not, even
+ * though it may return with its node.
  */
 function isOfUpdate(task: Task, { specVersion }: Service): boolean {
   return task.madeByUpdate && task.specVersion === specVersion && task.lostClusterMs === 0
