@@ -37,7 +37,9 @@ export function scopeBackend(backend: Backend, caller: ApiCaller): Backend {
   })
 }
 
-/** Returns the parts of the backend that manage objects of this node, which belong to no stack. */
+/**
+ * Returns the parts of the backend that manage node-local objects, which are not part of any stack.
+ */
 function scopeHost(backend: Backend, caller: ApiCaller): Partial<Backend> {
   const { standalone, networks, volumes, images } = backend
   const listIf = <T>(permission: 'container:read' | 'network:read', list: () => readonly T[]) =>
@@ -67,8 +69,8 @@ function scopeHost(backend: Backend, caller: ApiCaller): Partial<Backend> {
         return volumes.create(wanted)
       },
     }),
-    // Importing and saving an image need their own permission checks, because their routes also
-    // serve operations that need a weaker permission.
+    // Importing and saving images need their own permission checks, because they share routes with
+    // less privileged operations.
     images: override(images, {
       import: async (...call) => {
         checkMay(caller, 'image:update')
@@ -88,7 +90,7 @@ function override<T extends object>(target: T, replacements: Partial<T>): T {
     get: (_target, name) => {
       if (Object.hasOwn(replacements, name)) return Reflect.get(replacements, name)
       const member: unknown = Reflect.get(target, name)
-      // Methods can use private fields only if they are called on the original object.
+      // Bind methods to the original object, so that they can still access its private fields.
       return typeof member === 'function' ? member.bind(target) : member
     },
   })

@@ -1,6 +1,6 @@
 /**
- * Tests the field `ServiceStatus` in the JSON of a service. Clients use it to show how many tasks
- * are running.
+ * Tests the `ServiceStatus` field of a service's JSON. Clients use it to show how many tasks are
+ * running.
  */
 import { expect, test } from 'vitest'
 import { node, service, storeWith, task } from '../../../test/build.ts'

@@ -1,7 +1,6 @@
 /**
- * Creates the field `ServiceStatus` in the JSON of a service. It contains the number of running
- * tasks, the number of desired tasks and, for a job, the number of completed tasks. The tasks are
- * counted for each request.
+ * Builds the `ServiceStatus` field of a service's JSON: the number of running tasks, desired tasks
+ * and, for a job, completed tasks. The counts are recomputed for each request.
  */
 import type { Service, Task } from '../../../proto/gen/objects.ts'
 import type { TaskState } from '../../../proto/gen/types.ts'
@@ -21,19 +20,19 @@ export function countTasks(
 ): { readonly running: number; readonly desired: number; readonly completed: number } {
   const replicas = getReplicas(service)
   let running = 0
-  // The nodes on which a global service should have a task. A node counts once, even if it has both
+  // The nodes that should run a task of a global service. A node counts once, even if it has both
   // an old task and its successor.
   const desired = new Set<string>()
   const done = new Set<number | string>()
-  // All tasks of the service are counted in this one loop. It creates no lists, because it must be
-  // fast: clients read all services several times a second.
+  // Count all tasks in a single pass without allocating lists. This is a hot path, because clients
+  // poll all services several times a second.
   for (const task of view.tasks.by('service', service.id)) {
     const state = getState(task)
     if (state === 'running' && !isReplaced(view, task)) running++
     if (isOfOldIteration(task, service)) continue
     if (replicas === undefined && isDesired(service, task, state)) desired.add(task.nodeId)
-    // Each slot of a job, or each node of a global job, counts as completed only once. If a node
-    // was lost, its task may have been run a second time on another node.
+    // Count each job slot (or each node, for a global job) as completed only once. If a node was
+    // lost, its task may have run again on another node.
     if (state === 'complete') done.add(task.slot === 0 ? task.nodeId : task.slot)
   }
   return {
@@ -44,8 +43,8 @@ export function countTasks(
 }
 
 /**
- * Returns whether the node of this task was lost and the task was replaced. Such a task is not
- * counted, because it is unknown whether it is still running.
+ * Returns whether the task was replaced after its node was lost. Such tasks are not counted,
+ * because they may or may not still be running.
  */
 function isReplaced(view: View, { lostClusterMs, desiredState, nodeId }: Task): boolean {
   if (lostClusterMs > 0) return true
@@ -53,8 +52,8 @@ function isReplaced(view: View, { lostClusterMs, desiredState, nodeId }: Task): 
 }
 
 /**
- * Returns whether a task counts as desired. This includes a task that waits for its restart delay,
- * so that a crash loop shows as a missing replica.
+ * Returns whether a task counts as desired. Tasks waiting out their restart delay do count, so that
+ * a crash loop shows up as a missing replica.
  */
 function isDesired({ spec }: Service, { desiredState }: Task, state: TaskState): boolean {
   if (spec?.mode?.kind === 'globalJob') return isWanted(desiredState) && state !== 'complete'
@@ -62,8 +61,8 @@ function isDesired({ spec }: Service, { desiredState }: Task, state: TaskState):
 }
 
 /**
- * Returns the number of tasks that the user wants. Returns undefined for global services, because
- * their number of tasks depends on the nodes.
+ * Returns the desired number of tasks. Returns undefined for global services, whose task count
+ * depends on the nodes.
  */
 function getReplicas({ spec }: Service): number | undefined {
   if (spec?.mode?.kind === 'replicated') return spec.mode.replicated.replicas

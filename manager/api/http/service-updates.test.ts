@@ -1,8 +1,7 @@
 /**
- * Tests updates of a service by several clients at the same time. An update must not change fields
- * that its client does not know. It must also preserve the changes that other clients have made
- * since this client read the service. It is refused only if another client has changed the same
- * value.
+ * Tests concurrent updates to a service. An update must not change fields that its client does not
+ * know about, and must preserve changes that others made after the client read the service. It is
+ * rejected only if another client changed the same value.
  */
 import { expect, test } from 'vitest'
 import { ApiClient, member } from '../../../test/api-client.ts'
@@ -45,8 +44,8 @@ async function begin(): Promise<{ readonly client: ApiClient; readonly seen: See
 }
 
 /**
- * Returns the spec that a client with API version 1.41 sends after it has added an environment
- * variable. Fields that are newer than this version are missing.
+ * Returns the spec that an API 1.41 client sends after adding an environment variable. It lacks all
+ * newer fields.
  */
 function withoutNewer({ spec }: Seen): unknown {
   return {

@@ -235,8 +235,8 @@ function isAbout(
 }
 
 /**
- * Creates the event that tells a client that earlier events are missing. All clients get it,
- * whatever their filters are.
+ * Creates the gap event, which notifies a client that it missed earlier events. It bypasses all
+ * filters.
  */
 function newGap(api: Api, eventId: EventId, after: EventId | undefined): Told {
   const { nodeId, hostname } = api.backend.local()
@@ -257,17 +257,14 @@ function newGap(api: Api, eventId: EventId, after: EventId | undefined): Told {
   }
 }
 
-/**
- * Returns the value that Docker shows as the scope of an event: `local` for a container, and
- * `swarm` for an object of the swarm.
- */
+/** Returns an event's Docker scope: `local` for a container, and `swarm` for a swarm object. */
 function scopeOf(type: string): 'local' | 'swarm' {
   return type === 'container' ? 'local' : 'swarm'
 }
 
 function formatEvent({ type, action, id, attributes, eventId, wallMs }: Told): string {
   const message: JsonObject = {
-    // These are the fields that early versions of Docker's API had. Many clients still read them.
+    // Legacy fields from early versions of Docker's API. Many clients still read them.
     ...(type === 'container' ? { status: action, id, from: attributes['image'] ?? '' } : {}),
     Type: type,
     Action: action,
@@ -281,8 +278,7 @@ function formatEvent({ type, action, id, attributes, eventId, wallMs }: Told): s
 }
 
 /**
- * Returns the ID of an event as text. The string contains two dots, so it cannot be confused with a
- * time.
+ * Formats an event ID as a string. It contains two dots, so it cannot be mistaken for a timestamp.
  */
 function formatEventId({ epoch, index, position }: EventId): string {
   return `${epoch}.${index}.${position}`

@@ -1,6 +1,6 @@
 /**
- * Tests the requests of `tsswarm doctor`, which examine the nodes of a swarm: which checks are
- * made, and for which node each problem is reported.
+ * Tests the API behind `tsswarm doctor`: which checks run on a swarm's nodes, and which node each
+ * problem is attributed to.
  */
 import { beforeEach, expect, test } from 'vitest'
 import type { Diagnosis } from '../../../../agent/runtime/runtime.ts'
@@ -42,7 +42,8 @@ const difference: TableDifference = {
 }
 
 /**
- * Simulates a node that is being examined. Packets to other nodes can have up to `longest` bytes.
+ * Simulates a node under examination. `longest` is the largest packet that it can send to other
+ * nodes, in bytes.
  */
 class TestDiagnosis implements Diagnosis {
   readonly told: string[][] = []

@@ -1,9 +1,9 @@
 /**
- * `POST /tsswarm/v1/examine` examines all nodes of the swarm and the network between them, for
- * `tsswarm doctor` (docs/doctor.md). The reply is a stream of JSON objects, one per line. The first
- * line is the list of nodes, and the results of the checks follow as soon as nodes answer. A worker
- * examines only itself. If the swarm has no leader, a manager checks which other managers it can
- * reach. `manager/api/findings.ts` decides what counts as a problem.
+ * `POST /tsswarm/v1/examine` checks all swarm nodes and the network between them for `tsswarm
+ * doctor` (docs/doctor.md). The reply is a stream of JSON lines: first the node list, then the
+ * check results as the nodes respond. A worker checks only itself. If the swarm has no leader, a
+ * manager checks which other managers it can reach. `manager/api/findings.ts` decides what counts
+ * as a problem.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import type {
@@ -40,27 +40,30 @@ import type { Answer, Api, Route } from '../route.ts'
 import type { JsonObject } from '../shape/objects.ts'
 
 const HOST_MS = 8_000
-/** The time limit for connecting to a node, in milliseconds. Even a busy node answers faster. */
+/**
+ * The timeout for connecting to a node, in milliseconds. Even a busy node responds within this
+ * time.
+ */
 const OPEN_MS = 3_000
 const TABLES_MS = 5_000
 const PROBE_MS = 30_000
 /**
- * The network number (VNI) of the temporary test network. It is the highest possible one. Managers
- * and Docker assign the lowest free numbers, so it is not used by another network.
+ * The VXLAN ID (VNI) of the temporary test network. Managers and Docker allocate from the low end,
+ * so the highest possible ID avoids collisions.
  */
 const PROBE_VNI = 2 ** 24 - 1
 /**
- * The subnet of the temporary test network. These addresses are reserved for such tests (RFC 2544).
- * On each node, the test network is separated from all other networks, so the addresses cannot
- * cause a conflict.
+ * The subnet of the temporary test network, from the range reserved for network testing (RFC 2544).
+ * The test network is isolated from all other networks on each node, so its addresses cannot
+ * conflict.
  */
 const PROBE_SUBNET = '198.18.0.0/15'
 const MTU_DEFAULT = 1_450
 
 const text = { type: 'string' }
 /**
- * The schema for the lines of the reply. The first line contains the list of nodes, and all others
- * contain results.
+ * The schema of each line in the reply. The first line lists the nodes, and the rest contain
+ * results.
  */
 const LINE_SCHEMA: JsonObject = {
   oneOf: [
@@ -119,8 +122,8 @@ export const examineRoutes: readonly Route[] = [
       },
     },
     answer: async (api, { caller }): Promise<Answer> => {
-      // Callers that are limited to certain stacks or labels are refused, because the findings
-      // reveal the networks and addresses of all stacks.
+      // Reject callers that are restricted to certain stacks or labels, because the findings reveal
+      // the networks and addresses of all stacks.
       checkUnscoped(caller, 'examine the cluster')
       return {
         kind: 'stream',
@@ -132,8 +135,8 @@ export const examineRoutes: readonly Route[] = [
 ]
 
 /**
- * A node that must be examined. `ways` contains the addresses to which the node must be able to
- * connect, each with a description.
+ * A node to examine. `ways` lists the addresses that it must be able to reach, each with a
+ * description.
  */
 type Examined = {
   readonly id: string
@@ -175,8 +178,7 @@ async function* examine(api: Api, signal: AbortSignal): AsyncGenerator<Uint8Arra
   const examined = present.map(async (node) => {
     const findings = await examineHost(api, toAsked(node), signal)
     const isSilent = findings.some(({ check, result }) => check === 'node' && result === 'problem')
-    // A node that does not answer is excluded from further checks, so that users see only one
-    // problem for it.
+    // Exclude an unresponsive node from further checks, so that users see only one problem for it.
     if (isSilent) answering.delete(node)
     return {
       id: node.id,
@@ -193,8 +195,8 @@ async function* examine(api: Api, signal: AbortSignal): AsyncGenerator<Uint8Arra
 }
 
 /**
- * Checks whether a majority of the managers can be reached. This manager connects to each of the
- * others, because the state that it last knew may be outdated.
+ * Checks whether a majority of the managers is reachable. This manager connects to each of the
+ * others, because its last known state may be stale.
  */
 async function examineQuorum(
   api: Api,
@@ -219,8 +221,8 @@ async function examineQuorum(
 }
 
 /**
- * Returns the node to examine, with the managers' addresses that it must be able to reach. Managers
- * that do not answer (`silent`) are left out, so that their failure is not reported again for every
+ * Returns the node to examine, along with the manager addresses that it must be able to reach.
+ * Omits unresponsive managers (`silent`), so that their failure is not reported again for every
  * node.
  */
 function toExamined(view: View, node: Node, silent: ReadonlySet<string>): Examined {
@@ -234,8 +236,7 @@ function toExamined(view: View, node: Node, silent: ReadonlySet<string>): Examin
     })
     return [
       [addr, wayTo('control')] as const,
-      // Only managers connect to the Raft port of other managers, so this port is not checked from
-      // workers.
+      // Check the Raft port only from managers, because workers never connect to it.
       ...(node.member === undefined ? [] : [[raftAddr, wayTo('Raft')] as const]),
     ]
   })
@@ -303,9 +304,8 @@ async function orFailure(
 }
 
 /**
- * A node in the temporary test network. `isOpen` resolves when the node has joined this network,
- * and `hasAsked` when it has probed the other nodes. Both also resolve if the manager cannot reach
- * the node.
+ * A node on the temporary test network. `isOpen` resolves once the node has joined the network, and
+ * `hasAsked` once it has probed the other nodes. Both also resolve if the node is unreachable.
  */
 type End = {
   readonly node: Node
@@ -375,8 +375,8 @@ async function probeFrom(
       await stream.send({ body: { kind: 'probePeers', probePeers: { nodeIds } } })
       const body = await nextOf(messages)
       end.hasAsked.resolve()
-      // The node stays in the test network until all other nodes have finished their tests, because
-      // they need its answers.
+      // The node stays on the test network until all other nodes finish, because it has to answer
+      // their probes.
       await Promise.all(ends.map(({ hasAsked }) => hasAsked.promise))
       if (body?.kind === 'probeReport') return body.probeReport.peers
       throw new SwarmError('internal', 'the node did not return the result of the network test')

@@ -1,6 +1,7 @@
 /**
- * Tests `docker exec` with real connections: input and output, terminals, exit codes and
- * permissions. The commands are run by the same code as on a real node, but as simulated processes.
+ * Tests `docker exec` over real connections: input and output, terminals, exit codes and
+ * permissions. Commands go through the same code as on a real node, but their processes are
+ * simulated.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { connect, type Socket } from 'node:net'
@@ -50,7 +51,7 @@ let path = ''
 let backend: TestBackend
 let containers: TestContainers
 let server: ApiServer
-/** The IDs of the nodes to which the server has connected. */
+/** The IDs of the nodes that the server connected to. */
 let opened: string[]
 
 beforeEach(async () => {
@@ -86,10 +87,7 @@ async function inspect(id: string): Promise<unknown> {
   return JSON.parse((await ask(`GET /exec/${id}/json`)).text)
 }
 
-/**
- * A client that is connected to a command. It stores the data that it receives after the headers of
- * the reply.
- */
+/** A client attached to an exec command. It records all data received after the reply headers. */
 class Visit {
   readonly socket: Socket
   #received = Buffer.alloc(0)
@@ -105,7 +103,7 @@ class Visit {
     this.socket.write(
       `POST ${target} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\nContent-Type: application/json\r\nContent-Length: ${text.length}\r\n\r\n`,
     )
-    // The body of the request is sent later and in two pieces, as some clients do.
+    // Send the request body late and in two pieces, as some clients do.
     this.socket.write(text.slice(0, 3), () => setImmediate(() => this.socket.write(text.slice(3))))
   }
 
@@ -216,8 +214,8 @@ describe('a command', () => {
       )
       .toBe(true)
 
-    // The client reads nothing, so the process must have been paused before it could write 200
-    // chunks of 64 KiB.
+    // The client is not reading, so backpressure must pause the process before it writes 200 chunks
+    // of 64 KiB.
     expect(before).toBeLessThan(200)
     visit.socket.destroy()
     await expect.poll(() => inspect(id)).toMatchObject({ Running: false })

@@ -1,8 +1,8 @@
 /**
- * Runs commands in containers (`docker exec`, see docs/exec.md). A client first creates a command,
- * then starts it and exchanges data with it, and finally asks for its exit code. If a command
- * cannot be started, the client gets the reason as output of the command. Docker does the same,
- * because its clients show nothing else.
+ * Runs commands in containers (`docker exec`, see docs/exec.md). A client creates a command, starts
+ * it, exchanges data with it, and finally asks for its exit code. If a command fails to start, the
+ * reason is sent as the command's output. Docker does the same, because that is all its clients
+ * display.
  */
 
 import { PassThrough } from 'node:stream'
@@ -67,8 +67,8 @@ export const execTakeovers: readonly TakeoverRoute[] = [
     path: '/tsswarm/v1/exec/:id/ws',
     permission: 'container:exec',
     isWebSocket: true,
-    // A WebSocket handshake has no request body, so `Tty` is taken from the settings with which the
-    // exec was created.
+    // A WebSocket handshake has no request body, so `Tty` comes from the request that created the
+    // exec.
     take: (api, ask) => {
       const { config } = api.execs.get(ask.params['id'] ?? '')
       return takeExec(api, { ...ask, body: { Tty: config.isTerminal } })
@@ -96,9 +96,8 @@ async function createExec(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Starts a command in a container for a client that has not requested a two-way stream (`Upgrade`).
- * The command therefore gets no input. The reply contains the command's output, or is empty if the
- * client has asked to run the command in the background.
+ * Starts an exec command without upgrading the connection to a two-way stream, so the command gets
+ * no input. The reply contains the command's output, or is empty in detached mode.
  */
 async function startExec(api: Api, ask: Ask): Promise<Answer> {
   const exec = api.execs.get(ask.params['id'] ?? '')
@@ -155,8 +154,8 @@ async function resizeExec(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Sends a signal to a command. Only tsswarm has this request. With Docker's API alone, a command
- * without a terminal continues after the user has pressed Ctrl-C.
+ * Sends a signal to an exec command. This is a tsswarm extension. With Docker's API alone, a
+ * command without a terminal keeps running after the user presses Ctrl-C.
  */
 async function signalExec(api: Api, ask: Ask): Promise<Answer> {
   const exec = api.execs.get(ask.params['id'] ?? '')
@@ -216,8 +215,7 @@ async function visit(
 }
 
 /**
- * Runs the command until it ends, and stores its exit code. If the command cannot be started,
- * throws an error with the reason.
+ * Runs the command to completion and stores its exit code. Throws if the command fails to start.
  */
 async function run(api: Api, exec: HeldExec, { start, visitor, onStarted }: Run): Promise<void> {
   let stream: ContainerStream | undefined

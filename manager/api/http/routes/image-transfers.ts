@@ -1,6 +1,6 @@
 /**
- * Pulls, pushes and imports images on this node. Also searches for images in a registry. The
- * progress is sent as JSON objects, one per line, from which Docker's clients draw progress bars.
+ * Pulls, pushes and imports images on this node, and searches registries for images. Progress is
+ * streamed as JSON lines, which Docker clients render as progress bars.
  */
 
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -17,8 +17,8 @@ import type { JsonObject } from '../shape/objects.ts'
 import { goArchitecture } from './system.ts'
 
 /**
- * From this API version on, clients can choose the platform of an image. As in Docker, the
- * parameter is ignored for older clients. 132 stands for 1.32.
+ * The first API version (1.32) that lets clients choose an image's platform. As in Docker, the
+ * parameter is ignored for older clients.
  */
 const PLATFORM_VERSION = 132
 const SEARCH_LIMIT = 25
@@ -34,8 +34,8 @@ export const imageTransferRoutes: readonly Route[] = [
 ]
 
 /**
- * Pulls an image. As in Docker, the HTTP status shows an error only if it occurs before the first
- * output. A later error is sent as a line of the output.
+ * Pulls an image. As in Docker, an error before the first output sets the HTTP status, and a later
+ * error is sent as an output line.
  */
 async function pullImage(api: Api, ask: Ask): Promise<Answer> {
   const image = getPulled(api, ask)
@@ -67,9 +67,8 @@ async function pullAll(api: Api, repository: string, registryAuth: string): Prom
           isNew ||= event.isNew
           tellTransfer(api, 'pull', image)
         }
-        // All tags of a repository are pulled one after another, and each pull ends with a status
-        // line. These lines are left out, because Docker's clients expect a single status line for
-        // the whole repository.
+        // When pulling all tags of a repository, drop the status line that ends each tag's pull.
+        // Docker clients expect a single status line for the whole repository.
         yield report.tell(event).filter((line) => !String(line['status']).startsWith('Status:'))
       }
     }
@@ -117,8 +116,8 @@ export async function pushImage(api: Api, ask: Ask, name: string): Promise<Answe
 }
 
 /**
- * Creates an image from an archive. The request contains either the archive itself, or an address
- * from which this node downloads it.
+ * Creates an image from an archive. The request contains either the archive itself or a URL for
+ * this node to download.
  */
 async function importImage(api: Api, ask: Ask): Promise<Answer> {
   const { fromSrc = '', repo = '', tag = '', message = '' } = Object.fromEntries(ask.query)
@@ -174,7 +173,7 @@ async function searchImages({ backend }: Api, ask: Ask): Promise<Answer> {
     throw new SwarmError('invalid-argument', `invalid filter 'stars=${text}'`)
   })
   const isOfficial = findFlag(filters, 'is-official')
-  // The filter `is-automated` asks for automated builds. Registries no longer offer them, so the
+  // The `is-automated` filter selects automated builds. Registries no longer offer them, so the
   // result is empty.
   if (findFlag(filters, 'is-automated') === true) return json([])
   const found = await backend.images.search({ term, limit, registryAuth: getAuth(ask) })
@@ -235,8 +234,7 @@ async function* reportLines(
 }
 
 /**
- * Returns a reply that is sent as a stream. `leaving` is aborted when the client disconnects, which
- * stops the work.
+ * Returns a streaming reply. When the client disconnects, `leaving` is aborted to cancel the work.
  */
 function streamed(leaving: AbortController, open: () => AsyncIterable<Uint8Array>): Answer {
   return {
@@ -267,7 +265,7 @@ function refuseMissing(error: unknown): never {
 function getPulled(api: Api, ask: Ask): string {
   const { fromImage = '', tag = '' } = Object.fromEntries(ask.query)
   refuseOtherPlatform(api, ask)
-  // Old clients add a colon to the name if they want all tags.
+  // Old clients append a colon to the name to request all tags.
   const name = fromImage.replace(/:$/, '')
   const reference = parseReference(name)
   return reference.digest !== undefined || tag === '' ? name : withTag(name, tag)
@@ -295,7 +293,7 @@ function familiarName(name: string): string {
   return formatFamiliar(reference).replace(/:latest$/, '')
 }
 
-/** Returns the full name for a new image. It is empty if the image should have no name. */
+/** Returns the full name for a new image, or an empty string for an unnamed image. */
 export function newImageName(repository: string, tag: string): string {
   if (repository === '') return ''
   return tag === '' ? formatReference(parseReference(repository)) : withTag(repository, tag)

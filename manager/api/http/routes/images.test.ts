@@ -1,6 +1,6 @@
 /**
- * Tests requests for images as clients use them: lists with filters, all forms of image names, and
- * the format of the replies. Also tests these requests on a node that is not a manager.
+ * Tests the image routes from a client's perspective: filtered lists, all forms of image names, and
+ * reply formats. Also covers nodes that are not managers.
  */
 import { beforeEach, describe, expect, test } from 'vitest'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -298,7 +298,7 @@ describe('images', () => {
     client.backend.images.pullEvents = (_, { image }) => [
       { kind: 'done', digest: DIGEST_A, isNew: image.endsWith(':2') },
     ]
-    // Old clients add a colon to the name if they want all tags.
+    // Old clients append a colon to the name to request all tags.
     for (const name of ['ghcr.io/x/web', 'ghcr.io/x/web:']) {
       const { text } = await client.ask(`POST /images/create?fromImage=${name}`)
       expect(

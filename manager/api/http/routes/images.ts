@@ -1,8 +1,8 @@
 /**
- * Lists, inspects, tags and removes images (`/images`). As in Docker, these are the images of the
- * node that receives the request, whether it is a manager or a worker. This file contains Docker's
- * filters and formats. The interface `LocalImages` gives access to the images themselves.
- * `image-transfers.ts` pulls, pushes and imports images.
+ * Lists, inspects, tags and removes images (`/images`). As in Docker, these are the images on the
+ * node that receives the request, whether manager or worker. This file implements Docker's filters
+ * and formats, and accesses the images through the `LocalImages` interface. `image-transfers.ts`
+ * pulls, pushes and imports images.
  */
 
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -29,8 +29,8 @@ import { pushImage, withTag } from './image-transfers.ts'
 
 const FILTERS = ['reference', 'dangling', 'label', 'before', 'since', 'until']
 /**
- * The API version in which each query parameter was introduced (142 means 1.42). As in Docker, a
- * parameter is ignored for older clients.
+ * The API version that introduced each query parameter (142 means 1.42). As in Docker, a parameter
+ * is ignored for older clients.
  */
 const SINCE = {
   sharedSize: 142,
@@ -38,8 +38,8 @@ const SINCE = {
   platformsOfRemoval: 150,
 } as const
 /**
- * Up to this API version, clients can send the name to search for as a separate parameter. Newer
- * clients send it as one of the filters. 140 stands for 1.40.
+ * The last API version (1.40) that accepts the image name to search for as a separate parameter.
+ * Newer clients send it as a filter.
  */
 const NAME_FILTER_VERSION_MAX = 140
 
@@ -52,7 +52,7 @@ export const imageRoutes: readonly Route[] = [
   { method: 'GET', path: '/images/get', answer: saveNamed, isPatient: true },
   { method: 'GET', path: '/images/*', answer: readImage },
   { method: 'POST', path: '/images/load', answer: loadImages, isPatient: true, isStreamed: true },
-  // The removal of unused images has no time limit, because their files are removed one by one.
+  // Pruning images has no timeout, because their files are deleted one by one.
   { method: 'POST', path: '/images/prune', answer: pruneImages, isPatient: true },
   { method: 'POST', path: '/images/*', answer: changeImage, isPatient: true },
   { method: 'DELETE', path: '/images/*', answer: removeImage, isPatient: true },
@@ -98,7 +98,7 @@ async function listImages({ backend, wallMs }: Api, ask: Ask): Promise<Answer> {
   )
 }
 
-/** Returns the image with only those of its names that match the patterns in the request. */
+/** Returns the image, keeping only the names that match the request's patterns. */
 function withNames(image: NodeImage, patterns: readonly string[]): NodeImage {
   if (patterns.length === 0) return image
   const names = image.names.filter(({ name }) => patterns.some((pattern) => isNamed(name, pattern)))
@@ -137,8 +137,8 @@ async function removeImage(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Removes unused images. It spares the images that this node keeps for services, and those that it
- * has loaded from its airgap folder for offline use.
+ * Removes unused images, except those that this node keeps for services or loaded from its airgap
+ * folder for offline use.
  */
 async function pruneImages(api: Api, ask: Ask): Promise<Answer> {
   const { backend, wallMs } = api
@@ -165,8 +165,7 @@ async function pruneImages(api: Api, ask: Ask): Promise<Answer> {
       tellRemoval(api, image, gone)
       removed.push(image)
     } catch (error) {
-      // An image that cannot be removed is skipped. For example, a container may have started to
-      // use it after the search for unused images.
+      // Skip images that cannot be removed, for example because a container just started using one.
       if (!(error instanceof SwarmError)) throw error
     }
   }
@@ -195,10 +194,7 @@ function tellImage(api: Api, action: string, id: string, name: string = id): voi
   tellObject(api, 'image', { action, id, attributes: { name } })
 }
 
-/**
- * Reports the event `action` for each image with one of these names. Images that were removed in
- * the meantime are left out.
- */
+/** Emits the `action` event for each named image. Skips images that no longer exist. */
 async function tellNamed(api: Api, action: string, names: readonly string[]): Promise<void> {
   const all = await api.backend.images.list()
   for (const name of names) {

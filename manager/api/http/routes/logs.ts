@@ -1,7 +1,6 @@
 /**
- * Sends the logs of services, tasks and containers to clients as a stream. The lines come from the
- * nodes on which the tasks run. This file writes them in Docker's format, and adds the time and
- * other details if the client has asked for them.
+ * Streams service, task and container logs to clients. The lines come from the nodes that run the
+ * tasks. This file encodes them in Docker's format, adding timestamps and other details on request.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { NEWLINE, splitLines } from '../../../../lib/lines.ts'
@@ -27,13 +26,12 @@ export const logRoutes: readonly Route[] = [
 type Subject = Pick<LogsRequest, 'serviceId'> & {
   readonly tasks: readonly Task[]
   /**
-   * The ID of the service to which the logs belong, for the details of each log line. Undefined for
-   * the logs of a single container, whose details contain no IDs.
+   * The service ID to include in each log line's details. Undefined for container logs, whose
+   * details contain no IDs.
    */
   readonly ownerId: string | undefined
   /**
-   * Whether the output comes from a terminal. As in Docker, standard output and standard error are
-   * then not distinguished.
+   * Whether the output comes from a terminal. If so, stdout and stderr are merged, as in Docker.
    */
   readonly hasTerminal: boolean
 }
@@ -94,16 +92,13 @@ type Format = {
   readonly hasTime: boolean
   readonly hasDetails: boolean
   /**
-   * Additional attributes for the log lines of each task, in the form `NAME=VALUE`. The key is the
-   * ID of the task. The attributes come from the options of its log driver.
+   * Extra `NAME=VALUE` attributes for each task's log lines, keyed by task ID. They come from the
+   * task's log driver options.
    */
   readonly attributes: ReadonlyMap<string, readonly string[]>
 }
 
-/**
- * Returns the IDs of the tasks whose logs can be read. Throws an error if none of the logs can be
- * read.
- */
+/** Returns the IDs of the tasks with readable logs. Throws if there are none. */
 function listReadable(tasks: readonly Task[]): readonly string[] {
   const readable = tasks.filter(
     ({ spec, logDriver }) => !isUnreadable(spec?.logDriver ?? logDriver),
@@ -136,8 +131,8 @@ async function* streamLogs(
 }
 
 /**
- * Converts several log lines to Docker's format at once. This must be fast, because there can be
- * hundreds of thousands of lines per second.
+ * Converts a batch of log lines to Docker's format. This is a hot path that can see hundreds of
+ * thousands of lines per second.
  */
 function formatLines(
   { line, nodeId, taskId }: Extract<LogEvent, { kind: 'line' }>,
@@ -172,17 +167,17 @@ function formatLines(
 }
 
 /**
- * Converts a time to text with nine decimal places of a second. `ms` is the wall-clock time in
- * milliseconds, and `ns` contains the additional nanoseconds.
+ * Formats a timestamp with nanosecond precision. `ms` is the wall-clock time in milliseconds, and
+ * `ns` is the remainder in nanoseconds.
  */
 function formatNanoTime(ms: number, ns: number): string {
   return `${new Date(ms).toISOString().slice(0, -1)}${String(ns).padStart(6, '0')}Z`
 }
 
 /**
- * Returns the ID of the task and the additional attributes of its log lines. These are the
- * attributes that Docker's log drivers store in log files. The attribute `tag` is included only if
- * the log driver has the option `tag`.
+ * Returns the task's ID and the extra attributes for its log lines, which are the ones that
+ * Docker's log drivers store in log files. `tag` is included only if the log driver's `tag` option
+ * is set.
  */
 function attributesOf(task: Task): readonly [string, readonly string[]] {
   const { id, nodeId, slot, spec, serviceAnnotations } = task

@@ -1,8 +1,7 @@
 /**
- * Lists, creates and removes networks (`/networks`). There are three kinds: networks of the swarm,
- * local networks that users have created on this node, and the built-in networks `bridge`, `host`
- * and `none`, whose IDs are their names. A worker knows only those networks of the swarm that its
- * own tasks use.
+ * Lists, creates and removes networks (`/networks`). There are three kinds: swarm networks,
+ * user-created networks local to this node, and the built-in networks `bridge`, `host` and `none`,
+ * whose IDs equal their names. A worker knows only the swarm networks that its own tasks use.
  */
 
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -46,7 +45,7 @@ import { newUntilTest } from '../time.ts'
 const FILTERS = ['id', 'name', 'driver', 'label', 'scope', 'type', 'dangling']
 const PRUNE_FILTERS = ['label', 'label!', 'until']
 
-/** The driver of networks that users create on a node for standalone containers. */
+/** The driver for user-created local networks, which standalone containers use. */
 const BRIDGE_DRIVER = 'bridge'
 /** The driver that clients see for config-only networks, which only contain settings. */
 const CONFIG_DRIVER = 'null'
@@ -160,7 +159,7 @@ async function createNetwork(api: Api, ask: Ask): Promise<Answer> {
   return json({ Id: id, Warning: warning }, 201)
 }
 
-/** Returns a warning for each route of a node that overlaps with the subnet of the network. */
+/** Returns a warning for each node route that overlaps the network's subnet. */
 function listWarnings(view: View, network: Network): readonly string[] {
   const overlaps = findSiteOverlaps([network], view.nodes.list())
   return overlaps.map((overlap) => formatSiteOverlaps([overlap]))
@@ -258,9 +257,9 @@ async function findView(api: Api, ask: Ask): Promise<View | undefined> {
 }
 
 /**
- * Returns the cluster's state as this manager currently knows it, even without a leader. Returns
- * undefined if this node is not a manager. The state may be slightly outdated. This is sufficient
- * for requests about config-only networks, which exist only on this node.
+ * Returns this manager's current copy of the cluster state, even without a leader, or undefined if
+ * this node is not a manager. The copy may be slightly stale, which is fine for config-only
+ * networks because they exist only on this node.
  */
 async function findStaleView({ backend }: Api): Promise<View | undefined> {
   return backend.local().isManager ? backend.read('stale') : undefined
@@ -318,7 +317,7 @@ function isInUse(api: Api, view: View | undefined, network: Network): boolean {
   return view === undefined || isUsed(view, network.id)
 }
 
-/** Returns whether a user has created this network only on this node, for standalone containers. */
+/** Returns whether this is a user-created local network for standalone containers. */
 function isOfNode({ id, spec }: Network): boolean {
   return isStandaloneId(id) && spec?.driver !== CONFIG_DRIVER
 }
@@ -390,8 +389,8 @@ function toJson(api: Api, network: Network): JsonObject {
 }
 
 /**
- * Returns the containers of this node on the network, and the addresses of the other nodes that use
- * it. The result is empty if this node has no container on the network.
+ * Returns this node's containers on the network, and the addresses of the other nodes that use it.
+ * The result is empty if no local container is on the network.
  */
 function membersOf(api: Api, view: View, network: Network): JsonObject {
   const tasks = listTasksOn(view, network)

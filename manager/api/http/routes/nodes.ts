@@ -1,7 +1,6 @@
 /**
- * Lists, updates and removes nodes (`/nodes`). The field `ManagerStatus`, which says whether a
- * manager is the leader and can be reached, is not stored in the cluster's state. It is added to
- * each reply.
+ * Lists, updates and removes nodes (`/nodes`). The `ManagerStatus` field, which shows a manager's
+ * leadership and reachability, is not stored in the cluster state but added to each reply.
  */
 import type { Node } from '../../../../proto/gen/objects.ts'
 import { emptyNodeSpec } from '../../../../proto/gen/specs.ts'
@@ -30,11 +29,11 @@ export const nodeRoutes: readonly Route[] = [
   { method: 'GET', path: '/nodes', answer: listNodes },
   { method: 'GET', path: '/nodes/:id', answer: inspectNode },
   { method: 'POST', path: '/nodes/:id/update', answer: updateNode },
-  // The removal of a node has no time limit, because its tasks are first moved to other nodes.
+  // Removing a node has no timeout, because its tasks are first moved to other nodes.
   { method: 'DELETE', path: '/nodes/:id', answer: removeNode, isPatient: true },
 ]
 
-/** Finds a node by its name, its host name, its ID or the beginning of its ID. */
+/** Finds a node by name, hostname, ID or ID prefix. */
 export function findNode(view: View, reference: string): Node {
   return findObject(
     {

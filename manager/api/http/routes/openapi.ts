@@ -1,8 +1,7 @@
 /**
- * `GET /tsswarm/v1/openapi.json` returns an OpenAPI description of the requests that tsswarm adds
- * to Docker's API. Each of these routes describes itself in its field `operation`. If this field is
- * missing, the program does not start. `statuses.test.ts` compares the descriptions with the real
- * replies.
+ * `GET /tsswarm/v1/openapi.json` returns an OpenAPI document for tsswarm's extensions to Docker's
+ * API. Each of these routes describes itself in its `operation` field, and the program refuses to
+ * start if one is missing. `statuses.test.ts` checks the descriptions against real replies.
  */
 import { assert } from '../../../../lib/assert.ts'
 import { json, type Operation, type Route } from '../route.ts'
@@ -13,8 +12,8 @@ const JSON_TYPE = 'application/json'
 const ERROR = { $ref: '#/components/schemas/Error' }
 
 /**
- * Returns the route for the API description. The description contains the given routes and this
- * route itself.
+ * Returns the route that serves the OpenAPI document. The document covers `routes` and this route
+ * itself.
  */
 export function newOpenApiRoute(routes: readonly Route[]): Route {
   const own: Route = {

@@ -1,7 +1,7 @@
 /**
- * `GET /tsswarm/v1/overview` feeds the dashboard. It sends a compact form of the cluster's state as
- * one line of JSON, and with `follow` a further line for each group of changes. `proto/overview.ts`
- * defines the lines.
+ * `GET /tsswarm/v1/overview` feeds the dashboard. It sends a compact form of the cluster state as
+ * one JSON line. With `follow`, it then sends another line for each batch of changes.
+ * `proto/overview.ts` defines the format.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { View } from '../../../store/view.ts'
@@ -14,8 +14,8 @@ import { newTaskErrors } from './tasks.ts'
 const PAUSE_MS_MIN = 200
 const PAUSE_MS_MAX = 700
 /**
- * Limits the CPU time of the dashboard's stream: the pause after each line is this factor times the
- * time that the line took to compute.
+ * Caps the CPU usage of the dashboard stream. After each line, the stream pauses for this multiple
+ * of the time spent computing the line.
  */
 const PAUSE_FACTOR = 40
 
@@ -37,8 +37,8 @@ export const overviewRoutes: readonly Route[] = [
   {
     method: 'GET',
     path: '/tsswarm/v1/overview',
-    // Every authenticated caller is admitted, because the reply contains only the objects that the
-    // caller may read.
+    // Any authenticated caller is allowed, because the reply contains only objects that the caller
+    // may read.
     permission: 'authenticated',
     answer: showOverview,
     operation: {
@@ -75,8 +75,7 @@ export const overviewRoutes: readonly Route[] = [
 ]
 
 async function showOverview(api: Api, ask: Ask): Promise<Answer> {
-  // On a worker, reading the cluster's state throws. Reading it here refuses the request before the
-  // headers of the stream are sent.
+  // This read throws on a worker, which rejects the request before the stream's headers are sent.
   await api.backend.read('stale')
   const isPacked = acceptsGzip(ask)
   return {

@@ -1,7 +1,4 @@
-/**
- * Tests requests that concern registries: those for the digest of an image, and those that check a
- * user name and password.
- */
+/** Tests the registry routes, which resolve image digests and verify login credentials. */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { Node } from '../../../../proto/gen/objects.ts'
@@ -28,7 +25,7 @@ test('a name resolves to a digest and its platforms', async () => {
     Descriptor: { mediaType: 'application/vnd.oci.image.index.v1+json', digest, size: 7 },
     Platforms: [platform, { os: 'linux', architecture: 'amd64' }],
   })
-  // A user has loaded this image into the node, so the node does not ask a registry for it.
+  // This image was loaded directly onto the node, so the node does not look it up in a registry.
   expect(await client.ask('GET /distribution/ghcr.io/a/other:1/json')).toMatchObject({
     ...{ status: 409, body: { message: expect.stringContaining('ghcr.io/a/other:1') } },
   })

@@ -1,7 +1,7 @@
 /**
- * Handles requests that concern registries. `docker service create` asks for the digest of an
- * image, so that all nodes run exactly the same image. `docker login` checks a user name and
- * password. This node contacts the registry in the same way as when it pulls an image.
+ * Handles registry requests. `docker service create` resolves an image's digest so that all nodes
+ * run exactly the same image. `docker login` verifies a username and password. This node contacts
+ * the registry the same way it does for a pull.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { formatFamiliar, parseReference } from '../../../../lib/image-reference.ts'
@@ -45,20 +45,17 @@ const login: Shape<Login> = object<Login>(
 )
 
 const HUB = 'docker.io'
-/**
- * Old addresses of Docker Hub. Docker's clients store the credentials for Docker Hub under these
- * addresses.
- */
+/** Legacy Docker Hub addresses. Docker clients store Docker Hub credentials under them. */
 const HUB_ADDRESSES = ['', 'index.docker.io', 'registry-1.docker.io', HUB]
 
 /**
- * From this API version on, clients ask for the digest of an image themselves before they create a
- * service. 130 stands for 1.30.
+ * The first API version (1.30) whose clients resolve an image's digest themselves before creating a
+ * service.
  */
 const PINNING_VERSION = 130
 /**
- * How long a request waits until a newly loaded image of this node appears in the cluster's state,
- * in milliseconds.
+ * How long a request waits for an image just loaded on this node to appear in the cluster state, in
+ * milliseconds.
  */
 const OFFERED_MS = 3_000
 
@@ -69,9 +66,9 @@ export const registryRoutes: readonly Route[] = [
 ]
 
 /**
- * Adds the current digest to the image of a service, so that all nodes run the same image. This is
- * only necessary for old clients, because newer ones do it themselves. Returns a warning if the
- * registry does not provide the digest.
+ * Pins a service's image to its current digest, so that all nodes run the same image. Only old
+ * clients need this, because newer ones pin the image themselves. Returns a warning if the registry
+ * does not provide the digest.
  */
 export async function pinImage(api: Api, { version }: Ask, spec: ServiceSpec): Promise<Pinned> {
   return version >= PINNING_VERSION ? { spec, warnings: [] } : withDigest(api, spec)
@@ -80,8 +77,8 @@ export async function pinImage(api: Api, { version }: Ask, spec: ServiceSpec): P
 type Pinned = { readonly spec: ServiceSpec; readonly warnings: readonly string[] }
 
 /**
- * Adds the current digest to the image of a service. Returns a warning if the registry does not
- * provide the digest.
+ * Pins a service's image to its current digest. Returns a warning if the registry does not provide
+ * the digest.
  */
 export async function withDigest({ backend }: Api, spec: ServiceSpec): Promise<Pinned> {
   const { task } = spec
@@ -95,8 +92,8 @@ export async function withDigest({ backend }: Api, spec: ServiceSpec): Promise<P
     return { spec: { ...spec, task: { ...task, container } }, warnings: [] }
   } catch (error) {
     if (!(error instanceof SwarmError)) throw error
-    // The error `already-exists` means that a user has loaded the image into this node, and that
-    // other nodes cannot fetch it by digest. The service then uses the image without a digest.
+    // `already-exists` means that the image was loaded directly onto this node and other nodes
+    // cannot fetch it by digest. In that case, the service uses the image without a digest.
     if (error.code === 'already-exists') return { spec, warnings: [] }
     const warning = `image ${image} could not be accessed on a registry to record its digest`
     const outcome = `each node will access ${image} independently, possibly leading to different nodes running different versions of the image`
@@ -124,9 +121,8 @@ async function resolveImage({ backend }: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Finds the image that a name stands for. An image that a user has loaded into this node comes
- * first, and the registry is next. If the registry does not have the image either, one that was
- * loaded into another node is used.
+ * Resolves an image name. Looks first at images loaded directly onto this node, then at the
+ * registry, and finally at images loaded onto other nodes.
  */
 async function resolveName(backend: Backend, request: PullRequest): Promise<ResolvedImage> {
   try {
@@ -134,8 +130,8 @@ async function resolveName(backend: Backend, request: PullRequest): Promise<Reso
     if (image.isLoaded === true) await untilOffered(backend, request.image, image.digest)
     return image
   } catch (error) {
-    // A user has loaded an image with this name into this node, but other nodes could not fetch it
-    // by its digest. So the request for the digest is refused.
+    // Refuse to return a digest: the image was loaded directly onto this node, and other nodes
+    // could not fetch it by digest.
     if (error instanceof SwarmError && error.code === 'already-exists') throw error
     // On a worker, the read fails and `view` is undefined, because a worker does not know the
     // images of other nodes.
@@ -155,9 +151,9 @@ async function resolveName(backend: Backend, request: PullRequest): Promise<Reso
 }
 
 /**
- * Waits until the cluster's state shows that this node has the image, so that other nodes can fetch
- * it from here. Throws a SwarmError `already-exists` if nodes cannot exchange images, because
- * managers of an older version are still in the cluster.
+ * Waits until the cluster state lists the image on this node, so that other nodes can fetch it from
+ * here. Throws SwarmError `already-exists` if nodes cannot share images because some managers run
+ * an older version.
  */
 async function untilOffered(backend: Backend, name: string, digest: string): Promise<void> {
   const view = await backend.read('stale').catch(() => undefined)
@@ -188,8 +184,7 @@ async function checkLogin({ backend }: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Returns the address of a registry in the form in which it appears in the names of images. Throws
- * an error if the string is not such an address.
+ * Normalises a registry address to the form used in image names. Throws if the address is invalid.
  */
 function getRegistry(serverAddress: string): string {
   const host = serverAddress.replace(/^https?:\/\//, '').split('/', 1)[0] ?? ''

@@ -1,6 +1,6 @@
 /**
- * `GET /tsswarm/v1/reservations` lists the resources that each service has reserved on each node.
- * With this list, users can find out why a task is waiting for resources.
+ * `GET /tsswarm/v1/reservations` lists each service's resource reservations on each node. This
+ * helps users find out why a task is waiting for resources.
  */
 import type { Node } from '../../../../proto/gen/objects.ts'
 import { emptyResources, type Resources } from '../../../../proto/gen/types.ts'

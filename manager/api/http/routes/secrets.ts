@@ -1,6 +1,6 @@
 /**
- * Lists, creates, updates and removes secrets and configs (`/secrets` and `/configs`). Both work in
- * the same way, except that no reply contains the data of a secret.
+ * Lists, creates, updates and removes secrets and configs (`/secrets` and `/configs`). Both work
+ * the same way, except that replies never include a secret's data.
  */
 import { equalBytes } from '../../../../lib/crypto.ts'
 import type { FileKind } from '../../../../proto/file-target.ts'
@@ -34,8 +34,8 @@ import type { Shape } from '../shape/shape.ts'
 import { configSpec, secretSpec } from '../shape/specs.ts'
 
 /**
- * The filters for lists. `replaced` exists only in tsswarm. With this filter, lists also contain
- * old versions of secrets and configs. Otherwise, they contain only the newest version.
+ * The supported list filters. Lists normally contain only the newest version of each secret or
+ * config. The tsswarm-specific `replaced` filter includes older versions too.
  */
 const FILTERS = ['id', 'name', 'names', 'label', 'replaced']
 
@@ -117,17 +117,18 @@ async function removeFile({ kind, remove }: FileRoutes, api: Api, ask: Ask): Pro
 }
 
 /**
- * Returns whether the client has sent new data for a secret or config. Docker refuses such an
- * update, so `docker stack deploy` fails there. tsswarm creates a new version and updates the
- * services that use the secret or config.
+ * Returns whether the client sent new data for a secret or config. Docker rejects such updates,
+ * which makes `docker stack deploy` fail. tsswarm instead creates a new version and updates the
+ * services that use it.
  */
 function isOther(present: SecretSpec | undefined, asked: SecretSpec): boolean {
   return asked.data.length > 0 && !equalBytes(asked.data, present?.data ?? asked.data)
 }
 
 /**
- * Returns the reply after the creation of a secret or config. It contains the ID twice: Docker's
- * API definition names the field `Id`, but Docker has always sent `ID`, and clients read that one.
+ * Returns the reply for a newly created secret or config. It contains the ID twice, because
+ * Docker's API definition calls the field `Id`, but Docker actually sends `ID` and clients rely on
+ * that.
  */
 function createdId(id: string, status = 201): Answer {
   return json({ ID: id, Id: id }, status)

@@ -1,4 +1,4 @@
-/** Tests that a user can pause and resume an update or a rollback, with the real reconcilers. */
+/** Tests pausing and resuming an update or a rollback, using the real reconcilers. */
 import { expect, test } from 'vitest'
 import { ApiClient, member } from '../../../../test/api-client.ts'
 import { SMALL_WORLD, TestBackend } from '../../../../test/backend.ts'

@@ -1,4 +1,4 @@
-/** Pauses and resumes the update or rollback of a service. Docker's API has no such requests. */
+/** Pauses and resumes a service update or rollback. This is a tsswarm extension to Docker's API. */
 import { done, type Route, readView } from '../route.ts'
 import { findService } from './services.ts'
 

@@ -1,8 +1,8 @@
 /**
- * Lists, creates, updates and removes services (`/services`). This file finds services by name,
- * applies filters, and converts specs from and to Docker's JSON. `manager/api/services.ts` checks
- * the requests and changes the services. A client sends the credentials for its registry in a
- * header. They are stored with the service, but no reply contains them.
+ * Lists, creates, updates and removes services (`/services`). This file looks up services by name,
+ * applies filters, and converts specs to and from Docker's JSON. `manager/api/services.ts`
+ * validates the requests and changes the services. Clients send registry credentials in a header.
+ * They are stored with the service but never included in a reply.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { parseRegistryAuth } from '../../../../lib/registry-auth.ts'
@@ -49,22 +49,19 @@ const MODE_NAMES: Readonly<Record<NonNullable<ServiceSpec['mode']>['kind'], stri
 }
 
 const FILTERS = ['id', 'name', 'label', 'mode', 'runtime']
-/**
- * From this API version on, lists of services contain the number of running tasks. 141 stands for
- * 1.41.
- */
+/** The first API version (1.41) whose service lists include the number of running tasks. */
 const STATUS_VERSION = 141
 const REGISTRY_AUTH_FROM: Readonly<Record<string, number>> = { '': 0, spec: 0, 'previous-spec': 1 }
 
 /**
- * The first cluster version in which all managers can store how the client wrote a spec, such as
- * durations that are not whole milliseconds.
+ * The first cluster version whose managers can all preserve spec values exactly as the client wrote
+ * them, such as durations with sub-millisecond precision.
  */
 const AS_GIVEN_VERSION = 3
 const OUT_OF_SEQUENCE = 'update out of sequence'
 /**
- * The maximum number of attempts to save an update. If other clients change the service at the same
- * moment, the update is merged with their changes and saved again.
+ * The maximum number of attempts to save an update. If another client changes the service
+ * concurrently, the update is merged with that change and retried.
  */
 const MERGES_MAX = 20
 const AS_STORED = {
@@ -83,7 +80,7 @@ export const serviceRoutes: readonly Route[] = [
   { method: 'DELETE', path: '/services/:id', answer: removeService },
 ]
 
-/** Finds a service by its name, its ID or the beginning of its ID. */
+/** Finds a service by name, ID or ID prefix. */
 export function findService(view: View, reference: string): Service {
   return findObject(
     {
@@ -147,8 +144,7 @@ async function updateService(api: Api, ask: Ask): Promise<Answer> {
   const service = findService(await readView(api, ask), ask.params['id'] ?? '')
   const { id } = service
   if (rollback) {
-    // For a rollback, the spec in the request is ignored, because the managers have stored the
-    // previous spec.
+    // A rollback ignores the spec in the request and uses the previous spec stored by the managers.
     const request = { id, version, spec: undefined, registryAuthFrom, rollback }
     const written = await api.backend.write({ kind: 'serviceUpdate', serviceUpdate: request })
     return json({ Warnings: warningsToJson([], written) })
@@ -162,9 +158,8 @@ async function updateService(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Returns the spec in the request, completed with the fields that the client does not know. The
- * values of these fields are copied from `read`, the spec that the client has read before its
- * update.
+ * Returns the request's spec, filling in the fields that the client is too old to know about. Their
+ * values come from `read`, the spec that the update is based on.
  */
 function withUnknown(ask: Ask, read: ServiceSpec): unknown {
   const body = ask.body ?? {}
@@ -172,9 +167,9 @@ function withUnknown(ask: Ask, read: ServiceSpec): unknown {
 }
 
 /**
- * Saves the client's changes to a service, and preserves changes that other clients have made in
- * the meantime. This is possible only if the manager still has the spec that the client has read.
- * If it does not, the update is refused when anybody else has changed the service.
+ * Saves the client's changes to a service, merging them with concurrent changes by other clients.
+ * Merging requires the spec that the client's update is based on. If the manager no longer has it,
+ * any concurrent change causes the update to be rejected.
  */
 async function writeMerged(
   api: Api,
@@ -209,8 +204,8 @@ async function writeMerged(
 }
 
 /**
- * Returns warnings for settings of a service that have no effect. These settings are not refused,
- * because Docker accepts them.
+ * Returns warnings for service settings that have no effect. They are not rejected, because Docker
+ * accepts them.
  */
 function listDoubts({ task }: ServiceSpec): readonly string[] {
   return (task?.placement?.preferences ?? [])
@@ -222,9 +217,9 @@ function listDoubts({ task }: ServiceSpec): readonly string[] {
 }
 
 /**
- * Returns a warning for each network of the service whose subnet overlaps with a route of a node.
- * Only subnets that a user has chosen are checked. Users see these warnings here, because the
- * `docker` command does not print them when the network itself is created.
+ * Returns a warning for each of the service's networks whose user-specified subnet overlaps a
+ * node's route. The warnings are attached to the service because the Docker CLI does not print
+ * warnings when it creates a network.
  */
 function listOverlaps(view: View, { task }: ServiceSpec): readonly string[] {
   const targets = new Set(listAttachments(task).map(({ target }) => target))
@@ -249,9 +244,9 @@ async function removeService(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Reads the spec in the request. Some of its fields only record how the client has written a value,
- * for example an exact duration. These fields are left out until all managers have a version that
- * can store them.
+ * Parses the spec in the request. Some fields only preserve a value exactly as the client wrote it,
+ * such as a precise duration. They are dropped until all managers run a version that can store
+ * them.
  */
 async function readSpec(api: Api, ask: Ask): Promise<ServiceSpec> {
   const given = serviceSpec.read(ask.body ?? {}, '')
@@ -264,8 +259,8 @@ async function readSpec(api: Api, ask: Ask): Promise<ServiceSpec> {
 }
 
 /**
- * Returns the registry credentials in the request's header without changing them. Returns an empty
- * string if there are none.
+ * Returns the raw registry credentials from the request header, or an empty string if there are
+ * none.
  */
 function readRegistryAuth(header: string | readonly string[] | undefined): string {
   if (header === undefined) return ''

@@ -1,8 +1,7 @@
 /**
- * Sends signals to the main process of a container (`docker kill` and `docker stop`). This works
- * for the containers of services on every node, and for the standalone containers of this node. If
- * a task of a service ends because of the signal, the service's restart policy decides whether it
- * is replaced, as in Docker.
+ * Sends signals to a container's main process (`docker kill` and `docker stop`). This works for
+ * service containers on any node, and for standalone containers on this node. As in Docker, if the
+ * signal ends a task, the service's restart policy decides whether the task is replaced.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { parseSignal } from '../../../../proto/signal.ts'
@@ -45,10 +44,7 @@ async function stopContainer(api: Api, { params, query }: Ask): Promise<Answer> 
   return done(204)
 }
 
-/**
- * Reads the parameters of `docker stop` and `docker restart`: the signal, and the time that the
- * container gets to stop.
- */
+/** Parses the parameters of `docker stop` and `docker restart`: the signal and the grace period. */
 export function getStop(query: URLSearchParams): StandaloneStop {
   const name = query.get('signal') ?? ''
   const signal = name === '' ? undefined : parseSignal(name)
@@ -56,8 +52,8 @@ export function getStop(query: URLSearchParams): StandaloneStop {
 }
 
 /**
- * Returns the time that the container gets to stop before it is killed, in milliseconds. The
- * parameter `t` contains this time in seconds. If it is negative, the container is never killed.
+ * Returns the grace period before the container is killed, in milliseconds. The `t` parameter gives
+ * it in seconds. A negative value means that the container is never killed.
  */
 function getGraceMs(query: URLSearchParams): number | undefined {
   const text = query.get('t') ?? ''

@@ -1,4 +1,4 @@
-/** Tests the requests that show, plan and deploy a stack as the text of a Compose file. */
+/** Tests the routes that show, plan and deploy a stack in Compose file format. */
 import { expect, test } from 'vitest'
 import { at, type Json, textAt } from '../../../../lib/json.ts'
 import { ApiClient } from '../../../../test/api-client.ts'

@@ -1,8 +1,8 @@
 /**
- * Shows, plans and deploys a stack as the text of a Compose file, for clients without a Compose
- * library, such as browsers. The Compose file cannot refer to the server's files or environment
- * variables. It is converted to the deploy request that `stacks.ts` uses. The Compose library is
- * loaded on first use, so that an idle daemon needs no memory for it.
+ * Shows, plans and deploys a stack in Compose file format, for clients without a Compose library,
+ * such as browsers. The file is converted to the deploy request that `stacks.ts` uses, and cannot
+ * refer to the server's files or environment variables. The Compose library is loaded lazily to
+ * save memory in an idle daemon.
  */
 import { Budget } from '../../../../lib/compose/budget.ts'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -149,8 +149,8 @@ async function answerEdit(
 }
 
 /**
- * Converts a Compose file to a deploy request and passes it to the callback `use`. If an error
- * concerns a service, the service's line number in the file is added to the error.
+ * Converts a Compose file to a deploy request and passes it to the `use` callback. Errors about a
+ * service are annotated with its line number in the file.
  */
 async function withFile<T>(
   name: string,
@@ -172,8 +172,8 @@ async function withFile<T>(
 }
 
 /**
- * Adds digests to the images that the user has changed in the Compose file. The other services keep
- * their digests, so editing one service restarts no other service.
+ * Pins only the images that the user changed in the Compose file. Other services keep their
+ * digests, so editing one service does not restart the others.
  */
 async function pinNewImages(
   api: Api,

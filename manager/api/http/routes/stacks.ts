@@ -1,8 +1,8 @@
 /**
- * Deploys, lists and removes stacks (`/tsswarm/v1/stacks`). Docker's API has no requests for
- * stacks: Docker's clients create the objects of a stack one by one and mark them with a label.
- * Here, one request contains the specs of all objects, in the same formats as in Docker's API. A
- * service can refer to secrets and configs by name, without their IDs.
+ * Deploys, lists and removes stacks (`/tsswarm/v1/stacks`). Docker's API has no stack routes: its
+ * clients create a stack's objects one by one and label them. Here, a single request carries the
+ * specs of all objects, in Docker's formats. Services can refer to secrets and configs by name
+ * alone.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { ObjectChange } from '../../../../proto/gen/control.ts'

@@ -1,7 +1,7 @@
 /**
- * Handles requests that are possible only for standalone containers, such as those of `docker run`,
- * `docker start` and `docker rm`. For the containers of services they are refused, because the
- * service decides when its containers start and stop.
+ * Handles requests that apply only to standalone containers, such as `docker run`, `docker start`
+ * and `docker rm`. They are rejected for service containers, because the service controls when its
+ * containers start and stop.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { formatReference, parseReference } from '../../../../lib/image-reference.ts'
@@ -54,15 +54,15 @@ const connection: Shape<Connection> = object<Connection>(
   {
     Container: ofConnection.some('container', text),
     EndpointConfig: ofConnection.some('endpoint', endpointRequest),
-    // With the field `Force`, clients ask to disconnect the container immediately. tsswarm always
-    // does so, so the field has no effect.
+    // `Force` asks to disconnect the container immediately. tsswarm always does that, so the field
+    // has no effect.
     Force: unsupported(true),
   },
 )
 
 export const standaloneRoutes: readonly Route[] = [
-  // The creation of a container has no time limit, because files from the image may have to be
-  // copied into new volumes.
+  // Creating a container has no timeout, because it may have to copy files from the image into new
+  // volumes.
   { method: 'POST', path: '/containers/create', answer: createContainer, isPatient: true },
   { method: 'POST', path: `${PATH}/start`, answer: startContainer, isPatient: true },
   { method: 'POST', path: `${PATH}/restart`, answer: restartContainer, isPatient: true },
@@ -158,10 +158,7 @@ async function removeContainer(api: Api, { params, query }: Ask): Promise<Answer
   return done(204)
 }
 
-/**
- * Removes all standalone containers that are not running. The containers of services are not
- * affected.
- */
+/** Removes all standalone containers that are not running. Service containers are not affected. */
 async function pruneContainers(api: Api, ask: Ask): Promise<Answer> {
   const filters = getFilters(ask.query, ['until', 'label', 'label!'])
   const isOld = newUntilTest(filters, api.wallMs())
@@ -180,8 +177,7 @@ async function pruneContainers(api: Api, ask: Ask): Promise<Answer> {
     try {
       await standalone.remove(id, { isForced: false, hasVolumes: false })
     } catch (error) {
-      // Another client has started or removed this container after the list of unused containers
-      // was read. The container is therefore skipped.
+      // Skip the container, because another client started or removed it after it was listed.
       if (error instanceof SwarmError && CHANGED.includes(error.code)) continue
       throw error
     }
@@ -192,8 +188,8 @@ async function pruneContainers(api: Api, ask: Ask): Promise<Answer> {
 }
 
 async function connectContainer(api: Api, { params, body }: Ask): Promise<Answer> {
-  // The container is looked up before the rest of the request is checked. So, as in Docker, "no
-  // such container" takes precedence over other errors.
+  // Look up the container before validating the rest of the request, so that "no such container"
+  // takes precedence over other errors, as in Docker.
   const { id } = await getStandalone(api, { id: String(findMember(body, 'Container') ?? '') })
   const { endpoint } = connection.read(body ?? {}, '')
   const network = findNetwork(api, await listKnownNetworks(api), params['id'] ?? '')
@@ -207,8 +203,7 @@ async function connectContainer(api: Api, { params, body }: Ask): Promise<Answer
 }
 
 async function disconnectContainer(api: Api, { params, body }: Ask): Promise<Answer> {
-  // As in Docker, the client gets the error "not found" for a network that standalone containers
-  // cannot use.
+  // As in Docker, a network that standalone containers cannot use is reported as "not found".
   const networks = (await listKnownNetworks(api)).filter(
     ({ id, spec }) => isStandaloneId(id) || spec?.attachable === true,
   )
@@ -220,10 +215,9 @@ async function disconnectContainer(api: Api, { params, body }: Ask): Promise<Ans
 }
 
 /**
- * Finds a network that a standalone container can join. This is the default network, a network that
- * a user has created on this node, or an attachable network of the swarm. A worker does not know
- * all networks of the swarm. It therefore accepts an unknown name, and the managers look up the
- * network later.
+ * Finds a network that a standalone container can join: the default network, a user-created local
+ * network, or an attachable swarm network. A worker does not know all swarm networks, so it accepts
+ * unknown names and leaves the lookup to the managers.
  */
 function findNetwork(
   { backend }: Api,
@@ -279,9 +273,9 @@ function findByName({ backend }: Api, reference: string): StandaloneContainer {
 }
 
 /**
- * Runs `find`, which searches for a network or for another container that a new container needs. If
- * the search fails, the client must not get the status 404. Docker's clients would then assume that
- * the image is missing and pull it.
+ * Runs `find`, which looks up a network or container that a new container depends on. A failed
+ * lookup must not produce status 404, because Docker clients would assume that the image is missing
+ * and pull it.
  */
 function withoutPull<T>(find: () => T): T {
   try {
@@ -292,10 +286,7 @@ function withoutPull<T>(find: () => T): T {
   }
 }
 
-/**
- * Returns the full name of the image. An image can have several names, and the one that the client
- * has used is preferred.
- */
+/** Returns the image's full name. If it has several, prefers the one that the client used. */
 function nameOf({ id, names }: NodeImage, reference: string): string {
   const known = names.map(({ name }) => name)
   const [first = id] = known

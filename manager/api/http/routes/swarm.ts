@@ -1,6 +1,6 @@
 /**
- * Handles requests that concern the swarm (`/swarm`). Creating, joining and leaving a swarm change
- * this node, so its daemon carries them out. The other requests concern the whole cluster.
+ * Handles the `/swarm` routes. Creating, joining and leaving a swarm change this node, so the local
+ * daemon performs them. The other requests apply to the whole cluster.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { NextRoot } from '../../../../proto/gen/objects.ts'
@@ -75,8 +75,8 @@ async function updateSwarm(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Returns the root certificate that will replace the current one. The client has either sent it or
- * asked for a new one. Returns undefined if the root certificate does not change.
+ * Returns the replacement root certificate, either supplied by the client or generated at its
+ * request. Returns undefined if the root certificate stays the same.
  */
 async function findNextRoot(
   api: Api,
@@ -97,8 +97,8 @@ async function findNextRoot(
       : api.backend.newNextRoot(rootCa, undefined)
   const present = signingRoot(rootCa)
   const isSame = certificatePem.trim() === present.certificatePem.trim()
-  // The client has sent the current root certificate again. This changes nothing, unless the
-  // request also contains the private key and the managers do not have this key yet.
+  // Resending the current root certificate is a no-op, unless the request includes its private key
+  // and the managers do not have that key yet.
   if (isSame && (present.keyPem !== '' || keyPem === '')) return undefined
   if (keyPem !== '' || listSigners(wanted, given).length > 0)
     return api.backend.newNextRoot(rootCa, given)
@@ -108,10 +108,7 @@ async function findNextRoot(
   )
 }
 
-/**
- * Returns the key with which users unlock managers after a restart. It is empty if managers are not
- * locked.
- */
+/** Returns the key for unlocking managers after a restart. It is empty if autolock is off. */
 async function showUnlockKey(api: Api, ask: Ask): Promise<Answer> {
   const { unlockKey } = getCluster(await readView(api, ask))
   return json({ UnlockKey: formatUnlockKey(unlockKey) })

@@ -1,7 +1,7 @@
 /**
- * Returns general information about this node: `/_ping`, `/version` and `/info`. These requests
- * work on every node, even if the swarm has no leader. The numbers about the cluster in `/info`
- * come from the state that this manager knows at the moment.
+ * Serves general information about this node: `/_ping`, `/version` and `/info`. These routes work
+ * on every node, even without a leader. The cluster figures in `/info` come from this manager's
+ * local copy of the state.
  */
 
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -46,8 +46,8 @@ async function ping({ backend }: Api): Promise<Answer> {
     contentType: 'text/plain; charset=utf-8',
     text: 'OK',
     headers: {
-      // The value 2 would select BuildKit, and old Docker CLIs would then use an outdated BuildKit
-      // protocol.
+      // Advertise builder version 1, because 2 (BuildKit) would make old Docker CLIs use an
+      // outdated BuildKit protocol.
       'Builder-Version': '1',
       Swarm: swarm,
       ...NO_CACHE,
@@ -109,14 +109,13 @@ async function showInfo(api: Api): Promise<Answer> {
       Log: LOG_DRIVERS,
     },
     LoggingDriver: 'json-file',
-    // Docker's clients use this address to find the user's credentials for images whose name
-    // contains no registry.
+    // Docker clients use this address to look up credentials for images whose name does not include
+    // a registry.
     IndexServerAddress: 'https://index.docker.io/v1/',
     Labels: [...local.engineLabels].map(([key, value]) => `${key}=${value}`),
     CgroupVersion: local.cgroupVersion,
-    // The flags for kernel features are always true, because older clients print their own warning
-    // for each flag that is false. tsswarm reports the problems of a host in the warnings of the
-    // `/info` reply instead.
+    // The kernel feature flags are always true, because older clients print their own warning for
+    // each false flag. tsswarm reports host problems as warnings in the `/info` reply instead.
     MemoryLimit: true,
     SwapLimit: true,
     CpuCfsPeriod: true,
@@ -176,16 +175,13 @@ async function showMetrics({ backend }: Api): Promise<Answer> {
   }
 }
 
-/** Returns the number of managers. Those that are being demoted are not counted. */
+/** Returns the number of managers, excluding those being demoted. */
 function countManagers(view: View): number {
   const managers = [...view.nodes.by('manager', 'manager')]
   return managers.filter(({ spec }) => spec?.role === 'manager').length
 }
 
-/**
- * Converts the name that Linux uses for a processor architecture to the name that Docker uses, for
- * example `x86_64` to `amd64`.
- */
+/** Converts a Linux CPU architecture name to Docker's name for it, such as `x86_64` to `amd64`. */
 export function goArchitecture(architecture: string): string {
   const names = new Map([
     ['x86_64', 'amd64'],

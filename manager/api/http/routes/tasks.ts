@@ -32,9 +32,7 @@ const FILTERS = [
   'runtime',
   '_up-to-date',
 ]
-/**
- * States that tasks can have in Docker but never have in tsswarm. Filters for them are accepted.
- */
+/** Task states that exist in Docker but not in tsswarm. Filters accept them anyway. */
 const OTHER_STATES = ['allocated']
 
 const cache = new JsonCache(taskToJson)
@@ -70,7 +68,7 @@ export const taskRoutes: readonly Route[] = [
   },
 ]
 
-/** Finds a task by its name, its ID or the beginning of its ID. */
+/** Finds a task by name, ID or ID prefix. */
 export function findTask(view: View, reference: string): Task {
   return findObject(
     {
@@ -90,9 +88,9 @@ async function inspectTask(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Returns the health of a container. For a container on this node, the result contains all details
- * and is available without a leader, but the client must send the complete ID. For other
- * containers, the result contains only what the cluster's state includes.
+ * Returns a container's health. For a local container specified by its full ID, the result includes
+ * all details and works without a leader. For other containers, it includes only what the cluster
+ * state records.
  */
 async function showHealth(api: Api, ask: Ask): Promise<Answer> {
   const reference = ask.params['id'] ?? ''
@@ -111,8 +109,8 @@ async function listTasks(api: Api, ask: Ask): Promise<Answer> {
   const filters = getFilters(ask.query, FILTERS)
   for (const state of filters.get('desired-state') ?? []) checkState(state)
   const view = await readView(api, ask)
-  // If a filter names a service that does not exist, the client gets an error, as in Docker. With
-  // an empty list instead, users would not notice a typing error.
+  // As in Docker, filtering by a nonexistent service is an error. Returning an empty list would
+  // hide typos.
   const services = filters.get('service')?.map((value) => findService(view, value).id)
   const nodes = filters.get('node')?.map((value) => findNode(view, value).id)
   const tasks = [...candidates(view, services, nodes)].filter(
@@ -130,8 +128,8 @@ async function listTasks(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Returns a function that adds details to the error of a task: why it is waiting, or which of its
- * ports is not open.
+ * Returns a function that adds details to a task's error message: why the task is waiting, or which
+ * of its ports failed to open.
  */
 export function newTaskErrors(view: View): (task: Task) => Task {
   const pending = new PendingTasks(view)
@@ -140,8 +138,8 @@ export function newTaskErrors(view: View): (task: Task) => Task {
 }
 
 /**
- * If a prepared task may not start yet because its service waits for other services, this reason is
- * added to the task as its error text.
+ * If a prepared task cannot start because its service is waiting for other services, explains this
+ * in the task's error message.
  */
 function explainWait(view: View, task: Task): Task {
   const service = view.services.get(task.serviceId)
@@ -152,8 +150,8 @@ function explainWait(view: View, task: Task): Task {
 }
 
 /**
- * Returns the field `NetworksAttachments` of a task, which contains the data of each of its
- * networks. As in Docker, the ingress network comes first.
+ * Returns a task's `NetworksAttachments` field, which describes each of its networks. As in Docker,
+ * the ingress network comes first.
  */
 function attachmentsOf(view: View, task: Task): JsonObject {
   if (task.networks.length === 0) return {}
@@ -166,8 +164,8 @@ function attachmentsOf(view: View, task: Task): JsonObject {
 }
 
 /**
- * Returns the tasks that can match the filters, sorted by ID. If a filter names a service or a
- * node, only the tasks of this service or node are returned, which saves work.
+ * Returns the candidate tasks for the filters, sorted by ID. As an optimisation, a service or node
+ * filter narrows the candidates to the tasks of that service or node.
  */
 function candidates(
   view: View,
@@ -181,8 +179,8 @@ function candidates(
 }
 
 /**
- * Returns whether a task was created from the current spec of its service. Clients filter tasks in
- * this way while they wait for the end of an update.
+ * Returns whether a task was created from its service's current spec. Clients use this filter while
+ * waiting for an update to finish.
  */
 function passesUpToDate(filters: Filters, view: View, task: Task): boolean {
   return passes(filters, '_up-to-date', (value) => {

@@ -1,6 +1,6 @@
 /**
- * Creates, lists and removes API tokens and roles, and shows the certificate authority of the API
- * (docs/access.md). The secret of a token is returned only once, when the token is created.
+ * Creates, lists and removes API tokens and roles, and shows the API's certificate authority
+ * (docs/access.md). A token's secret is returned only once, when the token is created.
  */
 import { randomBytes } from 'node:crypto'
 import { formatApiToken } from '../../../../lib/api-token.ts'
@@ -180,8 +180,8 @@ async function createToken(api: Api, ask: Ask): Promise<Answer> {
   const nowMs = api.wallMs()
   const expiresMs = lifetimeSeconds === 0 ? 0 : nowMs + lifetimeSeconds * 1_000
   const ca = await getApiCa(api)
-  // The client certificate stays valid after its token has expired. So the TLS handshake still
-  // succeeds, and the server can tell the client that the token has expired.
+  // The client certificate outlives its token, so that the TLS handshake still succeeds and the
+  // server can report that the token has expired.
   const client = hasCertificate
     ? await api.signer.issue(
         { usage: 'client', commonName: wanted.name, hosts: [], nowMs, notAfterMs: undefined },

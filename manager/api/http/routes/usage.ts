@@ -1,7 +1,7 @@
 /**
- * Returns the resource usage and the processes of containers (`docker stats` and `docker top`). The
- * container's node measures the usage once a second. Each result also contains the previous values,
- * because Docker's clients show the difference.
+ * Reports the resource usage and processes of containers (`docker stats` and `docker top`). The
+ * container's node samples usage once a second. Each result includes the previous sample, because
+ * Docker clients display the difference.
  */
 
 import { SwarmError } from '../../../../lib/errors.ts'

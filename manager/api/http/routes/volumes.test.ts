@@ -1,6 +1,5 @@
 /**
- * Tests the requests that create, list, filter and remove volumes, both on a manager and on a node
- * that is not a manager.
+ * Tests creating, listing, filtering and removing volumes, on both manager and non-manager nodes.
  */
 import { beforeEach, describe, expect, test } from 'vitest'
 import { ApiClient, filters, member, type Reply } from '../../../../test/api-client.ts'

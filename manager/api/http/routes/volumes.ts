@@ -1,8 +1,8 @@
 /**
- * Lists, creates and removes volumes (`/volumes`). As in Docker, these are the volumes of the node
- * that receives the request, whether it is a manager or a worker. This file contains Docker's
- * filters and formats. The interface `LocalVolumes` gives access to the volumes themselves and
- * decides which of them can be removed.
+ * Lists, creates and removes volumes (`/volumes`). As in Docker, these are the volumes on the node
+ * that receives the request, whether manager or worker. This file implements Docker's filters and
+ * formats. The `LocalVolumes` interface provides access to the volumes and decides which ones can
+ * be removed.
  */
 
 import { randomBytes } from 'node:crypto'
@@ -17,8 +17,8 @@ import { volumeDriver } from '../shape/volume-driver.ts'
 
 const NAME_BYTES = 32
 /**
- * From this API version on, a request to remove unused volumes only affects volumes without a name.
- * Older clients expect that all unused volumes are removed. 142 stands for 1.42.
+ * The first API version (1.42) where pruning removes only anonymous volumes. Older clients expect
+ * it to remove all unused volumes.
  */
 const API_VERSION_ANONYMOUS = 142
 
@@ -38,7 +38,7 @@ export const volumeRoutes: readonly Route[] = [
   { method: 'GET', path: '/volumes', answer: listVolumes },
   { method: 'POST', path: '/volumes/create', answer: createVolume },
   { method: 'GET', path: '/volumes/:name', answer: inspectVolume },
-  // The removal of a volume has no time limit, because its files are removed one by one.
+  // Removing a volume has no timeout, because its files are deleted one by one.
   { method: 'DELETE', path: '/volumes/:name', answer: removeVolume, isPatient: true },
   { method: 'POST', path: '/volumes/prune', answer: pruneVolumes, isPatient: true },
 ]
@@ -81,8 +81,8 @@ async function removeVolume(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Removes unused volumes. As in Docker, volumes with options for their driver are kept. Their files
- * may be stored elsewhere, so their removal would free no space on this node.
+ * Removes unused volumes. As in Docker, volumes with driver options are kept: their data may be
+ * stored elsewhere, so removing them would not free space on this node.
  */
 async function pruneVolumes(api: Api, ask: Ask): Promise<Answer> {
   const { backend } = api
@@ -100,8 +100,8 @@ async function pruneVolumes(api: Api, ask: Ask): Promise<Answer> {
   let reclaimed = 0
   for (const { name } of unused) {
     const bytes = await backend.volumes.measure(name).catch(ignoreRefusal)
-    // A volume whose removal is refused is skipped. A container may have started to use it since
-    // the volumes were listed.
+    // Skip volumes that cannot be removed. A container may have started using one since they were
+    // listed.
     const isRemoved = await backend.volumes.remove(name).then(() => true, ignoreRefusal)
     if (isRemoved === undefined) continue
     tellVolume(api, 'destroy', name)

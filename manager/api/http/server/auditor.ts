@@ -25,7 +25,7 @@ const TEXT_LENGTH_MAX = 300
  */
 const DENIALS_MAX = 10
 const DENIALS_PERIOD_MS = 60_000
-/** The query parameters in which some requests name the object that they affect. */
+/** The query parameters that can hold the name of the object that a request affects. */
 const NAME_PARAMETERS = ['name', 'fromImage', 'repo', 't']
 /**
  * Routes that the audit log skips, because they change nothing or are part of a command that was
@@ -35,7 +35,7 @@ const UNRECORDED = /\/(?:resize|plan|connection)$|^\/exec\/:id\/json$/
 
 type Denials = { startMs: number; count: number; skipped: number }
 
-/** A request whose result is not known yet. Its fields are filled in while it is handled. */
+/** An in-flight request. Its fields are filled in as it is processed. */
 export type Attempt = {
   readonly request: IncomingMessage
   readonly route: Guarded | undefined
@@ -62,8 +62,8 @@ export class Auditor {
   }
 
   /**
-   * Saves the name of the affected object for the audit log. This happens first, because the
-   * request may remove the object.
+   * Captures the affected object's name for the audit log. This runs before the request is handled,
+   * because the request may remove the object.
    */
   async describe(attempt: Attempt, api: Api, ask: Ask): Promise<void> {
     if (!isRecorded(attempt)) return
@@ -122,8 +122,8 @@ export class Auditor {
 }
 
 /**
- * Returns whether the audit log records this request. It records writes, and reads that access the
- * inside of a container or return the unlock key.
+ * Returns whether the audit log records this request. It records all writes, plus reads that look
+ * inside a container or return the unlock key.
  */
 function isRecorded({ route }: Attempt): boolean {
   if (route === undefined || UNRECORDED.test(route.path)) return false

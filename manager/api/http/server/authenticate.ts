@@ -1,7 +1,7 @@
 /**
- * Finds out who has sent a request (docs/access.md). Every request passes through `authenticate`,
- * also one that upgrades its connection or is forwarded to another node. A wrong token costs one
- * lookup and one hash, and never involves another node.
+ * Identifies the sender of a request (docs/access.md). Every request passes through `authenticate`,
+ * including connection upgrades and requests forwarded to another node. An invalid token costs only
+ * one lookup and one hash, and never involves another node.
  */
 import { hash } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
@@ -78,7 +78,10 @@ function findCertificateHash(socket: Socket): string | undefined {
   return raw && hash('sha256', raw)
 }
 
-/** The audit log shows an administrator with a certificate under the name in the certificate. */
+/**
+ * An administrator who authenticates with a certificate appears in the audit log under the
+ * certificate's name.
+ */
 function nameAdmin(socket: Socket): ApiCaller {
   if (!(socket instanceof TLSSocket)) return ADMIN
   return { ...ADMIN, name: `CN=${socket.getPeerCertificate().subject?.CN ?? ''}` }

@@ -1,7 +1,7 @@
 /**
- * Reads the rest of a refused request and discards it before the error reply is sent. If the server
- * closed the connection while the client is still sending, most clients would report a broken
- * connection instead of the reply. A client that sends too much data is disconnected.
+ * Drains the body of a rejected request before the error reply is sent. If the server closed the
+ * connection while the client was still sending, most clients would report a broken connection
+ * instead of the reply. A client that sends too much data is disconnected.
  */
 import type { IncomingMessage } from 'node:http'
 
@@ -12,7 +12,7 @@ import type { IncomingMessage } from 'node:http'
 const DRAIN_BYTES_MAX = 67_108_864
 const DRAIN_MS_MAX = 5_000
 
-/** Waits until the rest of the request has arrived, or until a time limit. */
+/** Waits for the rest of the request to arrive, up to a timeout. */
 export function drain(request: IncomingMessage): Promise<void> {
   if (request.complete || request.readableEnded || request.destroyed) return Promise.resolve()
   return new Promise((resolve) => {

@@ -1,8 +1,8 @@
 /**
- * Passes the identity of the caller along when a manager forwards a request to another node
- * (`node-forward.ts`). The request arrives on that node's local socket, where it would have the
- * rights of an administrator. So the manager adds a header with the caller's rights, and the node
- * enforces them. Workers cannot look up tokens themselves.
+ * Propagates the caller's identity when a manager forwards a request to another node
+ * (`node-forward.ts`). The request arrives on that node's local socket, which normally grants
+ * administrator rights, and workers cannot look up tokens themselves. So the manager adds a header
+ * with the caller's rights, and the node enforces them.
  */
 import type { IncomingMessage } from 'node:http'
 import { TLSSocket } from 'node:tls'
@@ -13,7 +13,7 @@ export const CALLER_HEADER = 'tsswarm-caller'
 
 export type Forwarded = {
   readonly caller: ApiCaller
-  /** The client's address, and the manager that has forwarded the request. */
+  /** The client's address, and the manager that forwarded the request. */
   readonly from: string
 }
 
@@ -24,8 +24,8 @@ export function formatForwarded({ caller, from }: Forwarded): string {
 }
 
 /**
- * Returns the original caller of a forwarded request, from the header that the manager has added.
- * Use the result only on a trusted connection, because any client can send this header.
+ * Returns the original caller of a forwarded request, based on the header added by the manager. Use
+ * the result only on a trusted connection, because any client can send this header.
  */
 export function findForwarded({ headers, socket }: IncomingMessage): Forwarded | undefined {
   const header = headers[CALLER_HEADER]

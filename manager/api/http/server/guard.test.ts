@@ -69,10 +69,7 @@ async function listenForTokens(
   return chosen
 }
 
-/**
- * Fakes a connection to another node. It leads back to the local socket of the same server, which
- * plays the other node.
- */
+/** Fakes a connection to another node by looping back to this server's own local socket. */
 function connectNode(): ContainerStream {
   const { near, far } = newStreamPair<FromContainer, ToContainer>()
   const orders = far[Symbol.asyncIterator]()
@@ -130,7 +127,7 @@ function open(method: string, path: string, options: RequestOptions): Promise<In
 
 async function statusOf(method: string, path: string, headers: Headers): Promise<number> {
   const reply = await open(method, path.replace(/:\w+|\*/g, 'x'), { headers })
-  // A stream may never end, so its connection is closed.
+  // Close the connection of a streaming reply, because the stream may never end.
   if (reply.headers['content-length'] === undefined && reply.statusCode === 200) reply.destroy()
   else reply.resume()
   return reply.statusCode ?? 0

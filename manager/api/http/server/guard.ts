@@ -1,7 +1,7 @@
 /**
- * Guard decides whether a request may call its route, before the body is read. It gives the route
- * an `Api` that is limited to the caller's rights, and ends open requests when the caller loses
- * these rights. It also collects the data about each request for the audit log (`auditor.ts`).
+ * Guard authorises each request before its body is read. It gives the route an `Api` limited to the
+ * caller's rights, and terminates open requests when the caller loses those rights. It also
+ * collects each request's details for the audit log (`auditor.ts`).
  */
 import type { IncomingMessage } from 'node:http'
 import { defined } from '../../../../lib/assert.ts'
@@ -32,8 +32,8 @@ type Held = { readonly request: IncomingMessage; readonly caller: ApiCaller }
 export class Guard {
   readonly #api: Api
   /**
-   * The `docker exec` instances of callers that are not administrators. Each caller has a separate
-   * table, so that nobody else can start its instances.
+   * The `docker exec` instances of non-administrators. Each caller has its own table, so that
+   * nobody else can start its instances.
    */
   readonly #execs = new Map<string, ExecTable>()
   readonly #auditor: Auditor
@@ -47,8 +47,8 @@ export class Guard {
   }
 
   /**
-   * Authenticates the request, and checks the permission of its route. Without a route, every
-   * authenticated caller is admitted.
+   * Authenticates the request and checks the permission that its route requires. If no route is
+   * given, any authenticated caller is allowed.
    */
   async admit(
     request: IncomingMessage,
@@ -71,8 +71,8 @@ export class Guard {
   }
 
   /**
-   * Runs the second stage of permission checks, which need the request's body or the object that it
-   * affects.
+   * Runs the second stage of permission checks: those that depend on the request body or the target
+   * object.
    */
   async prepare(request: IncomingMessage, api: Api, ask: Ask): Promise<Ask> {
     const attempt = defined(this.#attempts.get(request), 'the admission of the request')
@@ -89,7 +89,7 @@ export class Guard {
 
   /**
    * Watches a long-running request, and closes its connection as soon as its credentials no longer
-   * give it the rights of `caller`.
+   * grant the rights in `caller`.
    */
   hold(request: IncomingMessage, connection: Closable, caller: ApiCaller): void {
     if (caller === NOBODY || request.socket.destroyed) return
@@ -131,17 +131,17 @@ function rightsOf({ tokenId, isAdmin, allowed }: ApiCaller): readonly unknown[] 
 }
 
 /**
- * Checks a request that accesses the inside of a container, such as `docker exec` or `docker cp`.
- * The caller must be allowed to use everything that the container can use. Returns the request with
- * the container's full ID, so that the route acts on the same container that was checked.
+ * Authorises a request that reaches inside a container, such as `docker exec` or `docker cp`. The
+ * caller must have access to everything that the container can use. Returns the request with the
+ * container's full ID, so that the route acts on the same container that was checked.
  */
 async function checkEntry(api: Api, route: Guarded, ask: Ask): Promise<Ask> {
   const { caller, params } = ask
   if (caller.isAdmin || findPermission(route) !== 'container:exec') return ask
   if (!route.path.includes('/containers/:id')) return ask
   const task = await findContainer(api, params['id'] ?? '')
-  // A worker cannot tell which stack owns the networks and secrets of a container. So on a worker,
-  // and for standalone containers, the caller needs the grant `privileged`.
+  // Require the `privileged` grant for standalone containers, and on workers, which cannot tell
+  // which stack owns a container's networks and secrets.
   const isKnown = findStandalone(api, task) === undefined && api.backend.local().isManager
   const needed = isKnown
     ? listNeededGrants(await api.backend.read('stale'), caller, task.spec)

@@ -1,6 +1,6 @@
 /**
- * Tests connections to the HTTP API: the permissions of the socket, socket files that a crashed
- * daemon has left behind, two-way connections, and client certificates.
+ * Tests connections to the HTTP API: socket permissions, stale socket files from a crashed daemon,
+ * two-way connections, and client certificates.
  */
 import { execFile } from 'node:child_process'
 import { once } from 'node:events'

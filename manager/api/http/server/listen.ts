@@ -1,9 +1,9 @@
 /**
- * Opens the addresses at which clients reach the HTTP API. Each address is either a Unix socket
- * that only the members of a group may use, or a TCP port with TLS. Clients on TCP need a token, or
- * a certificate from a separate CA. Certificates of nodes are refused, because otherwise the owner
- * of a worker could control the cluster. If a crashed daemon has left its socket file behind, the
- * file is replaced. If another daemon still uses the socket, an error is thrown.
+ * Opens the HTTP API's listeners. Each is either a Unix socket restricted to one group, or a TCP
+ * port with TLS. TCP clients need a token or a certificate from a separate CA. Node certificates
+ * are rejected, because they would let the owner of a worker control the cluster. A stale socket
+ * file from a crashed daemon is replaced. If another daemon is still using the socket, an error is
+ * thrown.
  */
 import { chmodSync, chownSync, mkdirSync, readFileSync } from 'node:fs'
 import { rm, stat } from 'node:fs/promises'
@@ -16,8 +16,8 @@ import { TLSSocket, type Server as TlsServer } from 'node:tls'
 import { SwarmError } from '../../../../lib/errors.ts'
 
 /**
- * The certificate and the key of the server in PEM format. `ca` is the certificate of the CA that
- * issues the certificates of clients.
+ * The server's certificate and key in PEM format. `ca` is the certificate of the CA that issues
+ * client certificates.
  */
 export type ServerTls = { readonly ca: string; readonly cert: string; readonly key: string }
 
@@ -25,8 +25,8 @@ type TlsPort = {
   readonly host: string
   readonly port: number
   /**
-   * Creates a gate, which accepts TCP connections before the server gets them. It protects the
-   * server from clients that connect but do not begin the TLS handshake.
+   * Creates a gate that screens TCP connections before they reach the server. It protects against
+   * clients that connect but never start the TLS handshake.
    */
   readonly newGate: (server: TlsServer) => ApiGate
 }
@@ -36,8 +36,8 @@ export type ApiListener =
   /** Mutual TLS: every client with a certificate from the CA is an administrator. */
   | (TlsPort & { readonly kind: 'tcp'; readonly tls: ServerTls })
   /**
-   * A TLS listener on which every client needs a token. `watchTls` supplies the server's
-   * certificate after the start, and again whenever it changes.
+   * A TLS listener that requires a token from every client. `watchTls` supplies the server
+   * certificate after startup and whenever it changes.
    */
   | (TlsPort & {
       readonly kind: 'tokens'
@@ -55,14 +55,13 @@ const SOCKET_GROUP = 'tsswarm'
 const SOCKET_MODE = 0o660
 const SOCKET_UMASK = 0o177
 /**
- * The permissions of the folder that contains the socket. All users may open the folder, because
- * the permissions of the socket itself limit its use.
+ * The mode of the socket's directory. It is open to all users, because the socket's own permissions
+ * restrict access.
  */
 const FOLDER_MODE = 0o755
 /**
- * The time in milliseconds after which the server closes an unused connection. Clients close unused
- * connections earlier. Otherwise, the server might close a connection at the moment when a client
- * sends a request on it.
+ * The idle timeout for connections, in milliseconds. It is longer than the clients' timeouts, so
+ * that the server does not close a connection just as a client sends a request on it.
  */
 const KEEP_ALIVE_MS = 120_000
 const HEADERS_MS = 60_000
@@ -71,23 +70,23 @@ const NODE_UNITS = ['swarm-manager', 'swarm-worker', 'swarm-ca']
 const CLOSE_GRACE_MS = 1_000
 
 /**
- * Records for a socket whether it is trusted, which means that its client is an administrator
- * without a token. Not every socket has an entry.
+ * Records whether a socket is trusted, meaning that its client is an administrator and needs no
+ * token. Not every socket has an entry.
  */
 const trust = new WeakMap<object, boolean>()
 
 export type Requests = {
   readonly onRequest: RequestListener
   /**
-   * Returns whether a request with the header `Upgrade` turns its connection into a two-way stream.
-   * If not, the header is ignored.
+   * Returns whether to honour a request's `Upgrade` header and switch to a two-way stream. If not,
+   * the header is ignored.
    */
   readonly isUpgrade: (request: IncomingMessage) => boolean
 }
 
 /**
- * Starts a server at this address. Throws SwarmError `failed-precondition` if another program uses
- * the address.
+ * Starts a server on this address. Throws SwarmError `failed-precondition` if the address is
+ * already in use.
  */
 export async function listen(
   listener: ApiListener,
@@ -96,8 +95,8 @@ export async function listen(
   const options = {
     keepAliveTimeout: KEEP_ALIVE_MS,
     shouldUpgradeCallback: isUpgrade,
-    // There is no time limit for the body of a request, because uploads of images and files can
-    // take a long time. Only the headers have a time limit.
+    // Only the headers have a timeout. The request body has none, because image and file uploads
+    // can take a long time.
     requestTimeout: 0,
     headersTimeout: HEADERS_MS,
   }
@@ -154,8 +153,8 @@ async function closeServer(server: Server, untilDone: () => Promise<void>): Prom
 }
 
 /**
- * Returns a function that waits until all connections are closed. The connections are counted here,
- * because a server in Node.js counts only those that it has accepted itself.
+ * Returns a function that waits for all connections to close. They are counted here because a
+ * Node.js server counts only the connections that it accepted itself.
  */
 function watchConnections(server: TlsServer): () => Promise<void> {
   const connections = new Set<Socket>()
@@ -183,8 +182,8 @@ function untilClosed(server: Server): Promise<void> {
 }
 
 /**
- * Returns the reason why the server refuses requests on this connection, or undefined if it accepts
- * them.
+ * Returns the error to send if the server refuses requests on this connection, or undefined if it
+ * accepts them.
  */
 export function findAdmissionError(socket: Socket): SwarmError | undefined {
   if (!(socket instanceof TLSSocket) || !isTrusted(socket)) return undefined
@@ -205,7 +204,7 @@ export function isTrusted(socket: Socket): boolean {
   return trust.get(socket) ?? !(socket instanceof TLSSocket)
 }
 
-/** Marks a connection whose requests need credentials, although it does not use TLS. */
+/** Marks a non-TLS connection as untrusted, so that its requests need credentials. */
 export function distrust(socket: object): void {
   trust.set(socket, false)
 }
@@ -214,8 +213,8 @@ async function listenUnix(server: Server, path: string): Promise<void> {
   mkdirSync(dirname(path), { recursive: true, mode: FOLDER_MODE })
   await removeDeadSocket(path)
   await begin(server, () => {
-    // The umask affects every file that this process creates. So it is changed only around the call
-    // of `listen`, which creates the socket file synchronously.
+    // The umask is process-wide, so change it only for the duration of `listen`, which creates the
+    // socket file synchronously.
     const umask = process.umask(SOCKET_UMASK)
     server.listen(path)
     process.umask(umask)
@@ -230,8 +229,8 @@ function begin(server: Server, start: () => void): Promise<void> {
     server.once('error', reject)
     server.once('listening', () => {
       server.off('error', reject)
-      // If the process has too many open files, it cannot accept a new connection. Only the client
-      // of this connection gets an error, and the server continues.
+      // Ignore accept errors, which occur when the process runs out of file descriptors. Only the
+      // connecting client is affected, and the server keeps running.
       server.on('error', () => undefined)
       resolve()
     })
@@ -263,15 +262,15 @@ function isAnswered(path: string): Promise<boolean> {
 }
 
 /**
- * Returns the numeric ID of a group of users. Returns undefined if the group does not exist on this
- * host, or if this process may not give files to it.
+ * Returns the GID of a Unix group. Returns undefined if the group does not exist on this host, or
+ * if this process may not chown files to it.
  */
 function findGroup(name: string): number | undefined {
   let text: string
   try {
     text = readFileSync('/etc/group', 'utf8')
   } catch {
-    // The file with the host's groups does not exist, so this host has no groups.
+    // The host has no group file, so the group cannot exist.
     return undefined
   }
   const line = text.split('\n').find((candidate) => candidate.startsWith(`${name}:`))

@@ -1,6 +1,6 @@
 /**
- * Tests requests that a node forwards to the API of another node: replies, data in both directions,
- * two-way connections and errors. The test uses two real servers.
+ * Tests forwarding requests to another node's API: replies, streaming in both directions, upgraded
+ * connections and errors. The tests use two real servers.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { request as httpRequest, type IncomingMessage } from 'node:http'
@@ -41,10 +41,7 @@ afterAll(async () => {
   rmSync(folder, { recursive: true })
 })
 
-/**
- * Simulates the agent of the node to which requests are forwarded. It connects the stream with the
- * API of that node.
- */
+/** Simulates the target node's agent, which connects a forwarded stream to that node's API. */
 function connectFar(): ContainerStream {
   const pair = newStreamPair<FromContainer, ToContainer>()
   const orders = pair.far[Symbol.asyncIterator]()

@@ -1,8 +1,8 @@
 /**
- * Forwards requests to the API of another node. The client names the other node in the header
- * `Tsswarm-Node`. So a client can use the images, volumes and containers of every node through any
- * manager. The data is sent over a connection that the other node has opened, so workers need no
- * open port. The other node enforces the rights of the caller (`forwarded-caller.ts`).
+ * Forwards requests to another node's API. The client names the target node in the `Tsswarm-Node`
+ * header, and can thus use any node's images, volumes and containers through any manager. The data
+ * travels over a connection opened by the target node, so workers need no open port. The target
+ * node enforces the caller's rights (`forwarded-caller.ts`).
  */
 import { request as httpRequest, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
@@ -18,21 +18,21 @@ import { refuse, type Upgrade } from './takeover.ts'
 
 const HEADER = 'tsswarm-node'
 /**
- * The headers that are removed before a request is forwarded. They are meant for this node, and a
- * worker must never get the credentials of a caller.
+ * The headers to strip before forwarding a request. They are meant for this node, and a worker must
+ * never see a caller's credentials.
  */
 const OWN_HEADERS = [HEADER, CALLER_HEADER, 'expect', 'authorization', 'cookie']
 /**
- * The first version in which nodes enforce the caller's rights on forwarded requests. Older nodes
- * would give every forwarded request the rights of an administrator.
+ * The first version whose nodes enforce the caller's rights on forwarded requests. Older nodes
+ * would treat every forwarded request as an administrator's.
  */
 const CALLER_VERSION = 3
 
 type Forwarding = { readonly node: string; readonly request: IncomingMessage }
 
 /**
- * Returns the name of the node to which the request must be forwarded. Returns undefined if this
- * node must answer the request itself.
+ * Returns the name of the node to forward the request to, or undefined if this node should handle
+ * it.
  */
 export function findForwarding({ headers }: Pick<IncomingMessage, 'headers'>): string | undefined {
   const value = String(headers[HEADER] ?? '')
@@ -40,9 +40,9 @@ export function findForwarding({ headers }: Pick<IncomingMessage, 'headers'>): s
 }
 
 /**
- * Returns whether the client has sent the header `Expect: tsswarm-node` and has named a node. With
- * this header, the client makes sure that the request is never answered by the wrong node: servers
- * that cannot forward requests must refuse it (RFC 9110).
+ * Returns whether the client named a target node and sent `Expect: tsswarm-node`. That header
+ * guarantees that the wrong node never answers, because servers that cannot forward must reject an
+ * unknown expectation (RFC 9110).
  */
 export function isForwardingExpected({ headers }: Pick<IncomingMessage, 'headers'>): boolean {
   return headers.expect?.toLowerCase() === HEADER && findForwarding({ headers }) !== undefined
@@ -64,8 +64,8 @@ export async function forwardRequest(
     await pipeline(answer, response)
   } catch (error) {
     if (response.headersSent) {
-      // A part of the reply has already been sent. Closing the connection before the end of the
-      // reply shows the client that the reply is incomplete.
+      // Part of the reply was already sent, so abort the connection to show the client that the
+      // reply is incomplete.
       response.destroy()
       return
     }
@@ -92,9 +92,9 @@ export async function forwardConnection(
   let headers: readonly string[]
   try {
     const admission = await guard.admit(request, undefined)
-    // Only administrators may do this, because the client's raw bytes reach the other node's local
-    // socket. If that node refused the upgrade, the client could send a second request, without the
-    // header that limits its rights.
+    // Only administrators may forward an upgrade, because the client's raw bytes reach the target
+    // node's local socket. If that node refused the upgrade, the client could send a second request
+    // without the header that limits its rights.
     checkAdmin(admission.caller, 'open a two-way stream through another node')
     guard.hold(request, connection, admission.caller)
     headers = listSent(api, request, admission.caller)
@@ -141,8 +141,8 @@ function send(
 }
 
 /**
- * Returns the names and values of the headers to forward: the request's headers, except those meant
- * only for this node, and a header that identifies the caller.
+ * Returns the header names and values to forward. Drops the headers meant only for this node, and
+ * adds one that identifies the caller.
  */
 function listSent(api: Api, request: IncomingMessage, caller: ApiCaller): readonly string[] {
   const { rawHeaders, socket } = request
@@ -158,8 +158,8 @@ function formatHeaders(headers: readonly string[]): readonly string[] {
 }
 
 /**
- * Removes the hop-by-hop headers, such as `Transfer-Encoding`. The connection to the client gets
- * its own.
+ * Strips hop-by-hop headers such as `Transfer-Encoding`, because the client connection sets its
+ * own.
  */
 function listHeaders({ rawHeaders }: IncomingMessage): string[] {
   return rawHeaders.filter((_, at) => {

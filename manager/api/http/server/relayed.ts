@@ -1,7 +1,7 @@
 /**
- * Serves a browser's HTTP requests through a tunnel that `tsswarm ui` has opened to the API. The
- * tunnelled connection is a separate socket object, so it inherits neither the administrator rights
- * of the local socket nor the tunnel's client certificate.
+ * Serves a browser's HTTP requests through the tunnel that `tsswarm ui` opens to the API. The
+ * tunnelled connection is a separate socket object, so it inherits neither the local socket's
+ * administrator rights nor the tunnel's client certificate.
  */
 import type { Server } from 'node:http'
 import { Socket } from 'node:net'
@@ -9,12 +9,12 @@ import { type Duplex, duplexPair } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { distrust } from './listen.ts'
 
-/** Resolves when either side has closed the connection. */
+/** Resolves when either side closes the connection. */
 export async function serveInside(server: Server, outer: Duplex): Promise<void> {
   const [inner, bridge] = duplexPair()
   distrust(inner)
-  // With TLS, the two pipelines and the server add more than ten event listeners, at which Node.js
-  // would print a warning.
+  // Raise the listener limit to avoid a Node.js warning. With TLS, the two pipelines and the server
+  // add more than ten event listeners.
   outer.setMaxListeners(20)
   // The tunnelled connection gets the tunnel's remote address, so that the audit log can show where
   // a request came from.

@@ -1,7 +1,7 @@
 /**
- * Tests the rules for all requests to the HTTP API, such as versions, size limits and unknown
- * paths. If a request is invalid, the reply must have the same status as in Docker, and a message
- * that explains the error.
+ * Tests behaviour common to all HTTP API requests, such as versioning, size limits and unknown
+ * paths. An invalid request must get the same status as in Docker, and a message that explains the
+ * error.
  */
 import { describe, expect, test, vi } from 'vitest'
 import { type LogFields, silentLog } from '../../../../lib/log.ts'

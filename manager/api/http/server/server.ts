@@ -1,9 +1,9 @@
 /**
- * The HTTP server of the Docker Engine API. It checks the version and the body of each request,
- * calls the matching route, adds Docker's headers to the reply, and converts errors to
- * `{"message"}`. Paths are accepted with and without an API version. For operations of Docker that
- * tsswarm does not support, the reply names alternatives. This is the only file that uses the HTTP
- * library. `listen.ts` opens the addresses of the server.
+ * The HTTP server for the Docker Engine API. It checks each request's version and body, calls the
+ * matching route, adds Docker's headers to the reply, and converts errors to `{"message"}`. Paths
+ * are accepted with or without an API version. For unsupported Docker operations, the reply
+ * suggests alternatives. This is the only file that uses the HTTP library. `listen.ts` opens the
+ * listeners.
  */
 
 import { createServer, type Server } from 'node:http'
@@ -51,10 +51,7 @@ export type { ApiListener } from './listen.ts'
 export type ApiOptions = {
   readonly backend: Backend
   readonly log: Log
-  /**
-   * Returns the current wall-clock time in milliseconds. If this function is not given, the clock
-   * of the host is used.
-   */
+  /** Returns the current wall-clock time in milliseconds. Defaults to the system clock. */
   readonly wallMs?: () => number
   /** The oldest API version that clients may use. 140 stands for 1.40. */
   readonly versionMin?: number
@@ -64,9 +61,9 @@ export type ApiOptions = {
 }
 
 export type ApiServer = {
-  /** Starts to accept requests at this address. Addresses that were opened earlier stay open. */
+  /** Starts accepting requests on this address, in addition to any existing listeners. */
   listen(listener: ApiListener): Promise<void>
-  /** Stops accepting requests. Requests that are still running get a short time to finish. */
+  /** Stops accepting requests, and gives in-flight requests a short grace period. */
   close(): Promise<void>
   /** Answers a request without a network connection. Only tests use this function. */
   readonly inject: FastifyInstance['inject']
@@ -75,9 +72,8 @@ export type ApiServer = {
 const VERSION_PATH = '/v:apiVersion(^\\d+\\.\\d+$)'
 const PARAM_LENGTH_MAX = 500
 /**
- * The time limit for a reply, in milliseconds. If the cluster has no leader, a change fails after
- * 20 s with an error that gives this reason. The limit is longer, so that the client gets this
- * error.
+ * The timeout for a reply, in milliseconds. Without a leader, a write fails after 20 s with an
+ * error that says so. This timeout is longer so that the client sees that error.
  */
 const ANSWER_MAX_MS = 22_000
 
@@ -122,8 +118,8 @@ export function newApi({
   const app = newApp(api, guard)
   const servers: Listening[] = []
   /**
-   * The open two-way connections, such as those of `docker exec`. The HTTP server does not know
-   * them, so the function `close` ends them separately.
+   * The open upgraded connections, such as those of `docker exec`. The HTTP server does not track
+   * them, so `close` ends them separately.
    */
   const connections = new Set<Duplex>()
   const requests: Requests = {
@@ -205,8 +201,8 @@ function newApp(api: Api, guard: Guard): FastifyInstance {
   app.addHook('onRequest', async (request, reply) => {
     if (!request.is404) return
     await admit(request, reply)
-    // An unknown path is refused before the body is read. Otherwise, an upload to such a path could
-    // be refused because of its type or size, which would be misleading.
+    // Reject unknown paths before reading the body. Otherwise an upload to an unknown path could
+    // fail with a misleading error about its type or size.
     throw newUnserved(request.url)
   })
   app.setErrorHandler(async (error, request, reply) => {
@@ -295,9 +291,8 @@ function newAsk(request: FastifyRequest, caller: ApiCaller, versionMin: number):
 }
 
 /**
- * The JSON is sent as bytes and not as a string. For a string, the HTTP library would add the
- * character set to the content type, and the `docker` command would then print the JSON without
- * line breaks.
+ * Sends JSON as bytes rather than as a string. For a string, the HTTP library would append a
+ * charset to the content type, which makes the Docker CLI print the JSON without line breaks.
  */
 function send(api: Api, reply: FastifyReply, answer: Answer): FastifyReply {
   switch (answer.kind) {

@@ -1,6 +1,6 @@
 /**
- * Tests replies that are sent as a stream. Data must be sent only as fast as the client reads, and
- * the stream must end when the client disconnects.
+ * Tests streaming replies. Data must be sent only as fast as the client reads, and the stream must
+ * end when the client disconnects.
  */
 
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -12,8 +12,8 @@ import { sendStream } from './stream.ts'
 
 const CHUNK = Buffer.alloc(64 * 1024)
 /**
- * The test fails if the server sends this number of chunks to a client that does not read. The
- * buffers of the connection cannot hold that much data, so the server must stop earlier.
+ * The test fails if the server sends this many chunks to a client that is not reading. The socket
+ * buffers cannot hold that much, so backpressure must stop the server sooner.
  */
 const CHUNKS_MAX = 2_000
 

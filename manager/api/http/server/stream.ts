@@ -1,6 +1,6 @@
 /**
- * Sends a reply as a stream: first the headers, and then the data as fast as the client reads. When
- * the client disconnects, an abort signal stops the source of the data.
+ * Streams a reply: the headers first, then the data as fast as the client reads it. When the client
+ * disconnects, an abort signal stops the data source.
  */
 import { once } from 'node:events'
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http'
@@ -12,8 +12,8 @@ export async function sendStream(
 ): Promise<void> {
   const gone = new AbortController()
   response.once('close', () => gone.abort())
-  // If the client has already disconnected, the event `close` does not occur any more. So this case
-  // is checked separately.
+  // The `close` event does not fire again if the client has already disconnected, so check for that
+  // explicitly.
   if (response.closed) gone.abort()
   response.writeHead(200, headers)
   response.flushHeaders()
@@ -24,8 +24,8 @@ export async function sendStream(
     response.end()
   } catch (error) {
     const isGone = gone.signal.aborted
-    // The connection is closed without the usual end of the reply, so that the client notices that
-    // the data is incomplete.
+    // Abort the connection without finishing the reply, so that the client can tell that the data
+    // is incomplete.
     response.destroy()
     if (!isGone) throw error
   }

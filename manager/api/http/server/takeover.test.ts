@@ -1,4 +1,4 @@
-/** Tests how a request turns its connection into a two-way stream. */
+/** Tests upgrading an HTTP connection to a two-way stream. */
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { connect } from 'node:net'

@@ -1,9 +1,8 @@
 /**
- * Handles requests with the header `Upgrade: tcp`, which turn their connection into a two-way
- * stream. Docker's clients use such streams to exchange data with a process in a container, and
- * browsers use WebSockets instead. The
- * HTTP library does not check these requests, so this file checks permissions, API version and body
- * itself. If a request is refused, the client gets an ordinary reply and the connection is closed.
+ * Handles `Upgrade: tcp` requests, which turn the connection into a two-way stream. Docker clients
+ * use these streams to talk to a process in a container. Browsers use WebSockets instead. These
+ * requests bypass the HTTP library, so this file checks the permissions, API version and body
+ * itself. A rejected request gets an ordinary reply, and its connection is closed.
  */
 import { type IncomingMessage, STATUS_CODES } from 'node:http'
 import { Socket } from 'node:net'
@@ -16,7 +15,7 @@ import type { Api, Takeover, TakeoverRoute } from '../route.ts'
 import type { Guard } from './guard.ts'
 
 const BODY_BYTES_MAX = 65_536
-/** An empty body with the transfer encoding `chunked`. */
+/** An empty body in chunked transfer encoding. */
 const NO_CHUNKS = Buffer.from('0\r\n\r\n')
 const BODY_MS = 10_000
 /**
@@ -28,14 +27,14 @@ const KEEP_ALIVE_MS = 15_000
 export type Upgrade = {
   readonly request: IncomingMessage
   readonly connection: Duplex
-  /** Data that arrived together with the request, but already belongs to the two-way stream. */
+  /** The first bytes of the two-way stream, if they arrived together with the request. */
   readonly head: Buffer
 }
 
 /**
- * Returns whether the request must turn its connection into a two-way stream. Some clients add the
- * header `Upgrade` with other protocols, such as `TLS/1.2` or `h2c`, to ordinary requests. The
- * header is then ignored.
+ * Returns whether to upgrade the request's connection to a two-way stream. Some clients add an
+ * `Upgrade` header for other protocols, such as `TLS/1.2` or `h2c`, to ordinary requests. Those
+ * headers are ignored.
  */
 export function isTakeover(
   routes: readonly TakeoverRoute[],
@@ -52,10 +51,7 @@ export function getMethod({ isWebSocket }: TakeoverRoute): 'GET' | 'POST' {
   return isWebSocket ? 'GET' : 'POST'
 }
 
-/**
- * Checks a request with the header `Upgrade: tcp`, and then turns its connection into a two-way
- * stream.
- */
+/** Validates an `Upgrade: tcp` request and turns its connection into a two-way stream. */
 export async function takeOver(
   api: Api,
   guard: Guard,
@@ -64,9 +60,9 @@ export async function takeOver(
 ): Promise<void> {
   const { connection } = upgrade
   connection.on('error', () => connection.destroy())
-  // After a client has ended its input, it still reads the output, so `allowHalfOpen` keeps the
-  // connection open. The option is not set for all connections of the server, because connections
-  // on which the TLS handshake fails would then never be closed.
+  // Keep the connection open when the client closes its input, because it still reads the output.
+  // `allowHalfOpen` is not set server-wide, because connections with a failed TLS handshake would
+  // never be closed.
   connection.allowHalfOpen = true
   let takeover: Takeover
   try {
@@ -79,7 +75,7 @@ export async function takeOver(
   try {
     if (connection instanceof Socket) connection.setKeepAlive(true, KEEP_ALIVE_MS)
     if (upgrade.request.method === 'GET') {
-      // The library for WebSockets is loaded on demand, because most daemons never need it.
+      // Load the WebSocket library lazily, because most daemons never need it.
       await (await import('./websocket.ts')).runOverWebSocket(takeover, upgrade)
       return
     }
@@ -89,8 +85,7 @@ export async function takeOver(
     await takeover.run(connection)
     connection.end()
   } catch (error) {
-    // The connection is closed without the usual end, so that the client notices that something has
-    // failed.
+    // Abort the connection instead of closing it cleanly, so that the client notices the failure.
     connection.destroy()
     api.log.warn({ error: String(error) }, 'connection of a client broke off')
   }
@@ -138,10 +133,7 @@ function isMatch(pattern: string, path: string): boolean {
   )
 }
 
-/**
- * Returns the variable parts of the path by name. For example, the value of `:id` gets the name
- * `id`.
- */
+/** Returns the path parameters by name. For example, the value of `:id` is stored under `id`. */
 function readParams(pattern: string, path: string): Readonly<Record<string, string>> {
   const given = path.split('/')
   const params: Record<string, string> = {}
@@ -159,8 +151,8 @@ function decode(part: string): string {
 }
 
 /**
- * Reads the body of the request, whose length is in the headers. All bytes after it are input for
- * the process in the container.
+ * Reads the request body, whose length is given in the headers. Any bytes after it are input for
+ * the container's process.
  */
 async function readBody(
   connection: Duplex,
@@ -181,8 +173,8 @@ async function readBody(
   let received = head
   const timer = setTimeout(() => connection.destroy(), BODY_MS)
   try {
-    // Leaving the `for await` loop also closes the iterator. If its event listener remained, a
-    // later pipe from this socket would get no data.
+    // Exiting the `for await` loop closes the iterator and removes its event listener. If the
+    // listener remained, a later pipe from this socket would get no data.
     if (received.length < length)
       for await (const chunk of connection.iterator({ destroyOnReturn: false })) {
         received = Buffer.concat([received, chunk])

@@ -26,7 +26,7 @@ export async function runOverWebSocket(
   takeover: Takeover,
   { request, connection }: { readonly request: IncomingMessage; readonly connection: Duplex },
 ): Promise<void> {
-  // A WebSocket cannot be closed in one direction only.
+  // WebSockets do not support half-close.
   connection.allowHalfOpen = false
   const socket = await new Promise<WebSocket | undefined>((resolve) => {
     if (connection.destroyed) resolve(undefined)

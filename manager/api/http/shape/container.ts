@@ -1,7 +1,6 @@
 /**
- * Converts the container of a task to the JSON in which Docker shows containers. If the container
- * is on another node, some data, such as the command of its image, is not available here and stays
- * empty.
+ * Converts a task's container to Docker's container JSON. For a container on another node, details
+ * that are not available locally, such as the image's command, are left empty.
  */
 
 import { bridgeMacOf, macOf } from '../../../../lib/mac.ts'
@@ -46,7 +45,7 @@ export type ContainerFacts = {
   readonly imageConfig: ImageDetails | undefined
   readonly imageLabels: ReadonlyMap<string, string>
   readonly networks: readonly ContainerNetwork[]
-  /** The folder of each volume on this node, by the name of the volume. */
+  /** Maps each volume name to its directory on this node. */
   readonly mountpoints: ReadonlyMap<string, string>
   /**
    * The standalone container, for example from `docker run`. Undefined if the container belongs to
@@ -70,8 +69,8 @@ export function containerState({ status }: Pick<Task, 'status'>): ContainerState
 }
 
 /**
- * Returns the labels of the container. They come from the image and from the service. Docker Swarm
- * adds some labels to containers of services, and these are included too.
+ * Returns the container's labels: those from the image, those from the service, and those that
+ * Docker Swarm adds to service containers.
  */
 export function listContainerLabels(
   task: Task,
@@ -221,7 +220,7 @@ export function pathsToJson({ place }: Pick<ContainerFacts, 'place'>): JsonObjec
   return { ResolvConfPath: resolvConf, HostnamePath: hostname, HostsPath: hosts, LogPath: '' }
 }
 
-/** Puts quotes around a word that contains spaces. Docker does the same in lists of containers. */
+/** Quotes a word that contains spaces, as Docker does in container lists. */
 export function quote(word: string): string {
   return word.includes(' ') ? `'${word}'` : word
 }
@@ -231,8 +230,8 @@ function stateToJson(task: Task, health: Health | undefined): JsonObject {
   const { status } = task
   const at = formatTime(status?.timestampMs ?? 0)
   const startedMs = status?.container?.startedMs ?? 0
-  // Older agents do not report when a container was started. For a running container, the time at
-  // which the task's state last changed is then shown instead.
+  // Older agents do not report a container's start time. For a running container, fall back to the
+  // time of the task's last state change.
   const startedAt = startedMs > 0 ? formatTime(startedMs) : state === 'running' ? at : ZERO_TIME
   return {
     Status: state,
@@ -274,13 +273,13 @@ export function formatAge(ms: number): string {
   return `${count} ${name}${count === 1 ? '' : 's'}`
 }
 
-/** Returns the published ports of a container. A container that has ended has none. */
+/** Returns a container's published ports. An exited container has none. */
 function listOpenPorts(task: Task): readonly PortConfig[] {
   return containerState(task) === 'exited' ? [] : (task.status?.hostPorts ?? [])
 }
 
 /**
- * Groups the published ports by the port in the container, as in `{"80/tcp": [{"HostIp": "0.0.0.0",
+ * Groups the published ports by container port, as in `{"80/tcp": [{"HostIp": "0.0.0.0",
  * "HostPort": "8080"}]}`.
  */
 function bindingsToJson(ports: readonly PortConfig[]): JsonObject {
@@ -294,8 +293,8 @@ function bindingsToJson(ports: readonly PortConfig[]): JsonObject {
 }
 
 /**
- * Returns the networks that users see for a container. A container without a network of the swarm
- * is shown either on the host's own network (`host`) or on the node's default network (`bridge`).
+ * Returns the networks to display for a container. A container without a swarm network is shown on
+ * either `host` or the node's default network, `bridge`.
  */
 export function listShownNetworks(
   task: Task,

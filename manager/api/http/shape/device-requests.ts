@@ -1,7 +1,7 @@
 /**
- * Reads the field `DeviceRequests` of a request for a standalone container. Docker's client uses it
- * for GPUs (`--gpus`) and other devices. Each requested device must be described by a CDI file on
- * the node (docs/containers.md).
+ * Parses the `DeviceRequests` field for a standalone container. The Docker client uses it for GPUs
+ * (`--gpus`) and other devices. Each requested device must be described by a CDI file on the node
+ * (docs/containers.md).
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { type Device, emptyDevice } from '../../../../proto/gen/specs.ts'
@@ -19,7 +19,7 @@ type DeviceRequest = {
   readonly capabilities: readonly (readonly string[])[]
 }
 
-/** The CDI device kind of NVIDIA GPUs, as `nvidia-ctk` writes it into the CDI files of a node. */
+/** The CDI device kind for NVIDIA GPUs, as written by `nvidia-ctk` to a node's CDI files. */
 const GPU = 'nvidia.com/gpu'
 
 const of = fieldsOf<DeviceRequest>()

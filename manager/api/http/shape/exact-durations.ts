@@ -1,8 +1,8 @@
 /**
- * Preserves the exact durations in the spec of a service. Clients send durations in nanoseconds,
- * but the cluster's state stores them in milliseconds. Some clients compare the spec that they read
- * with the one that they sent. Therefore, durations that are not whole milliseconds are also stored
- * separately, and inserted into the replies.
+ * Preserves the exact durations in a service spec. Clients send durations in nanoseconds, but the
+ * cluster state stores milliseconds. Some clients compare the spec that they read back with the one
+ * that they sent, so durations with sub-millisecond precision are also stored separately and
+ * restored in replies.
  */
 import { isObject } from '../../../../lib/json.ts'
 import { findMember } from './shape.ts'
@@ -16,8 +16,8 @@ const PATHS = [
   ),
 ] as const
 /**
- * The path of the restart window, the only duration that replies contain even if it is 0. Docker
- * distinguishes a window of 0 from a missing one, although both have the same effect.
+ * The JSON path of the restart window, the only duration that replies include even when it is 0.
+ * Docker distinguishes a zero window from a missing one, although both have the same effect.
  */
 const SHOWN_ZERO = 'TaskTemplate.RestartPolicy.Window'
 const MS_NANOSECONDS = 1e6
@@ -37,8 +37,8 @@ export function readExactDurations(json: unknown): ReadonlyMap<string, number> {
 }
 
 /**
- * Returns the JSON of the spec with the exact durations that the client has sent. `exact` contains
- * them by the path of their field.
+ * Returns the spec's JSON with the client's exact durations restored. `exact` maps field paths to
+ * those durations.
  */
 export function withExactDurations(json: unknown, exact: ReadonlyMap<string, number>): unknown {
   let changed = json

@@ -1,6 +1,6 @@
 /**
- * Reads the two requests that a client sends for `docker exec`. The first request creates the
- * command, and the second one starts it. Older clients send some fields in both requests.
+ * Parses the two requests behind `docker exec`: one creates the command, and the other starts it.
+ * Older clients send some fields in both.
  */
 import type { ExecConfig } from '../container/exec-table.ts'
 import { count, fieldsOf, flag, list, object, type Shape, text } from './shape.ts'
@@ -27,8 +27,8 @@ export const execConfig: Shape<ExecConfig> = object<ExecConfig>(
     AttachStderr: ofConfig.always('hasErrors', flag),
     DetachKeys: ofConfig.always('detachKeys', text),
     ConsoleSize: ofConfig.always('size', size),
-    // Clients may already send the field `Detach` when they create the command. Only its value in
-    // the second request, which starts the command, has an effect.
+    // Clients may send `Detach` when they create the command, but only its value in the start
+    // request has an effect.
     Detach: { read: (value) => value, write: () => undefined },
   },
 )

@@ -1,8 +1,8 @@
 /**
- * A service lists the secrets and configs that its containers get as files. This file converts the
- * items of these lists from and to Docker's JSON: `{File: {Name, UID, GID, Mode}, SecretID,
- * SecretName}`. For configs, the names begin with `Config` instead of `Secret`. User and group IDs
- * are numbers that are written as text.
+ * Converts a service's secret and config references to and from Docker's JSON: `{File: {Name, UID,
+ * GID, Mode}, SecretID, SecretName}`. Each reference becomes a file in the service's containers.
+ * For configs, the field names start with `Config` instead of `Secret`. User and group IDs are
+ * numeric strings.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { emptyFileReference, type FileReference } from '../../../../proto/gen/specs.ts'

@@ -1,7 +1,7 @@
 /**
- * Converts health checks from and to Docker's JSON: their settings in the spec of a service, and
- * their results in the data of a container. Durations that are too short are refused with Docker
- * Swarm's messages. `manager/api/validate-health.ts` checks the command of the health check.
+ * Converts health checks to and from Docker's JSON: their settings in a service spec, and their
+ * results in a container's details. Durations that are too short are rejected with Docker Swarm's
+ * error messages. `manager/api/validate-health.ts` validates the health check command.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { Health } from '../../../../proto/gen/objects.ts'
@@ -31,8 +31,8 @@ export const healthcheck: Shape<Healthcheck> = object(emptyHealthcheck, {
 })
 
 /**
- * Describes a duration that must be 0 or at least a millisecond. The value 0 means that the setting
- * of the image is used.
+ * Describes a duration that must be 0 or at least one millisecond. 0 means that the image's setting
+ * applies.
  */
 function atLeastMillisecond(name: string): Shape<number> {
   return {

@@ -1,7 +1,7 @@
 /**
- * Converts the settings of a task's container to the part of Docker's JSON that is named
- * `HostConfig`. It contains resource limits, mounts, privileges and the log driver. Settings that
- * services do not support have Docker's default values there.
+ * Converts a task's container settings to Docker's `HostConfig` JSON, which covers resource limits,
+ * mounts, privileges and the log driver. Settings that services do not support get Docker's default
+ * values.
  */
 import type { Task } from '../../../../proto/gen/objects.ts'
 import {
@@ -14,9 +14,7 @@ import { emptyResources } from '../../../../proto/gen/types.ts'
 import type { JsonObject } from './objects.ts'
 
 const SHM_BYTES = 64 * 1024 * 1024
-/**
- * The log driver that clients see if neither the service nor the swarm has set one (docs/logs.md).
- */
+/** The log driver shown to clients if neither the service nor the swarm sets one (docs/logs.md). */
 const LOG_DRIVER = 'json-file'
 
 /**
@@ -32,8 +30,8 @@ export function hostSettingsToJson(task: Task): JsonObject {
       Type: logDriver?.name || LOG_DRIVER,
       Config: Object.fromEntries(logDriver?.options ?? []),
     },
-    // The container of a service is never restarted. If it ends, a new task replaces it. So there
-    // is no restart policy to show.
+    // The restart policy is empty because a service container is never restarted. When it exits, a
+    // new task replaces it.
     RestartPolicy: { Name: '', MaximumRetryCount: 0 },
     AutoRemove: false,
     CapAdd: unlessEmpty(spec.capabilityAdd),
@@ -119,10 +117,7 @@ function listSecurityOptions(spec: ContainerSpec): readonly string[] {
   ]
 }
 
-/**
- * Converts a line of the file /etc/hosts to Docker's format: `192.0.2.7 other` becomes
- * `other:192.0.2.7`.
- */
+/** Converts an /etc/hosts line to Docker's format: `192.0.2.7 other` becomes `other:192.0.2.7`. */
 function toExtraHost(line: string): string {
   const [address = '', name = ''] = line.trim().split(/\s+/)
   return `${name}:${address}`

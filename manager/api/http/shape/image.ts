@@ -1,6 +1,6 @@
 /**
- * Converts the images of a node to Docker's JSON, for lists of images and for the details and the
- * history of one image.
+ * Converts a node's images to Docker's JSON, for listing images and for showing one image's details
+ * and history.
  */
 import { formatFamiliar, parseReference } from '../../../../lib/image-reference.ts'
 import {
@@ -14,11 +14,11 @@ import { healthcheck } from './healthcheck.ts'
 import { formatTime, type JsonObject } from './objects.ts'
 
 /**
- * From this API version on, the size of an image is in a single field. Older clients expect two
- * fields. 144 stands for 1.44.
+ * The first API version (1.44) that reports an image's size in a single field. Older clients expect
+ * two fields.
  */
 const API_VERSION_ONE_SIZE = 144
-/** The ID that Docker shows for build steps that have created no image of their own. */
+/** The ID that Docker shows for build steps that did not create an image of their own. */
 const MISSING = '<missing>'
 
 /**
@@ -30,10 +30,7 @@ export function listTags({ names }: NodeImage): readonly string[] {
   return tagged.map(formatFamiliar).sort()
 }
 
-/**
- * Returns the names of the image that contain a digest, such as `nginx@sha256:…`. Each of them is
- * returned only once.
- */
+/** Returns the image's digest references, such as `nginx@sha256:…`, without duplicates. */
 function listDigests({ names }: NodeImage): readonly string[] {
   const all = names
     .filter(({ name }) => !name.startsWith(`${UNNAMED}@`))
@@ -42,8 +39,8 @@ function listDigests({ names }: NodeImage): readonly string[] {
 }
 
 /**
- * Returns the data of an image for lists. As in Docker, a value that was not requested is -1. Only
- * `docker system df` requests the number of containers.
+ * Returns an image's summary for lists. As in Docker, values that were not requested are -1. Only
+ * `docker system df` requests the container count.
  */
 export function imageSummaryToJson(
   image: NodeImage,
@@ -80,8 +77,8 @@ export function imageToJson(image: NodeImage, details: ImageDetails, version: nu
     DockerVersion: details.dockerVersion,
     Author: details.author,
     Config: configToJson(image, details),
-    // Since version 1.45, Docker's API no longer has the fields `Container` and `ContainerConfig`.
-    // However, docker-compose 1.29 needs them in every version.
+    // Docker dropped `Container` and `ContainerConfig` in API 1.45, but docker-compose 1.29 needs
+    // them regardless of the API version.
     Container: containerId,
     ContainerConfig: { ...configToJson(image, details), ...(name === '' ? {} : { Image: name }) },
     Architecture: architecture,
@@ -101,8 +98,8 @@ export function imageToJson(image: NodeImage, details: ImageDetails, version: nu
  */
 export function historyToJson(image: NodeImage, { history }: ImageDetails): readonly JsonObject[] {
   const layers = [...image.layers]
-  // Some programs that build images do not record the build steps. The history then contains one
-  // entry for each layer, and all entries have the creation time of the image.
+  // Some image builders do not record build steps. In that case, the history has one entry per
+  // layer, each with the image's creation time.
   const { createdMs: builtMs } = image
   const unknown: ImageStep = { createdMs: builtMs, createdBy: '', comment: '', hasLayer: true }
   const steps = history.length > 0 ? history : layers.map(() => unknown)
@@ -141,8 +138,8 @@ function configToJson(image: NodeImage, details: ImageDetails): JsonObject {
 }
 
 /**
- * Returns a field whose value is a set of names, which Docker writes as an object with empty
- * values, as in `{"80/tcp": {}}`. If the set is empty, there is no such field.
+ * Returns a field that holds a set of names, which Docker encodes as an object with empty values,
+ * as in `{"80/tcp": {}}`. The field is omitted if the set is empty.
  */
 function objectOf(name: string, keys: readonly string[]): JsonObject {
   return keys.length === 0 ? {} : { [name]: Object.fromEntries(keys.map((key) => [key, {}])) }

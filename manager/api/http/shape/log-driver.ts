@@ -1,6 +1,6 @@
 /**
- * Converts the settings for a log driver from and to Docker's JSON. A service can have such
- * settings for its tasks, and the swarm can have default settings.
+ * Converts log driver settings to and from Docker's JSON. They appear both in service specs and in
+ * the swarm's defaults.
  */
 import { emptyLogDriver, type LogDriver } from '../../../../proto/gen/specs.ts'
 import { fieldsOf, labels, object, type Shape, text } from './shape.ts'

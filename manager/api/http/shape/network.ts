@@ -1,7 +1,6 @@
 /**
- * Converts networks to Docker's JSON. Docker has one format for requests about networks, and
- * another one for the networks in the data of a task. This file also reads requests that create
- * networks.
+ * Converts networks to Docker's JSON, which has one format for the network routes and another for
+ * networks embedded in a task. Also parses requests to create a network.
  */
 import type { ConfigNetwork } from '../../../../proto/config-network.ts'
 import { emptyNetwork, type Network, type NetworkAddress } from '../../../../proto/gen/objects.ts'
@@ -38,8 +37,8 @@ const ipamConfig: Shape<IpamConfig> = object(emptyIpamConfig, {
 const ipamConfigs = list(ipamConfig)
 
 /**
- * A network that a client wants to create. It is either a network of the swarm or a config-only
- * network of this node, which only contains settings.
+ * A network that a client wants to create: either a swarm network, or a config-only network that
+ * just holds settings on this node.
  */
 export type WantedNetwork = NetworkSpec & {
   readonly isConfigOnly: boolean
@@ -56,8 +55,8 @@ export const wantedNetwork: Shape<WantedNetwork> = object<WantedNetwork>(
     Internal: ofNetwork.some('internal', flag),
     Attachable: ofNetwork.some('attachable', flag),
     Ingress: ofNetwork.some('ingress', flag),
-    // With the field `CheckDuplicate`, clients ask Docker to check whether the name is already
-    // taken. It has no effect, because a swarm never has two networks with the same name.
+    // `CheckDuplicate` asks Docker to check whether the name is already taken. It has no effect
+    // here, because network names in a swarm are always unique.
     CheckDuplicate: unsupported(true),
     EnableIPv4: unsupported(true),
     EnableIPv6: ofNetwork.some('ipv6', flag),
@@ -119,7 +118,7 @@ export function configNetworkToJson(config: ConfigNetwork): JsonObject {
   }
 }
 
-/** Converts a network of a task to Docker's JSON, for the task's field `NetworksAttachments`. */
+/** Converts one of a task's networks to an entry in its `NetworksAttachments` field. */
 export function attachmentToJson(
   network: Network | undefined,
   { addresses }: NetworkAddress,

@@ -1,7 +1,7 @@
 /**
- * Converts the objects of the cluster's state to Docker's JSON. The JSON never contains secret
- * data, registry passwords or private keys. Join tokens are included only if a client has requested
- * them. The results are passed to JSON.stringify, which omits fields that are undefined.
+ * Converts cluster objects to Docker's JSON. The JSON never contains secret data, registry
+ * passwords or private keys. Join tokens are included only on request. The results are passed to
+ * JSON.stringify, which omits undefined fields.
  */
 import type {
   Cluster,
@@ -57,8 +57,8 @@ const ports = list(portConfig)
 export const ZERO_TIME = '0001-01-01T00:00:00Z'
 
 /**
- * Converts wall-clock time in milliseconds to the text format of RFC 3339. The value 0 stands for
- * an unknown time.
+ * Formats a wall-clock time in milliseconds as an RFC 3339 timestamp. 0 means that the time is
+ * unknown.
  */
 export function formatTime(ms: number): string {
   return ms === 0 ? ZERO_TIME : new Date(ms).toISOString()
@@ -68,10 +68,7 @@ export function serviceToJson(service: Service): JsonObject {
   return serviceWith(service, serviceSpec.write(service.spec ?? emptyServiceSpec))
 }
 
-/**
- * Returns the service in JSON. Settings that are missing in its spec are included with their
- * default values.
- */
+/** Converts a service to JSON, filling in defaults for any settings that its spec omits. */
 export function serviceToJsonWithDefaults(service: Service): JsonObject {
   return serviceWith(service, writeWithDefaults(service.spec ?? emptyServiceSpec))
 }
@@ -97,8 +94,8 @@ export function taskToJson(task: Task): JsonObject {
   const container = status?.container
   return {
     ...headOf(task),
-    // As in Docker, a task has neither labels nor a name here. Clients create the name of a task
-    // from the name of its service.
+    // As in Docker, a task's JSON has no labels and no name. Clients derive the task name from the
+    // service name.
     Labels: {},
     // Docker includes the field `Runtime` in the spec of a service but not in the spec of a task,
     // so it is removed here.
@@ -136,8 +133,8 @@ function shownSlot(task: Task): number {
 }
 
 /**
- * Returns the desired state that clients see. As in Docker Swarm, the desired state of a job's task
- * is `complete`, even after the task has completed.
+ * Returns the desired state shown to clients. As in Docker Swarm, a job's task keeps the desired
+ * state `complete`, even after it finishes.
  */
 export function shownDesiredState(task: Task): TaskState {
   if (!isJobTask(task)) return task.desiredState
@@ -191,8 +188,8 @@ function genericResourcesToJson(resources: readonly GenericResource[]): unknown 
 }
 
 /**
- * Returns the field `ManagerStatus` of a node. Its data is not part of the cluster's state but
- * comes directly from the Raft group.
+ * Returns a node's `ManagerStatus` field. The data comes directly from the Raft group rather than
+ * from the cluster state.
  */
 export function managerStatusToJson(manager: KnownManager): JsonObject {
   return {
@@ -210,10 +207,7 @@ export function configToJson(config: Config): JsonObject {
   return { ...headOf(config), Spec: configSpec.write(config.spec ?? emptyConfigSpec) }
 }
 
-/**
- * Returns the data about the cluster for the reply to `GET /info`. The join tokens are not
- * included.
- */
+/** Returns the cluster details for `GET /info`, without the join tokens. */
 export function clusterToJson(cluster: Cluster): JsonObject {
   return {
     ...headOf(cluster),
@@ -230,10 +224,7 @@ export function clusterToJson(cluster: Cluster): JsonObject {
   }
 }
 
-/**
- * Returns the data about the cluster for the reply to `GET /swarm`, which also contains the join
- * tokens.
- */
+/** Returns the cluster details for `GET /swarm`, including the join tokens. */
 export function swarmToJson(cluster: Cluster): JsonObject {
   return {
     ...clusterToJson(cluster),

@@ -1,8 +1,8 @@
 /**
- * Converts the settings for the placement of tasks on nodes from and to Docker's JSON. This
- * includes generic resources, such as GPUs, of services, tasks and nodes. The fields `Strategy`,
- * `Affinities` and `Rebalance` exist only in tsswarm, so Docker's clients do not send them.
- * `manager/api/validate-placement.ts` checks the values.
+ * Converts task placement settings to and from Docker's JSON, including the generic resources (such
+ * as GPUs) of services, tasks and nodes. `Strategy`, `Affinities` and `Rebalance` are tsswarm
+ * extensions that Docker clients do not send. `manager/api/validate-placement.ts` validates the
+ * values.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import {

@@ -1,7 +1,6 @@
 /**
- * Converts a container's settings for seccomp, which restricts system calls, from and to Docker's
- * JSON. They consist of a mode and, for the mode `custom`, a profile. The profile is a JSON
- * document that is encoded in base64. `proto/seccomp-profile.ts` checks the profile.
+ * Converts a container's seccomp settings to and from Docker's JSON. They consist of a mode and, in
+ * `custom` mode, a base64-encoded JSON profile. `proto/seccomp-profile.ts` validates the profile.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { ContainerSpec } from '../../../../proto/gen/specs.ts'

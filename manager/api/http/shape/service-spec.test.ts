@@ -1,7 +1,7 @@
 /**
- * Tests the conversion of service specs from and to Docker's JSON. Random specs must survive a
- * round trip unchanged. Unsupported options must be refused with an error that names them. Docker's
- * clients also send many fields that have no effect, and these must be accepted.
+ * Tests converting service specs to and from Docker's JSON. Random specs must survive a round trip
+ * unchanged. Unsupported options must be rejected with an error that names them, but the many no-op
+ * fields that Docker clients send must be accepted.
  */
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
@@ -133,7 +133,7 @@ describe('serviceSpec', () => {
   })
 
   /**
-   * Values that the `docker` command always sends, whatever the user has set. They must be
+   * Values that the Docker CLI always sends, regardless of the user's options. They must be
    * accepted.
    */
   const harmless: readonly (readonly [string, unknown])[] = [
@@ -355,8 +355,8 @@ function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
 }
 
 /**
- * Generates random specs as the server returns them. They contain all supported fields, but not the
- * fields that the server would omit.
+ * Generates random specs in the form that the server returns. They cover all supported fields,
+ * except those that the server would omit.
  */
 function jsonSpec(): fc.Arbitrary<unknown> {
   const word = fc.string({ minLength: 1, maxLength: 8 })

@@ -1,8 +1,7 @@
 /**
- * Converts the specs of services from and to Docker's JSON. It covers every field of the Engine API
- * up to version 1.50. If a client sets a field that tsswarm does not support, the request is
- * refused. docs/docker-api.md lists these fields. Settings that are missing in a request get Docker
- * Swarm's default values. `manager/api/validate.ts` checks the values.
+ * Converts service specs to and from Docker's JSON, covering every Engine API field up to version
+ * 1.50. Requests that set an unsupported field are rejected. docs/docker-api.md lists those fields.
+ * Omitted settings get Docker Swarm's defaults. `manager/api/validate.ts` validates the values.
  */
 
 import { findBytes } from '../../../../lib/amount.ts'
@@ -135,8 +134,8 @@ function annotationField<T extends Annotated, K extends 'name' | 'labels'>(
 }
 
 /**
- * The options of a tmpfs mount. As in Docker, only `exec` and `noexec` are accepted. In JSON, each
- * option is a list with one word. If both are given, the last one counts.
+ * The options of a tmpfs mount. As in Docker, only `exec` and `noexec` are accepted, and the last
+ * one wins. In JSON, each option is a single-element list.
  */
 const tmpfsOptions: Shape<boolean> = {
   read: (json, path) => {
@@ -316,8 +315,8 @@ const limits: Shape<Limits> = object(
 )
 
 /**
- * The maximum number of processes. Docker's JSON contains it in the resource limits, but it is
- * stored as a separate field.
+ * The process limit. Docker's JSON nests it under the resource limits, but tsswarm stores it as a
+ * separate field.
  */
 const limitsField: Field<ResourceRequirements> = {
   read: (value, json, path) => {
@@ -372,13 +371,13 @@ const ofNetwork = fieldsOf<NetworkAttachment>()
 const network: Shape<NetworkAttachment> = object(emptyNetworkAttachment, {
   Target: ofNetwork.always('target', text),
   Aliases: ofNetwork.some('aliases', list(text)),
-  // The field `Addresses` exists only in tsswarm. Docker's clients do not send it.
+  // `Addresses` is a tsswarm extension that Docker clients do not send.
   Addresses: since(OWN, ofNetwork.some('addresses', list(text))),
   DriverOpts: ofNetwork.some('driverOptions', labels),
 })
 
 const ofTask = fieldsOf<TaskSpec>()
-/** The spec of a task. It is part of the data of a service and also of each task. */
+/** The task spec, which is embedded in both services and tasks. */
 export const taskSpec: Shape<TaskSpec> = object(emptyTaskSpec, {
   ContainerSpec: ofTask.some('container', maybe(container)),
   PluginSpec: unsupported(),
@@ -445,8 +444,8 @@ const NO_MODE: Modes = {
 
 const ofJob = fieldsOf<ReplicatedJob>()
 /**
- * The settings for a job that must complete several times. If the number of completions is missing,
- * it is the same as the number of tasks that may run at the same time.
+ * The settings of a replicated job. The total number of completions defaults to the maximum number
+ * of concurrent tasks.
  */
 const replicatedJob: Shape<ReplicatedJob> = object<ReplicatedJob>(
   { ...emptyReplicatedJob, maxConcurrent: 1, totalCompletions: -1 },
@@ -507,17 +506,17 @@ const modeField: Field<ServiceSpec> = {
 }
 
 /**
- * The disruption budget, which limits how many tasks may be interrupted at the same time. It exists
- * only in tsswarm, so Docker's clients do not send it.
+ * The disruption budget, which limits how many tasks may be interrupted at once. It is a tsswarm
+ * extension that Docker clients do not send.
  */
 const budget: Shape<DisruptionBudget> = object(emptyDisruptionBudget, {
   MaxUnavailable: fieldsOf<DisruptionBudget>().always('maxUnavailable', count),
 })
 
 /**
- * Older clients send the networks of a service at the top level of the spec instead of in
- * `TaskTemplate`. These networks are used only if `TaskTemplate` has none. Replies then also show
- * them at the top level.
+ * Older clients send a service's networks at the top level of the spec instead of in
+ * `TaskTemplate`. They are used only if `TaskTemplate` has none, in which case replies show them at
+ * the top level too.
  */
 const outerNetworks: Field<ServiceSpec> = {
   read: (spec, json, path) => {
@@ -544,10 +543,7 @@ const taskTemplate: Field<ServiceSpec> = {
 }
 
 const ofDependency = fieldsOf<ServiceDependency>()
-/**
- * A dependency, which is another service that this service waits for. Docker does not have this
- * setting.
- */
+/** Another service that this service waits for. Dependencies are a tsswarm extension. */
 const dependency: Shape<ServiceDependency> = object(
   emptyServiceDependency,
   {

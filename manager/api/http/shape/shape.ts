@@ -1,56 +1,52 @@
 /**
- * A Shape describes how a value is read from Docker's JSON and written to it. The description is
- * the same for both directions, so they always agree. The function `object` creates the Shape of an
- * object from a list of its fields.
+ * A Shape is a codec that converts a value to and from Docker's JSON. One description serves both
+ * directions, so they always agree. The `object` function builds an object's Shape from its fields.
  *
- * Fields that Docker does not have are ignored, as in Docker. Fields that Docker has but tsswarm
- * does not support are refused with a message such as `TaskTemplate.PluginSpec is not supported
- * yet`. They are accepted if they are empty, because Docker's clients send many empty fields. The
- * value null means that the field is missing.
+ * Unknown fields are ignored, as in Docker. Docker fields that tsswarm does not support are
+ * rejected with a message such as `TaskTemplate.PluginSpec is not supported yet`, unless they are
+ * empty, because Docker clients send many empty fields. A null value counts as a missing field.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { isObject } from '../../../../lib/json.ts'
 
 /**
- * When a client updates an object, it omits the fields that it does not know. This function returns
- * the client's JSON with these fields added. `before` is the JSON of the object before the update,
- * from which their values are taken. `version` is the client's API version, and 141 stands for
- * 1.41.
+ * Restores the fields that a client omitted from an update because its API version does not know
+ * them. Their values come from `before`, the object's JSON before the update. `version` is the
+ * client's API version (141 means 1.41).
  */
 export type Keep = (json: unknown, before: unknown, version: number) => unknown
 
 /**
- * A placeholder API version that marks fields that do not exist in Docker's API. Only tsswarm's own
+ * A sentinel API version that marks tsswarm's extensions to Docker's API. Only tsswarm's own
  * clients know these fields.
  */
 export const OWN: number = Number.POSITIVE_INFINITY
 
 export type Shape<T> = {
   /**
-   * Reads the value from JSON. If the JSON is invalid or not supported, throws an error whose
-   * message contains `path`, the name of the field.
+   * Parses the value from JSON. If it is invalid or unsupported, throws an error that names the
+   * field by its `path`.
    */
   readonly read: (json: unknown, path: string) => T
   readonly write: (value: T) => unknown
   /** Returns whether a field with this value can be omitted in JSON. */
   readonly isEmpty: (value: T) => boolean
   /**
-   * When a client updates an object, it omits the fields that it does not know. This function adds
-   * these fields with their previous values to the client's JSON. It is undefined if every client
-   * knows all fields.
+   * Restores the previous values of fields that a client omitted from an update because it does not
+   * know them. Undefined if every client knows all fields.
    */
   readonly keep?: Keep | undefined
 }
 
 /**
- * Describes how one field of an object is converted from and to JSON. `read` returns the object
- * `value` with the content that the field has in the JSON.
+ * Describes how one field of an object is converted to and from JSON. `read` returns the object
+ * `value` with that field set from the JSON.
  */
 export type Field<T> = {
   readonly read: (value: T, json: unknown, path: string) => T
-  /** Returns the content of the field for JSON, or undefined if the field is omitted. */
+  /** Returns the field's JSON value, or undefined to omit the field. */
   readonly write: (value: T) => unknown
-  /** The API version in which the field was added. If undefined, every client knows the field. */
+  /** The API version that introduced the field. If undefined, every client knows the field. */
   readonly since?: number
   readonly keep?: Keep | undefined
 }
@@ -58,8 +54,8 @@ export type Field<T> = {
 export type Fields<T> = Readonly<Record<string, Field<T>>>
 
 /**
- * The maximum depth of nested objects and lists that can count as empty. A deeper value is never
- * considered empty.
+ * The recursion limit for checking whether a JSON value is empty. A more deeply nested value never
+ * counts as empty.
  */
 const DEPTH_MAX = 16
 
@@ -85,10 +81,7 @@ export function object<T>(
   }
 }
 
-/**
- * Returns the same field, marked with the API version in which it was added. Clients with an older
- * version do not know the field.
- */
+/** Marks a field with the API version that introduced it. Older clients do not know the field. */
 export function since<T>(version: number, field: Field<T>): Field<T> {
   return { ...field, since: version }
 }
@@ -117,9 +110,8 @@ export function group<T>(
   options: {
     readonly isAlways?: boolean
     /**
-     * Whether the members of this JSON object are options whose names users type, as in `docker run
-     * --storage-opt size=10G`. An unknown option is then refused. In other objects, unknown members
-     * are ignored.
+     * Whether this JSON object holds user-typed option names, as in `docker run --storage-opt
+     * size=10G`. If so, unknown keys are rejected rather than ignored.
      */
     readonly isOptions?: boolean
   } = {},
@@ -141,9 +133,8 @@ export function group<T>(
 }
 
 /**
- * Returns the functions `some` and `always`, which describe the fields of an object. Fields that
- * are described with `some` are omitted in JSON if they are empty. Those that are described with
- * `always` are never omitted.
+ * Returns two builders for describing an object's fields. A `some` field is omitted from the JSON
+ * when empty, and an `always` field is never omitted.
  */
 export function fieldsOf<T>(): {
   readonly some: <K extends keyof T>(key: K, shape: Shape<T[K]>) => Field<T>
@@ -163,9 +154,9 @@ export function fieldsOf<T>(): {
 }
 
 /**
- * Describes a field that tsswarm does not support. A request that sets this field is refused. It is
- * accepted if the field is empty, or has one of the `harmless` values, which ask for the behaviour
- * that tsswarm has anyway. Replies never contain this field.
+ * Describes a field that tsswarm does not support. Requests that set it are rejected, unless the
+ * value is empty or listed in `harmless` (values that match tsswarm's behaviour anyway). Replies
+ * never contain the field.
  */
 export function unsupported<T>(...harmless: readonly unknown[]): Field<T> {
   return {
@@ -179,8 +170,8 @@ export function unsupported<T>(...harmless: readonly unknown[]): Field<T> {
 }
 
 /**
- * Describes a field that tsswarm does not support. For this field, even an empty value has a
- * meaning, so every request that contains the field is refused.
+ * Describes an unsupported field where even an empty value is meaningful. Any request that contains
+ * the field is rejected.
  */
 export function refused<T>(): Field<T> {
   return {
@@ -192,16 +183,16 @@ export function refused<T>(): Field<T> {
 }
 
 /**
- * Describes a field that has the same value in every reply. In a request it must have this value or
- * be empty, because users cannot change it.
+ * Describes a read-only field with a constant value. A request must either repeat that value or
+ * leave the field empty.
  */
 export function fixed<T>(value: unknown): Field<T> {
   return { read: unsupported<T>(value).read, write: () => value }
 }
 
 /**
- * Changes the description of a field, so that a zero or empty value in a request has the same
- * effect as a missing field: the default value is used.
+ * Wraps a field so that a zero or empty value in a request is treated as missing, and the default
+ * applies.
  */
 export function unlessBlank<T>(field: Field<T>): Field<T> {
   return {
@@ -228,7 +219,7 @@ export const flag: Shape<boolean> = {
   isEmpty: (value) => !value,
 }
 
-/** A whole number that JavaScript can represent exactly. */
+/** An integer that JavaScript can represent exactly. */
 export const integer: Shape<number> = {
   read: (json, path) => {
     if (typeof json !== 'number' || !Number.isSafeInteger(json))
@@ -239,7 +230,7 @@ export const integer: Shape<number> = {
   isEmpty: (value) => value === 0,
 }
 
-/** A whole number that is not negative. */
+/** A non-negative integer. */
 export const count: Shape<number> = {
   ...integer,
   read: (json, path) => {
@@ -249,7 +240,7 @@ export const count: Shape<number> = {
   },
 }
 
-/** A whole number from 0 to 2^32 - 1. */
+/** An unsigned 32-bit integer. */
 export const count32: Shape<number> = {
   ...integer,
   read: (json, path) => {
@@ -268,8 +259,8 @@ export const decimal: Shape<number> = {
 }
 
 /**
- * A duration, in nanoseconds in JSON and in milliseconds in the stored data. The duration is
- * rounded up, so that a very short one does not become 0.
+ * A duration, given in nanoseconds in JSON and stored in milliseconds. It is rounded up so that a
+ * very short duration does not become 0.
  */
 export const durationMs: Shape<number> = {
   read: (json, path) => {
@@ -281,7 +272,7 @@ export const durationMs: Shape<number> = {
   isEmpty: (value) => value === 0,
 }
 
-/** Binary data. In JSON it is a string in base64. */
+/** Binary data, encoded as a base64 string in JSON. */
 export const bytes: Shape<Uint8Array> = {
   read: (json, path) => {
     const encoded = text.read(json, path)
@@ -302,19 +293,13 @@ export const labels: Shape<ReadonlyMap<string, string>> = {
   isEmpty: (value) => value.size === 0,
 }
 
-/**
- * Describes a string that must be one of several words. The stored value is the same word as in
- * JSON.
- */
+/** Describes a string enum. The value is stored exactly as it appears in JSON. */
 export function choice<const V extends string>(
   words: readonly V[],
   options: {
-    /** The word that an empty string stands for. If it is not given, an empty string is refused. */
+    /** The value to use for an empty string. Without it, an empty string is rejected. */
     readonly fallback?: NoInfer<V>
-    /**
-     * Values that Docker accepts but tsswarm does not support. The error message for them says that
-     * they are not supported yet.
-     */
+    /** Values that Docker accepts but tsswarm rejects as "not supported yet". */
     readonly unsupported?: readonly string[]
   } = {},
 ): Shape<V> {
@@ -334,8 +319,8 @@ export function choice<const V extends string>(
 }
 
 /**
- * Describes a boolean that Docker writes as one of two words. The parameter `no` is the word for
- * false, and `yes` is the word for true. An empty string also means false.
+ * Describes a boolean that Docker encodes as one of two strings: `no` holds the string for false,
+ * and `yes` the string for true. An empty string also means false.
  */
 export function either(no: string, yes: string, others: readonly string[]): Shape<boolean> {
   const word = choice([no, yes], { fallback: no, unsupported: others })
@@ -347,9 +332,8 @@ export function either(no: string, yes: string, others: readonly string[]): Shap
 }
 
 /**
- * Describes a list. When a client updates an object, each item of a list must be matched with the
- * same item before the update. `keys` contains the names of the fields by which an item is
- * recognised.
+ * Describes a list. During an update, each item is matched with its previous version. `keys` names
+ * the fields that identify an item.
  */
 export function list<T>(shape: Shape<T>, keys: readonly string[] = []): Shape<readonly T[]> {
   const keyOf = (item: unknown): string =>
@@ -392,8 +376,8 @@ export function isBlank(json: unknown, depth = 0): boolean {
 }
 
 /**
- * Returns the fields of an object in JSON, except for those that are null. Throws SwarmError
- * `invalid-argument` if the value is not an object.
+ * Returns the non-null fields of a JSON object. Throws SwarmError `invalid-argument` if the value
+ * is not an object.
  */
 function readMembers(json: unknown, path: string): ReadonlyMap<string, unknown> {
   if (!isObject(json))

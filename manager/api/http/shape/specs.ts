@@ -1,8 +1,8 @@
 /**
- * Converts the specs of nodes, secrets, configs and the swarm from and to Docker's JSON. Also reads
- * the requests that create or join a swarm. Some of Docker's settings cannot be changed in tsswarm.
- * Replies contain them with fixed values that Docker's clients expect. Clients send them back with
- * every update, so requests may contain them, but only with these values.
+ * Converts node, secret, config and swarm specs to and from Docker's JSON. Also parses requests to
+ * create or join a swarm. Some Docker settings are not configurable in tsswarm, so replies report
+ * the fixed values that Docker clients expect. Clients echo them in every update, so requests may
+ * include them, but only with those values.
  */
 import {
   type ClusterSpec,
@@ -55,7 +55,7 @@ export const nodeSpec: Shape<NodeSpec> = object<NodeSpec>(
     ...annotationFields<NodeSpec>(),
     Role: ofNode.always('role', choice(['worker', 'manager'])),
     Availability: ofNode.always('availability', choice(AVAILABILITIES)),
-    // The field `DrainDeadline` exists only in tsswarm. Docker's clients do not send it.
+    // `DrainDeadline` is a tsswarm extension that Docker clients do not send.
     DrainDeadline: since(OWN, ofNode.some('drainDeadlineMs', maybe(durationMs))),
   },
   { required: ['Role', 'Availability'] },
@@ -118,8 +118,7 @@ const clusterFields = {
       SnapshotInterval: unlessBlank(ofCluster.some('snapshotIntervalEntries', count)),
       KeepOldSnapshots: ofCluster.always('keepOldSnapshots', count),
       LogEntriesForSlowFollowers: unlessBlank(ofCluster.some('logEntriesForSlowFollowers', count)),
-      // Users cannot change the time limits of Raft. Replies always contain the same values as in
-      // Docker.
+      // Raft's timeouts are not configurable. Replies always report Docker's values.
       ElectionTick: fixed(10),
       HeartbeatTick: fixed(1),
     },
@@ -153,9 +152,9 @@ const clusterFields = {
 }
 
 /**
- * The spec of the swarm in an update. As in Docker Swarm, a missing setting becomes zero. Settings
- * that cannot be zero get their default value instead, because Docker's Python SDK sends only the
- * settings that its user has chosen.
+ * The swarm spec in an update request. As in Docker Swarm, omitted settings become zero. Settings
+ * that cannot be zero get their default instead, because Docker's Python SDK sends only the
+ * settings that the user specified.
  */
 export const clusterSpec: Shape<ClusterSpec> = object<ClusterSpec>(
   {

@@ -1,6 +1,6 @@
 /**
- * Reads the mounts of a standalone container that users give in a short form: `-v`, `--tmpfs` and
- * `--volumes-from` of `docker run`. The error messages are the same as Docker's.
+ * Parses the short-form mount options of `docker run`: `-v`, `--tmpfs` and `--volumes-from`. Error
+ * messages match Docker's.
  */
 import { findBytes } from '../../../../lib/amount.ts'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -10,7 +10,7 @@ import { emptyMount, type Mount, type MountPropagation } from '../../../../proto
 const PROPAGATIONS: readonly MountPropagation[] = [
   ...(['rprivate', 'private', 'rshared', 'shared', 'rslave', 'slave'] as const),
 ]
-/** Options of a mount that set labels for SELinux. They have no effect on hosts without SELinux. */
+/** Mount options that set SELinux labels. They have no effect on hosts without SELinux. */
 const LABEL_MODES = ['z', 'Z']
 
 /**
@@ -90,9 +90,9 @@ function parseTmpfsOption(target: string, option: string): Partial<Mount> {
 }
 
 /**
- * Combines the mounts of a container with the mounts that it inherits from its image or from other
- * containers. If two of them have the same path in the container, the container's own mount
- * replaces the inherited one, as in Docker. Two of its own mounts with the same path are an error.
+ * Merges a container's explicit mounts with those inherited from its image or other containers. As
+ * in Docker, an explicit mount overrides an inherited one with the same target path. Two explicit
+ * mounts with the same target are an error.
  */
 export function joinMounts(own: readonly Mount[], inherited: readonly Mount[]): readonly Mount[] {
   const targets = new Set<string>()

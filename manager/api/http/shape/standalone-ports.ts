@@ -1,7 +1,6 @@
 /**
- * Reads the published ports of a standalone container (`docker run -p` and `-P`). In Docker's JSON,
- * the ports of the host are grouped by the port in the container, as in `{"80/tcp": [{"HostIp": "",
- * "HostPort": "8080"}]}`.
+ * Parses a standalone container's published ports (`docker run -p` and `-P`). Docker's JSON groups
+ * host ports by container port, as in `{"80/tcp": [{"HostIp": "", "HostPort": "8080"}]}`.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { emptyPortConfig, type PortConfig } from '../../../../proto/gen/types.ts'
@@ -11,7 +10,7 @@ export type Binding = { readonly address: string; readonly port: string }
 
 const PORT_MAX = 65_535
 const PORT = /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(tcp|udp|sctp))?$/
-/** Each of these values means that the port is open at all addresses of the node. */
+/** The wildcard addresses, which publish a port on all of the node's addresses. */
 const ANY_ADDRESS = ['', '0.0.0.0', '::']
 
 const ofBinding = fieldsOf<Binding>()
@@ -35,8 +34,8 @@ export function parsePorts(given: string): readonly Pick<PortConfig, 'targetPort
 }
 
 /**
- * Returns the ports that the container publishes. If `isAll` is true, it also publishes all ports
- * in `exposed`, each at a free port of the host.
+ * Returns the container's published ports. If `isAll` is true, every port in `exposed` is also
+ * published on a free host port.
  */
 export function newPorts(
   bound: ReadonlyMap<string, readonly Binding[]>,

@@ -52,8 +52,8 @@ import { type Binding, bindings } from './standalone-ports.ts'
 import { withSecurityOption } from './standalone-security.ts'
 
 /**
- * The settings that the client has sent for a new container. Settings from the image or from other
- * containers are not included yet.
+ * The client's settings for a new container, before merging in settings from the image or other
+ * containers.
  */
 export type ContainerRequest = {
   readonly container: ContainerSpec
@@ -71,8 +71,8 @@ export type ContainerRequest = {
   readonly entrypoint: readonly string[] | undefined
   readonly command: readonly string[] | undefined
   /**
-   * The limit for memory and swap space together, in bytes. -1 means no limit, and 0 means twice
-   * the memory limit.
+   * The combined memory and swap limit, in bytes. -1 means unlimited, and 0 means twice the memory
+   * limit.
    */
   readonly memorySwap: number
   readonly networkMode: string
@@ -123,8 +123,8 @@ const ofDns = fieldsOf<DnsConfig>()
 const ofLog = fieldsOf<LogDriver>()
 
 /**
- * Describes a field that is stored in one of the inner objects of the request, such as `container`.
- * `key` is the name of this inner object.
+ * Describes a field that is stored in a nested object of the request. `key` names that object, such
+ * as `container`.
  */
 function into<
   K extends 'container' | 'requirements' | 'limits' | 'reservations' | 'options' | 'own' | 'dns',
@@ -145,7 +145,7 @@ const names: Shape<readonly string[]> = {
   isEmpty: (value) => value.length === 0,
 }
 
-/** A command as a list of words. As in Docker, a single string counts as one word. */
+/** A command as an argument list. As in Docker, a plain string counts as a single argument. */
 const words: Shape<readonly string[]> = {
   ...list(text),
   read: (json, path) => (typeof json === 'string' ? [json] : list(text).read(json, path)),
@@ -186,7 +186,7 @@ const configFields: Fields<ContainerRequest> = {
   Entrypoint: of.some('entrypoint', maybe(words)),
   NetworkDisabled: unsupported(),
   MacAddress: unsupported(),
-  // The field `OnBuild` only has an effect when an image is built. It is accepted if it is empty.
+  // `OnBuild` applies only to image builds, so it is accepted only if empty.
   OnBuild: unsupported(),
   Labels: into('container', ofContainer.some('labels', labels)),
   StopSignal: into('container', ofContainer.some('stopSignal', text)),
@@ -205,9 +205,7 @@ const restartFields: Fields<ContainerRequest> = {
   MaximumRetryCount: into('options', ofOptions.some('restartsMax', count)),
 }
 
-/**
- * The resource limits and other settings that users can still change later with `docker update`.
- */
+/** The resource limits and other settings that `docker update` can change. */
 const resourceFields: Fields<ContainerRequest> = {
   CpuShares: into('own', ofOwn.some('cpuShares', count)),
   Memory: into('limits', ofAmount.some('memoryBytes', count)),
@@ -278,9 +276,9 @@ const hostFields: Fields<ContainerRequest> = {
   DnsSearch: into('dns', ofDns.some('search', list(text))),
   ExtraHosts: of.some('extraHosts', list(text)),
   GroupAdd: into('container', ofContainer.some('groups', list(text))),
-  // `IpcMode` determines whether the container shares the host's IPC namespace. In Docker, the
-  // value "shareable" lets other containers join the container's own namespace. tsswarm does not
-  // support this, so the value has the same effect as "private".
+  // `IpcMode` determines whether the container shares the host's IPC namespace. In Docker,
+  // "shareable" lets other containers join this container's namespace. tsswarm does not support
+  // that, and treats it as "private".
   IpcMode: into('container', {
     ...ofContainer.some('ipcHost', either('private', 'host', ['none'])),
     read: (value, json, path) =>
@@ -311,8 +309,8 @@ const hostFields: Fields<ContainerRequest> = {
   Sysctls: into('container', ofContainer.some('sysctls', labels)),
   Runtime: unsupported('runc', 'io.containerd.runc.v2'),
   Isolation: unsupported('default'),
-  // The field `MaskedPaths` is refused even if it is an empty list. With an empty list, Docker
-  // would hide none of the sensitive paths in the container. tsswarm does not support this.
+  // `MaskedPaths` is rejected even if it is an empty list. In Docker, an empty list unmasks all
+  // sensitive paths in the container, which tsswarm does not support.
   MaskedPaths: refused(),
   ReadonlyPaths: refused(),
 }

@@ -1,8 +1,7 @@
 /**
- * Combines the request for a standalone container with the settings of its image, as Docker does.
- * If the request does not contain a command or other settings, those of the image are used. The
- * result contains the data with which the node creates the container. It also contains the client's
- * settings, which are returned when clients inspect the container.
+ * Merges a standalone container request with its image's settings, as Docker does. The image
+ * supplies the command and any other settings that the request omits. The result holds what the
+ * node needs to create the container, plus the client's original settings for `docker inspect`.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { isObject } from '../../../../lib/json.ts'
@@ -31,8 +30,8 @@ export type StandaloneSources = {
   readonly details: ImageDetails
   readonly imageName: string
   /**
-   * The IP address at which containers reach this node. It replaces the word `host-gateway` in the
-   * list of additional hosts.
+   * The IP address that containers use to reach this node. It replaces `host-gateway` in the list
+   * of extra hosts.
    */
   readonly gateway: string
   readonly hostname: string
@@ -62,7 +61,7 @@ const CONFIG: JsonObject = {
   ...{ Tty: false, OpenStdin: false, StdinOnce: false, Env: null, Cmd: null, Image: '' },
   ...{ Volumes: null, WorkingDir: '', Entrypoint: null, OnBuild: null, Labels: {} },
 }
-/** Settings of a container that Docker includes in its JSON only if they are set. */
+/** Container settings that Docker includes in its JSON only if they are set. */
 const CONFIG_OPTIONS = ['ExposedPorts', 'Healthcheck', 'StopSignal', 'StopTimeout', 'Shell']
 
 const HOST_CONFIG: JsonObject = {
@@ -87,9 +86,8 @@ const HOST_CONFIG_OPTIONS = ['Mounts', 'Tmpfs', 'Sysctls', 'StorageOpt', 'Init',
 export type NetworkReference = Pick<WantedEndpoint, 'ofSwarm'> & { readonly id: string }
 
 /**
- * Returns the container that the node must create. `json` is the body of the request, and `request`
- * contains the same data after parsing. Throws an error that names the wrong field if the request
- * is invalid.
+ * Builds the description of the container to create. `json` is the raw request body, and `request`
+ * is its parsed form. If the request is invalid, throws an error that names the offending field.
  */
 export function newWantedStandalone(
   json: unknown,
@@ -167,8 +165,8 @@ export function newWantedStandalone(
 }
 
 /**
- * Returns the container's settings in JSON after `docker update` has changed some of them. Settings
- * that the request does not contain stay the same.
+ * Applies a `docker update` request to the container's JSON settings. Settings that the request
+ * omits are unchanged.
  */
 export function mergeHostConfig(hostConfig: string, json: unknown): string {
   const before: unknown = JSON.parse(hostConfig)
@@ -216,8 +214,8 @@ export function newRequirements(request: ContainerRequest): ResourceRequirements
     throw refusal('Minimum memoryswap limit should be larger than memory limit, see usage')
   if (limits.nanoCpus > 0 && (own.cpuPeriodUs > 0 || own.cpuQuotaUs !== 0))
     throw refusal('Conflicting options: Nano CPUs and CPU Period or Quota cannot both be set')
-  // Docker limits memory and swap space together, but the stored limit is for swap space only. So
-  // the memory limit is subtracted.
+  // Docker's limit covers memory plus swap, but tsswarm stores a swap-only limit, so subtract the
+  // memory limit.
   const swapBytes = memorySwap === NO_LIMIT ? NO_LIMIT : memorySwap - memoryBytes
   const hasSwap = memorySwap !== 0 && memoryBytes > 0
   return {
@@ -236,8 +234,8 @@ function newCommand(
   const isOwn = entrypoint !== undefined && entrypoint.length > 0
   const chosen = entrypoint ?? image.entrypoint
   const words = command.length > 0 || isOwn ? command : image.command
-  // If the entrypoint is an empty string, the container has no entrypoint, and the image's
-  // entrypoint is not used either. Docker's client sends this for `--entrypoint ""`.
+  // An empty string clears the entrypoint, including the image's. The Docker client sends this for
+  // `--entrypoint ""`.
   const found = { entrypoint: chosen.length === 1 && chosen[0] === '' ? [] : chosen, words }
   if (found.entrypoint.length + words.length > 0) return found
   throw refusal('no command specified')
@@ -261,8 +259,8 @@ function newNetwork(
 }
 
 /**
- * Returns the container's connections to networks that users have created. The network that was
- * chosen with `--network` comes first.
+ * Returns the container's endpoints on user-defined networks. The network chosen with `--network`
+ * comes first.
  */
 function newEndpoints(
   { networkMode, endpoints, links }: ContainerRequest,
@@ -291,7 +289,7 @@ function newEndpoints(
   return [...wanted.values()]
 }
 
-/** Returns a container's connection to a network that a user has created. */
+/** Returns a container's endpoint on a user-defined network. */
 export function newEndpoint(
   { id, ofSwarm }: NetworkReference,
   endpoint: EndpointRequest,
@@ -351,8 +349,8 @@ function newMounts(
 }
 
 /**
- * Converts `name:address` to a line of the file /etc/hosts. If the address is the word
- * `host-gateway`, it is replaced by `gateway`.
+ * Converts `name:address` to an /etc/hosts line. The special address `host-gateway` is replaced
+ * with `gateway`.
  */
 function newHostLine(given: string, gateway: string): string {
   const [, name = '', address = ''] = /^([^:=]+)[:=](.+)$/.exec(given) ?? []
@@ -362,8 +360,8 @@ function newHostLine(given: string, gateway: string): string {
 }
 
 /**
- * Converts the time that a container gets to stop from seconds to milliseconds. A negative value
- * means that the container is never killed.
+ * Converts a container's stop timeout from seconds to milliseconds. A negative value means that the
+ * container is never killed.
  */
 function toGraceMs(seconds: number | undefined): number | undefined {
   if (seconds === undefined) return undefined
@@ -384,9 +382,8 @@ function setOf(name: string, keys: readonly string[]): JsonObject {
 }
 
 /**
- * Returns the client's settings in JSON. Settings in `defaults` are always included, with their
- * default value if the client has not set them. Settings in `options` are included only if the
- * client has set them.
+ * Returns the client's settings as JSON. Those in `defaults` are always included, falling back to
+ * their default value. Those in `options` are included only if the client set them.
  */
 function pick(json: unknown, defaults: JsonObject, options: readonly string[]): JsonObject {
   const always = Object.entries(defaults).map(([name, value]) => {
@@ -401,9 +398,8 @@ function pick(json: unknown, defaults: JsonObject, options: readonly string[]): 
 }
 
 /**
- * Runs a check that was written for service specs. If it fails, the field path is removed from the
- * error message. The path refers to a service spec, and would confuse a user who creates a
- * container.
+ * Runs a service spec validation, and strips the field path from any error message. The path refers
+ * to a service spec and would confuse a user who is creating a container.
  */
 function withoutPath(check: () => void): void {
   try {

@@ -1,6 +1,6 @@
 /**
- * Converts standalone containers to Docker's JSON, for lists of containers and for the details of
- * one container. `container.ts` does the same for the containers of services.
+ * Converts standalone containers to Docker's JSON, for listing and inspecting them. `container.ts`
+ * does the same for service containers.
  */
 import { isObject } from '../../../../lib/json.ts'
 import { bridgeMacOf, macOf } from '../../../../lib/mac.ts'
