@@ -1,4 +1,4 @@
-/** Tests how lists of processors in the kernel's format are parsed. */
+/** Tests parsing of CPU lists in the kernel's format. */
 import { expect, test } from 'vitest'
 import { findCpuList } from './cpu-list.ts'
 

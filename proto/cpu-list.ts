@@ -1,16 +1,12 @@
 /**
- * Parses lists of processors in the kernel's format, such as `0-3,8`. They restrict a container to
- * some processors of its node. Managers refuse malformed lists, and agents check that the node has
- * these processors.
+ * Parses CPU lists in the kernel's format, such as `0-3,8`, which pin a container to specific CPUs.
+ * Managers refuse malformed lists, and agents check that the CPUs exist on their node.
  */
 
-/** The highest processor number that is accepted. No kernel supports a higher one. */
+/** The highest valid CPU number. No kernel supports a higher one. */
 const CPU_MAX = 8_191
 
-/**
- * Returns the numbers of the processors in the list. Returns undefined if the string is not a valid
- * list.
- */
+/** Returns the CPU numbers in the list, or undefined if the list is invalid. */
 export function findCpuList(text: string): ReadonlySet<number> | undefined {
   const cpus = new Set<number>()
   for (const part of text.split(',')) {

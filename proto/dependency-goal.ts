@@ -1,7 +1,4 @@
-/**
- * Describes the dependencies that a service is waiting for, as text for the API and the command
- * line.
- */
+/** Formats the dependencies that a service is waiting for, for display in the API and the CLI. */
 import type { DependencyCondition } from './gen/specs.ts'
 
 const GOALS: Readonly<Record<DependencyCondition, string>> = {

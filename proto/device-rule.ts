@@ -2,7 +2,7 @@
 import { SwarmError } from '../lib/errors.ts'
 
 export type DeviceRule = {
-  /** All devices, block devices or character devices. */
+  /** The device type: all (a), block (b) or character (c). */
   readonly type: 'a' | 'b' | 'c'
   /** The major and minor device numbers. An absent number is a wildcard. */
   readonly major?: number

@@ -1,9 +1,9 @@
 /**
  * Generates the TypeScript code for one .proto file: interfaces, empty messages, encoders and
- * decoders that use `wire.ts`, string unions for enums, and descriptions of services. `generate.ts`
- * reads the .proto files and refuses unsupported features. Fields are encoded in the order of their
- * numbers, and maps in the order of their keys, so each message has exactly one encoding. If a
- * field is present twice, the last value is used.
+ * decoders that use `wire.ts`, string unions for enums, and service descriptors. `generate.ts`
+ * reads the .proto files and refuses unsupported features. Fields are encoded in field number order
+ * and maps in key order, so each message has exactly one encoding. If a field occurs twice, the
+ * last value wins.
  */
 
 import type {
@@ -39,28 +39,25 @@ interface Element extends Scalar {
    * which needs several calls.
    */
   readonly write: ((value: string) => string) | undefined
-  /** Returns the generated statements that write the field's number and its value. */
+  /** Returns the generated statements that write the field's tag and value. */
   readonly put: (tag: number, value: string) => readonly string[]
   readonly read: string
 }
 
 /**
- * The pieces of the generated code that belong to one field. `emitMessage` combines the pieces of
- * all fields of a message.
+ * The generated code fragments for one field. `emitMessage` combines the fragments of all the
+ * fields in a message.
  */
 interface FieldText {
   readonly number: number
   readonly comment: string | undefined
-  /**
-   * The name of the property that contains this field, the type of the property, and its value in
-   * an empty message.
-   */
+  /** The name, type and default value of the property that holds this field. */
   readonly member: string
   readonly type: string
   readonly empty: string
   /**
-   * Statements for encoding and decoding: the declaration of a local variable, the code that writes
-   * the property, and the `case` that reads into the variable.
+   * The code fragments that declare the field's local variable, encode the property, and decode
+   * into the variable (a `case` clause).
    */
   readonly declare: string
   readonly write: string
@@ -101,7 +98,8 @@ export const SCALARS: Readonly<Record<ScalarName, Scalar>> = {
 }
 
 /**
- * The names that generated files may import from wire.ts. Names of types are imported with `type`.
+ * The names that generated files may import from wire.ts. Types are imported with the `type`
+ * modifier.
  */
 const WIRE_EXPORTS: ReadonlyMap<string, string> = new Map([
   ...['EMPTY_BYTES', 'EMPTY_LIST', 'EMPTY_MAP', 'decode', 'encode'].map(same),
@@ -117,8 +115,8 @@ export const TAKEN_TYPES: ReadonlySet<string> = new Set(
 )
 
 /**
- * Local variables in generated code cannot have these names, because they are keywords or have
- * another meaning there.
+ * Names that generated code cannot use for local variables, because they are keywords or already in
+ * use.
  */
 const TAKEN_LOCALS: ReadonlySet<string> = new Set(
   (
@@ -130,8 +128,8 @@ const TAKEN_LOCALS: ReadonlySet<string> = new Set(
 )
 
 /**
- * Returns the TypeScript code for a .proto file. `importPath` returns the path by which another
- * generated file is imported.
+ * Returns the TypeScript code for a .proto file. `importPath` returns the import path of another
+ * generated file.
  */
 export function emitFile(
   file: ProtoFile,
@@ -229,7 +227,7 @@ function emitMessage({ name, fullName, comment, fields }: MessageType): string {
   return `
 ${shared.join('')}${shared.length > 0 ? '\n' : ''}${docOf(comment)}export interface ${name} {
 ${inMembers((text) => `${docOf(text.comment)}readonly ${text.member}: ${text.type}`)}
-/** Fields of a newer version, as they came; written back after the others. */
+/** Unknown fields from a newer version, kept verbatim and encoded after the others. */
 readonly $unknown?: Uint8Array
 }
 
@@ -337,7 +335,7 @@ function emitChoice(field: Field, oneof: Oneof, element: Element): FieldText {
 
 /**
  * Generates the code for a repeated field. Numbers, booleans and enums are written in protobuf's
- * packed form. The generated code can also read fields that are not packed.
+ * packed form. The decoder also accepts the unpacked form.
  */
 function emitList(field: Field, element: Element): FieldText {
   const local = localOf(field.name)
@@ -436,7 +434,7 @@ function scalarElement(name: ScalarName): Element {
   return calledElement(write, { ...SCALARS[name], read: `reader.${name}()` })
 }
 
-/** Describes how to generate code for a type that is encoded with a single call of the Writer. */
+/** Describes how to generate code for a type that takes a single Writer call to encode. */
 function calledElement(
   write: (value: string) => string,
   rest: Scalar & Pick<Element, 'read'>,
@@ -461,7 +459,7 @@ function messageElement(name: string): Element {
 }
 
 /**
- * Describes how to generate code for a field with the option `(shared)`. Its decoded messages are
+ * Describes how to generate code for a field with the `(shared)` option. Its decoded messages are
  * interned, so equal ones share one object in memory.
  */
 function sharedElement(field: Field, message: string): Element {
@@ -474,10 +472,7 @@ function sharedElement(field: Field, message: string): Element {
   }
 }
 
-/**
- * Returns the name of the generated variable that holds the interning cache of a field with the
- * option `(shared)`.
- */
+/** Returns the name of the generated variable that holds a `(shared)` field's interning cache. */
 function sharedName({ name }: Field, message: string): string {
   return `shared${message}${name.charAt(0).toUpperCase()}${name.slice(1)}`
 }

@@ -1,7 +1,7 @@
 /**
- * Rules for encrypted networks that managers and agents share (docs/encryption.md). They define
- * which networks are encrypted, and which IP address a node has inside the encrypted tunnels. The
- * address is computed from the node's id, so managers need not assign it.
+ * Rules for encrypted networks, shared by managers and agents (docs/encryption.md). They define
+ * which networks are encrypted, and each node's IP address inside the tunnels. The address is
+ * derived from the node's id, so managers do not have to assign it.
  */
 import { sha256 } from '../lib/crypto.ts'
 import type { Network, PathKey } from './gen/objects.ts'
@@ -21,7 +21,7 @@ export function isEncrypted({ spec }: Pick<Network, 'spec'>): boolean {
 const PUBLIC_KEY = /^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$/
 const PORT_MAX = 65_535
 
-/** Whether the key has a form that WireGuard accepts. */
+/** Whether the key is in a format that WireGuard accepts. */
 export function isPathKey({ publicKey, port, generation }: PathKey): boolean {
   return PUBLIC_KEY.test(publicKey) && port > 0 && port <= PORT_MAX && generation > 0
 }

@@ -1,4 +1,4 @@
-/** Tests at which path a secret or config appears in a container. */
+/** Tests where a secret or config is mounted in a container. */
 import { expect, test } from 'vitest'
 import { type FileKind, locateFile } from './file-target.ts'
 

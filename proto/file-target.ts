@@ -1,7 +1,7 @@
 /**
- * Determines the path at which a secret or config appears in a container, as in Docker Swarm. A
- * relative path starts at /run/secrets for secrets, and at the root folder for configs. Managers
- * refuse two files with the same path, and agents create the files there.
+ * Determines where a secret or config is mounted in a container, as in Docker Swarm. Relative paths
+ * are resolved against /run/secrets for secrets, and against / for configs. Managers use this to
+ * refuse duplicate paths, and agents use it to create the files.
  */
 import type { Task } from './gen/objects.ts'
 import type { FileReference } from './gen/specs.ts'
@@ -11,8 +11,8 @@ export type FileKind = 'secret' | 'config'
 const FOLDERS: Readonly<Record<FileKind, string>> = { secret: '/run/secrets', config: '' }
 
 /**
- * Returns an absolute path without `.`, `..` and double slashes. It is always inside the
- * container's root folder.
+ * Returns a normalized absolute path, with no `.`, `..` or double slashes. It never escapes the
+ * container's root.
  */
 export function locateFile(kind: FileKind, { target }: Pick<FileReference, 'target'>): string {
   const parts: string[] = []

@@ -445,7 +445,7 @@ function hex(bytes: Uint8Array): string {
   return Buffer.from(bytes).toString('hex')
 }
 
-/** Creates random messages of this type. They contain nested messages up to `depth` levels. */
+/** Generates random messages of this type, nested up to `depth` levels deep. */
 function anyMessage(
   message: MessageType,
   files: readonly ProtoFile[],
@@ -507,8 +507,8 @@ function anyChoice(
 }
 
 /**
- * Creates random values for a field. `depth` says how many levels of nested messages are still
- * allowed. If it is 0 and the field contains a message, the result is undefined.
+ * Generates random values for a field. `depth` is the remaining nesting depth. At depth 0, a
+ * message field yields undefined.
  */
 function anyValue(
   type: ValueType,
@@ -553,8 +553,8 @@ function anyScalar(name: ScalarName): fc.Arbitrary<unknown> {
   }
 }
 
-// Creates random keys of a map. Keys that look like numbers are avoided, because protobufjs stores
-// maps as objects, which reorder such keys.
+// Generates random map keys. Numeric-looking keys are avoided, because protobufjs stores maps as
+// plain objects, and JavaScript reorders such keys.
 function anyKey(name: ScalarName): fc.Arbitrary<string | number> {
   return name === 'string' ? fc.stringMatching(/^[a-zé/.]{0,8}$/) : fc.nat({ max: 1_000_000 })
 }

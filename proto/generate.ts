@@ -1,11 +1,10 @@
 /**
- * Generates the TypeScript file `gen/NAME.ts` for every `NAME.proto` in a folder and its
- * subfolders. The library protobufjs parses the files, and `emit.ts` generates the code. Only
- * proto3 is supported, without groups and extensions. The only options are `(roles)` for methods
- * and `(shared)` for fields. Other features cause an error that names the file and the declaration.
- * The output depends only on the .proto files. Unchanged files are not written again, and generated
- * files without a .proto file are removed. Usage: `node proto/generate.ts [source folder, output
- * folder]`.
+ * Generates `gen/NAME.ts` for every `NAME.proto` in a directory tree. protobufjs parses the files,
+ * and `emit.ts` generates the code. Only proto3 is supported, without groups or extensions. The
+ * only supported options are `(roles)` for methods and `(shared)` for fields. Any other feature
+ * causes an error that names the file and the declaration. The output depends only on the .proto
+ * files. Unchanged files are not rewritten, and generated files without a .proto file are removed.
+ * Usage: `node proto/generate.ts [source folder, output folder]`.
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative, resolve, sep } from 'node:path'
@@ -39,8 +38,8 @@ const SKIPPED_FOLDERS: ReadonlySet<string> = new Set(['gen', 'testdata'])
 const WIRE_PATH = join(import.meta.dirname, 'wire.ts')
 
 /**
- * Generates the code for all .proto files below `protoDir` and writes it to `outDir`. Throws an
- * Error that names an unsupported feature.
+ * Generates the code for all .proto files under `protoDir` and writes it to `outDir`. Throws if a
+ * file uses an unsupported feature.
  */
 export function generate(
   protoDir: string,
@@ -67,9 +66,8 @@ export function generate(
 }
 
 /**
- * Parses all .proto files in a folder and its subfolders. `files` is the input of the code
- * generator. `root` contains the same declarations in the format of protobufjs, with which tests
- * check the generated code.
+ * Parses all .proto files in a directory tree. `files` is the code generator's input. `root` holds
+ * the same declarations in protobufjs format, which tests use to check the generated code.
  */
 export function readTree(protoDir: string): {
   readonly root: protobuf.Root
@@ -171,7 +169,7 @@ function modelOf({ path, enums, messages, services }: Source, names: Names): Pro
 }
 
 /**
- * Converts a protobuf enum for the code generator. Its values lose the enum's name as prefix:
+ * Converts a protobuf enum for the code generator, stripping the enum's name from each value:
  * `TASK_STATE_NEW` becomes `new`.
  */
 function enumOf(declared: protobuf.Enum, names: Names): EnumType {
@@ -312,8 +310,8 @@ function importPath(from: string, to: string): string {
 }
 
 /**
- * Returns the sorted files below `dir` with this extension. Generated files and test data are left
- * out.
+ * Returns a sorted list of the files under `dir` that have this extension. Generated files and test
+ * data are excluded.
  */
 function listFiles(dir: string, ending: string): readonly string[] {
   if (!existsSync(dir)) return []

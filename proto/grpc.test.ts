@@ -1,7 +1,7 @@
 /**
- * Tests gRPC calls over real connections: unix sockets, and a TLS port that passes its connections
- * to two servers. The tests also cover how calls end, backpressure, and the refusal of calls before
- * their messages are decoded. No message from another node may crash the process.
+ * Tests gRPC calls over real connections: Unix sockets, and a TLS port with two servers behind it.
+ * The tests also cover how calls end, backpressure, and refusing a call before its messages are
+ * decoded. No message from another node may crash the process.
  */
 import { webcrypto } from 'node:crypto'
 import { once } from 'node:events'
@@ -813,7 +813,7 @@ interface TlsWorld {
   /** A certificate from another certificate authority, which the server must refuse. */
   readonly outsider: Identity
   readonly protocols: (string | null)[]
-  /** For each connection that the server has accepted, whether the client had a certificate. */
+  /** Records whether the client had a certificate, for each accepted connection. */
   readonly accepted: ('member' | 'stranger')[]
   readonly connected: ReadonlySet<TLSSocket>
 }

@@ -1,8 +1,8 @@
 /**
- * Runs the generated gRPC services and clients with the library grpc-js. Its callbacks and streams
- * become promises and async iterables, and gRPC statuses are converted from and to SwarmErrors. The
- * function `admit` decides whether a call is allowed before its messages are decoded, and the size
- * of messages is limited. If an error is not a SwarmError, the caller gets no details. Only this
+ * Runs the generated gRPC services and clients on grpc-js. It wraps the library's callbacks and
+ * streams in promises and async iterables, and converts between gRPC statuses and SwarmErrors. The
+ * `admit` callback authorizes each call before its messages are decoded, and message sizes are
+ * limited. The details of any error other than a SwarmError are hidden from the caller. Only this
  * file and `node/io/network.ts` use grpc-js.
  */
 import { Buffer } from 'node:buffer'
@@ -43,11 +43,11 @@ export interface ServerOptions {
 }
 
 export interface RpcServer {
-  /** The server of grpc-js. Only `addService` may use it. */
+  /** The underlying grpc-js server. Only `addService` may use it. */
   readonly native: grpc.Server
   /** Listens without TLS on `unix:/path` or `ip:port`, and returns the port. */
   listen(address: string): Promise<number>
-  /** Stops accepting calls, and resolves when the running ones have ended. */
+  /** Stops accepting calls, and resolves once the in-flight calls have finished. */
   close(): Promise<void>
   /** Closes all connections immediately, without waiting for running calls. */
   destroy(): void
@@ -66,17 +66,17 @@ export interface ChannelOptions {
 }
 
 /**
- * The certificates and keys of a client, in PEM format. Only TLS 1.3 is used. Callers that connect
- * often should pass the same object each time, because the certificates are then parsed only once.
+ * A client's certificates and keys, in PEM format. Only TLS 1.3 is used. Callers that connect often
+ * should reuse the same object, so that the certificates are parsed only once.
  */
 export type ChannelCredentials =
   | { readonly kind: 'insecure' }
   | {
       readonly kind: 'tls'
       /**
-       * The root certificate that must have signed the server's certificate. If undefined, the
-       * server is not verified. A joining node needs that to fetch the cluster's root certificate,
-       * which it then checks by its hash.
+       * The root certificate used to verify the server. If undefined, the server is not verified. A
+       * joining node skips verification to fetch the cluster's root certificate, which it then
+       * checks against a known hash.
        */
       readonly ca: string | undefined
       readonly identity: { readonly cert: string; readonly key: string } | undefined
@@ -90,20 +90,20 @@ export type ChannelCredentials =
 type TlsCredentials = Extract<ChannelCredentials, { readonly kind: 'tls' }>
 
 /**
- * A connection to a server. It is established at the first call. If it is lost, the next call
- * establishes it again.
+ * A connection to a server. It connects on the first call, and reconnects on the next call after a
+ * disconnect.
  */
 export interface Channel {
-  /** The client of grpc-js. Only `newClient` may use it. */
+  /** The underlying grpc-js client. Only `newClient` may use it. */
   readonly native: grpc.Client
-  /** Starts to connect if there is no connection, so that later calls need not wait. */
+  /** Starts connecting if not already connected, so that later calls do not have to wait. */
   connect(): void
-  /** Starts to connect and resolves when connected. Rejects if the channel is closed first. */
+  /** Starts connecting, and resolves once connected. Rejects if the channel is closed first. */
   whenConnected(): Promise<void>
   close(): void
 }
 
-// Callers get all errors as the result of their calls, so grpc-js need not write them to stderr.
+// Silences grpc-js logging, because every error already reaches the caller.
 grpc.setLogVerbosity(grpc.logVerbosity.NONE)
 
 // Works around a bug in grpc-js 1.14.7: after a refused connection, it reconnects when its backoff
@@ -116,7 +116,7 @@ Reflect.set(Subchannel.prototype, 'handleBackoffTimer', function (this: Subchann
   if (holders !== 0) Reflect.apply(tryAgain, this, [])
 })
 
-/** A function that handles a gRPC method. The types of the method's messages are not known here. */
+/** A gRPC method handler whose message types are not known statically. */
 type AnyHandler = (...parts: readonly unknown[]) => Promise<unknown>
 type AnyMethod = Method<unknown, unknown>
 type UnaryCall = grpc.ServerUnaryCall<Buffer, Uint8Array>
@@ -147,8 +147,8 @@ export function newServer(options: ServerOptions = {}): RpcServer {
 }
 
 /**
- * Creates a server that does not listen on a port itself. `inject` gives it a connection that was
- * accepted elsewhere and whose TLS handshake is complete.
+ * Creates a server with no listening socket of its own. Use `inject` to hand it connections that
+ * have already completed the TLS handshake.
  */
 export function newInjectedServer(options: ServerOptions = {}): {
   readonly server: RpcServer
@@ -159,15 +159,14 @@ export function newInjectedServer(options: ServerOptions = {}): {
   return {
     server,
     inject: (socket) => {
-      // Socket errors are ignored, because the gRPC calls on a broken connection fail by
-      // themselves.
+      // Socket errors are ignored, because the gRPC calls on a broken connection fail anyway.
       socket.on('error', () => undefined)
       injector.injectConnection(socket)
     },
   }
 }
 
-/** Adds a service to the server. The functions in `handlers` answer the calls of its methods. */
+/** Registers a service with the server. `handlers` implements its methods. */
 export function addService<S extends Service>(
   server: RpcServer,
   service: S,
@@ -263,7 +262,7 @@ async function firstMessage(stream: AsyncIterable<unknown>, method: AnyMethod): 
 }
 
 /**
- * Creates a channel to the server at `unix:/path` or `host:port`. It connects at the first call.
+ * Creates a channel to the server at `unix:/path` or `host:port`. It connects on the first call.
  */
 export function newChannel(address: string, options: ChannelOptions): Channel {
   const { credentials } = options
@@ -277,8 +276,8 @@ export function newChannel(address: string, options: ChannelOptions): Channel {
       : { 'grpc-node.flow_control_window': options.windowBytes }),
     'grpc.initial_reconnect_backoff_ms': RECONNECT_MIN_MS,
     'grpc.max_reconnect_backoff_ms': RECONNECT_MAX_MS,
-    // Turns off the automatic retries of grpc-js, because only the callers know which calls are
-    // safe to retry.
+    // Disables grpc-js's automatic retries, because only the caller knows whether a call is safe to
+    // retry.
     'grpc.enable_retries': 0,
     'grpc.enable_http_proxy': 0,
     'grpc.service_config_disable_resolution': 1,
@@ -293,8 +292,7 @@ export function newChannel(address: string, options: ChannelOptions): Channel {
     connect: () => {
       if (!isClosed) channel.getConnectivityState(true)
     },
-    // Avoids `waitForReady` of grpc-js, because it reconnects a closed channel and leaks the
-    // connection.
+    // Avoids grpc-js's `waitForReady`, which reconnects a closed channel and leaks the connection.
     whenConnected: () =>
       new Promise((resolve, reject) => {
         const look = (): void => {
@@ -316,10 +314,7 @@ export function newChannel(address: string, options: ChannelOptions): Channel {
   }
 }
 
-/**
- * Returns an object with a function for each method of the service. The functions call the server
- * through the channel.
- */
+/** Returns a client stub for the service. Its methods call the server over the channel. */
 export function newClient<S extends Service>(channel: Channel, service: S): Client<S> {
   const methods = Object.entries(service.methods).map(([name, method]) => {
     if (method.requestStream) {
@@ -331,8 +326,8 @@ export function newClient<S extends Service>(channel: Channel, service: S): Clie
       (request: unknown, options?: CallOptions) => call(channel.native, method, request, options),
     ] as const
   })
-  // TypeScript cannot verify this cast. It is safe, because a method's flags `requestStream` and
-  // `responseStream` determine both the client function that is created and its declared type.
+  // TypeScript cannot verify this cast. It is safe because each client function's implementation
+  // and declared type both follow from the same `requestStream` and `responseStream` flags.
   return Object.fromEntries(methods) as Client<S>
 }
 
@@ -397,8 +392,8 @@ function openStream(
       resolve(error)
     })
   })
-  // Error events of the call are ignored, because the call's status contains the same error. The
-  // status is also available if the caller does not read the stream.
+  // The call's `error` events are ignored, because its final status carries the same error. The
+  // status arrives even if the caller never reads the stream.
   call.on('error', () => undefined)
   onAbort(options.signal, cancel)
   return new RpcStream<unknown, unknown>({
@@ -436,8 +431,8 @@ function toSwarmError(status: grpc.StatusObject): SwarmError {
 }
 
 /**
- * Decodes an answer. If it is malformed, this is reported as an internal error, because the caller
- * has done nothing wrong.
+ * Decodes a response. A malformed response is reported as an internal error, because it is not the
+ * caller's fault.
  */
 function decodeResponse(method: AnyMethod, bytes: unknown): unknown {
   assert(bytes instanceof Uint8Array, 'the transport gives bytes')
@@ -458,7 +453,7 @@ type Connector = ReturnType<grpc.ChannelCredentials['_createSecureConnector']>
  */
 class AbandonableCredentials extends grpc.ChannelCredentials {
   readonly #inner: grpc.ChannelCredentials
-  /** Connections whose TLS handshake is not complete. */
+  /** Sockets that are still in the TLS handshake. */
   readonly #sockets = new Set<Socket>()
   #isAbandoned = false
 
@@ -467,7 +462,7 @@ class AbandonableCredentials extends grpc.ChannelCredentials {
     this.#inner = inner
   }
 
-  /** Closes the connections whose TLS handshake is not complete. Other connections stay open. */
+  /** Closes the sockets that are still in the TLS handshake. Established connections stay open. */
   abandon(): void {
     this.#isAbandoned = true
     for (const socket of this.#sockets) socket.destroy()
@@ -514,8 +509,8 @@ class AbandonableCredentials extends grpc.ChannelCredentials {
 }
 
 /**
- * Converts an address to a target for grpc-js. IP addresses are marked as such. Otherwise grpc-js
- * would create a DNS client for each channel.
+ * Converts an address to a grpc-js target. IP addresses get an explicit scheme, because grpc-js
+ * would otherwise create a DNS resolver for each channel.
  */
 function toTarget(address: string): string {
   if (/^\d+\.\d+\.\d+\.\d+:\d+$/.test(address)) return `ipv4:${address}`
@@ -523,8 +518,8 @@ function toTarget(address: string): string {
 }
 
 /**
- * A cache of parsed certificates and keys. Parsing them takes a third of a client's time for
- * setting up a connection.
+ * A cache of parsed certificates and keys. Parsing them accounts for a third of a client's
+ * connection setup time.
  */
 const contexts = new WeakMap<ChannelCredentials, SecureContext>()
 
@@ -581,8 +576,8 @@ function toBuffer(bytes: Uint8Array): Buffer {
 }
 
 /**
- * The identity function. grpc-js gets it as its encoder and decoder, so that this file sees the raw
- * bytes and can refuse a call before decoding it.
+ * The identity function. It is passed to grpc-js as both encoder and decoder, so that this file
+ * sees the raw bytes and can refuse a call before decoding it.
  */
 function same(bytes: Buffer): Buffer {
   return bytes

@@ -1,7 +1,7 @@
 /**
- * Decides whether an image may be removed from a node, and which of its names are removed. The
- * rules and messages are those of `docker rmi`, except that no dangling image is left behind. So
- * the last name of an image cannot be removed while a container uses it, not even with force.
+ * Decides whether an image may be removed from a node, and which of its names to remove. The rules
+ * and messages match `docker rmi`, except that no dangling image is left behind. As a result, an
+ * image's last name cannot be removed while a container uses the image, even with force.
  */
 import { SwarmError } from '../lib/errors.ts'
 import { parseReference } from '../lib/image-reference.ts'
@@ -10,8 +10,8 @@ import { type ImageName, isImageId, listMeant, type NodeImage, UNNAMED } from '.
 const SHORT_ID_LENGTH = 12
 
 /**
- * Returns the names to remove. Throws a SwarmError `already-exists` on a conflict, which the API
- * answers with HTTP status 409, as Docker does.
+ * Returns the image names to remove. On a conflict, throws an `already-exists` SwarmError, which
+ * the API maps to HTTP status 409, as Docker does.
  */
 export function planRemoval(
   image: NodeImage,
@@ -20,8 +20,7 @@ export function planRemoval(
 ): readonly ImageName[] {
   const isById = isImageId(image, reference)
   const meant = isById ? image.names : withDigestNames(image, listMeant(image.names, reference))
-  // When an image's last visible name is removed, its internal placeholder name, which users do not
-  // see, is removed too.
+  // Removing an image's last visible name also removes its hidden placeholder name.
   const isLast = image.names.every((name) => meant.includes(name) || isHidden(name))
   const going = isLast && meant.length > 0 ? image.names : meant
   const id = shorten(image.id.replace('sha256:', ''))
@@ -46,8 +45,8 @@ export function planRemoval(
 }
 
 /**
- * Returns the intermediate build images that are removed together with `image`: those that have no
- * name and that no other image or container needs.
+ * Returns the intermediate build images to remove along with `image`: the unnamed ones that no
+ * other image or container needs.
  */
 export function listUnneededSteps(
   images: readonly NodeImage[],
@@ -66,17 +65,15 @@ export function listUnneededSteps(
   }
 }
 
-/**
- * Whether the image is an intermediate image of a build. Such images are listed only on request.
- */
+/** Whether this is an intermediate build image. These images are listed only on request. */
 export function isBuildStep(images: readonly NodeImage[], { id, names }: NodeImage): boolean {
   return names.every(isHidden) && images.some(({ parentId }) => parentId === id)
 }
 
 /**
- * Extends `going`, the names to remove, with digest references such as `web:1@sha256:…` whose
- * repository loses its last tag. Services create such references, and Docker removes them with the
- * last tag.
+ * Adds digest references such as `web:1@sha256:…` to the names being removed (`going`) if their
+ * repository is losing its last tag. Services create these references, and Docker removes them
+ * along with the last tag.
  */
 function withDigestNames({ names }: NodeImage, going: readonly ImageName[]): readonly ImageName[] {
   const isTag = ({ name }: ImageName): boolean => !name.includes('@')

@@ -1,4 +1,4 @@
-/** Tests how the options for tasks' network links are parsed, and which options are refused. */
+/** Tests parsing and validation of the options for a task's network interfaces. */
 import { expect, test } from 'vitest'
 import { parseLinkOptions } from './link-options.ts'
 

@@ -13,7 +13,10 @@ import { SwarmError } from '../lib/errors.ts'
 const DOCKER_OPTIONS = 'com.docker.network.'
 const NAME_OPTION = 'com.docker.network.endpoint.ifname'
 const SYSCTLS_OPTION = 'com.docker.network.endpoint.sysctls'
-/** Matches valid Linux interface names, except `lo` and `ethN`, which nodes assign themselves. */
+/**
+ * Matches valid Linux interface names, except `lo` and `ethN`, which are reserved for the node to
+ * assign.
+ */
 const NAME = /^(?!eth[0-9]+$|lo$|\.{1,2}$)[^\s:/,%]{1,15}$/
 /**
  * Matches a per-interface sysctl with its value. The literal text IFNAME is a placeholder for the
@@ -22,19 +25,22 @@ const NAME = /^(?!eth[0-9]+$|lo$|\.{1,2}$)[^\s:/,%]{1,15}$/
 const SYSCTL = /^net\.(ipv[46]|mpls)\.(conf|neigh)\.IFNAME\.([a-z0-9_]+)=([^\s/]+)$/
 
 export type LinkOptions = {
-  /** The name of the network link in the container. If empty, the node chooses it. */
+  /** The interface name inside the container. If empty, the node chooses one. */
   readonly name: string
   readonly sysctls: readonly LinkSysctl[]
 }
 
 export type LinkSysctl = {
-  /** The folder of the kernel setting, for example `ipv4/conf`. */
+  /** The sysctl's directory, for example `ipv4/conf`. */
   readonly folder: string
   readonly key: string
   readonly value: string
 }
 
-/** Parses the options. Throws a SwarmError `invalid-argument` that names the wrong option. */
+/**
+ * Parses a network interface's options. Throws an `invalid-argument` SwarmError that names the
+ * invalid option.
+ */
 export function parseLinkOptions(options: ReadonlyMap<string, string>): LinkOptions {
   let name = ''
   let sysctls: readonly LinkSysctl[] = []

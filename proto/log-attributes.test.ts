@@ -1,4 +1,4 @@
-/** Tests which tags and attributes are added to container logs with Docker's options. */
+/** Tests the tags and attributes that Docker's log options add to container logs. */
 import { expect, test } from 'vitest'
 import { formatTag, type LogOrigin, listAttributes } from './log-attributes.ts'
 

@@ -1,7 +1,7 @@
 /**
- * Computes the data that log drivers add to each line of a container: its tag, and selected labels
- * and environment variables. The options `labels`, `labels-regex`, `env` and `env-regex` select
- * them. The rules, and the names that can be used in the template of a tag, are Docker's.
+ * Computes the metadata that log drivers attach to each log line: the container's tag, and selected
+ * labels and environment variables. The `labels`, `labels-regex`, `env` and `env-regex` options
+ * control the selection. The rules and the tag template's variables match Docker's.
  */
 import { SwarmError } from '../lib/errors.ts'
 import { compileLinear } from '../lib/linear-regexp.ts'
@@ -12,7 +12,7 @@ export type LogOrigin = {
   readonly containerId: string
   /** The name of the container, without Docker's leading slash. */
   readonly containerName: string
-  /** The id of the image, in the form `sha256:…`. Empty if the node does not know it. */
+  /** The image id, in the form `sha256:…`. Empty if unknown. */
   readonly imageId: string
   readonly imageName: string
   readonly command: string
@@ -37,8 +37,8 @@ const NOWHERE: LogOrigin = {
 }
 
 /**
- * Validates the log options for the tag template and the regular expressions. Throws a SwarmError
- * `invalid-argument` for a value that would fail on every node.
+ * Validates the tag template and the regular expressions in the log options. Throws an
+ * `invalid-argument` SwarmError for a value that would fail on every node.
  */
 export function checkAttributes(options: Options, field: string): void {
   const check = (option: string, work: (text: string) => unknown): void => {
@@ -55,8 +55,8 @@ export function checkAttributes(options: Options, field: string): void {
 }
 
 /**
- * Returns the container's log tag, from the template in the option `tag`. `otherwise` is the
- * default template.
+ * Renders the container's log tag from the template in the `tag` option. `otherwise` is the default
+ * template.
  */
 export function formatTag(options: Options, origin: LogOrigin, otherwise: string): string {
   const template = options.get('tag') || otherwise

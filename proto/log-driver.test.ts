@@ -1,6 +1,5 @@
 /**
- * Tests how much output is kept with the options of Docker's log drivers, and which options are
- * refused.
+ * Tests how Docker's log driver options limit the retained output, and which options are refused.
  */
 import { expect, test } from 'vitest'
 import { findYoungPart, LOG_LIMITS, parseLogDriver } from './log-driver.ts'

@@ -1,23 +1,23 @@
 /**
- * Defines which log drivers of Docker are supported, which options each has, and how much of a
- * container's output stays on its node. Managers refuse settings that agents do not support. All
- * drivers except `none` keep log files on the node, which `service logs` reads. Some drivers also
- * send the lines to a server. `log-target.ts` parses the options for that.
+ * Defines the supported Docker log drivers, their options, and how much container output is
+ * retained on the node. Managers refuse settings that agents do not support. All drivers except
+ * `none` keep log files on the node, which `service logs` reads. Some drivers also send the lines
+ * to a server, and `log-target.ts` parses their options.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { LogDriver } from './gen/specs.ts'
 import { checkAttributes } from './log-attributes.ts'
 import { findFlag, parseLogTarget, TARGET_OPTIONS } from './log-target.ts'
 
-/** The maximum number of log files of a container, and the maximum size of each of them. */
+/** The maximum number of log files per container, and the maximum size of each file. */
 export type LogLimits = { readonly fileBytes: number; readonly fileCount: number }
 
-/** The limits for log files if the user sets none. */
+/** The default log file limits. */
 export const LOG_LIMITS: LogLimits = { fileBytes: 10 * 1024 * 1024, fileCount: 10 }
 /**
- * The log file limits that stand for the log driver `none`. Older keepers (the process that writes
- * the log files) do not know that driver, but these limits make them truncate the file after every
- * write.
+ * The log file limits that emulate the `none` log driver. Older versions of the keeper (the process
+ * that writes log files) do not support that driver, but these limits make them truncate the file
+ * after every write.
  */
 const NO_LOGS: LogLimits = { fileBytes: 0, fileCount: 1 }
 
@@ -29,7 +29,7 @@ const OWN_FILES: ReadonlyMap<string, number> = new Map([
 const SERVER_FILES = 5
 const ATTRIBUTE_OPTIONS = ['tag', 'labels', 'labels-regex', 'env', 'env-regex']
 const FILE_OPTIONS = ['max-size', 'max-file', 'compress']
-/** The options that all drivers except `none` have. */
+/** The options shared by all log drivers except `none`. */
 const COMMON_OPTIONS = [
   ...['mode', 'max-buffer-size'],
   ...['cache-disabled', 'cache-max-size', 'cache-max-file', 'cache-compress'],
@@ -71,8 +71,8 @@ const FILES_MAX = 1_000
 const UNITS = ['', 'k', 'm', 'g', 't', 'p']
 
 /**
- * Returns the limits for the log files that a node keeps of a container's output. If a setting of
- * the log driver is invalid, throws a SwarmError that names `field` and the wrong value.
+ * Returns the limits for a container's log files on the node. If a log driver setting is invalid,
+ * throws a SwarmError that names `field` and the invalid value.
  */
 export function parseLogDriver(
   driver: LogDriver | undefined,
@@ -105,8 +105,8 @@ export function isShipped(driver: LogDriver | undefined): boolean {
 }
 
 /**
- * Whether `service logs` cannot read the output. This is the case with the driver `none`, or if the
- * user has disabled the log files.
+ * Whether the output is unavailable to `service logs`, because the driver is `none` or the user has
+ * disabled the log files.
  */
 export function isUnreadable(driver: LogDriver | undefined): boolean {
   const { name = '', options } = driver ?? {}
@@ -166,10 +166,7 @@ function checkOptions(name: string, options: ReadonlyMap<string, string>, field:
 function readLimits(
   name: string,
   options: ReadonlyMap<string, string>,
-  /**
-   * The path of the field in the API. Error messages contain it, followed by the name of the
-   * option.
-   */
+  /** The field's path in the API request. Error messages show it before the option name. */
   field: string,
 ): LogLimits {
   const prefix = isServerDriver(name) ? 'cache-' : ''
@@ -186,8 +183,8 @@ function readLimits(
     throw refusal(
       `${field}compress: compress cannot be true when max-file is less than 2 or max-size is not set`,
     )
-  // A limit of one log file is split into two smaller files. With a single file, each rotation
-  // would discard all output.
+  // If the limit is one log file, two smaller files are used instead. With a single file, each
+  // rotation would discard all output.
   return fileCount === 1
     ? { fileBytes: Math.floor(fileBytes / 2), fileCount: 2 }
     : { fileBytes, fileCount }

@@ -32,7 +32,7 @@ export type LogProtocol =
 export type LogTarget = {
   readonly protocol: LogProtocol
   readonly address: LogAddress
-  /** Paths of certificate files on the node. An empty string means that there is no such file. */
+  /** The paths of the certificate files on the node. An empty string means not configured. */
   readonly tls: {
     readonly caPath: string
     readonly certPath: string
@@ -41,25 +41,23 @@ export type LogTarget = {
   }
   readonly retryMs: number
   /**
-   * How many attempts to send lines may fail before the lines are dropped. If undefined, lines are
-   * dropped only when too many are waiting.
+   * How many send attempts may fail before the log lines are dropped. If undefined, lines are
+   * dropped only when the backlog grows too large.
    */
   readonly retriesMax: number | undefined
   /**
-   * Time limits in milliseconds: `writeMs` for sending lines to the server, and `ackMs` for the
-   * server's acknowledgement of these lines.
+   * Timeouts in milliseconds: `writeMs` for sending log lines, and `ackMs` for receiving the
+   * server's acknowledgement.
    */
   readonly writeMs: number
   readonly ackMs: number
-  /**
-   * The time after which a connection is closed and opened again. Undefined if there is no limit.
-   */
+  /** How long a connection is used before reconnecting. Undefined if there is no limit. */
   readonly reconnectMs: number | undefined
-  /** The maximum number of lines that are sent at once. */
+  /** The maximum number of log lines per batch. */
   readonly linesMax: number
   /**
-   * The maximum size in bytes of the log lines that wait on the disk until they are sent. If
-   * undefined, only the size of the log files limits them.
+   * The maximum backlog of unsent log lines on disk, in bytes. If undefined, the backlog is limited
+   * only by the size of the log files.
    */
   readonly waitingBytesMax: number | undefined
 }
@@ -78,7 +76,7 @@ export const TARGET_OPTIONS: Readonly<Record<string, readonly string[]>> = {
     ...['gelf-tcp-max-reconnect', 'gelf-tcp-reconnect-delay'],
   ],
   fluentd: [
-    // Docker Engines before version 28 also accept this older name of `fluentd-async`.
+    // Docker Engine versions before 28 also accept this old name for `fluentd-async`.
     'fluentd-async-connect',
     ...['fluentd-address', 'fluentd-async', 'fluentd-async-reconnect-interval'],
     ...['fluentd-buffer-limit', 'fluentd-max-retries', 'fluentd-request-ack'],
@@ -107,8 +105,8 @@ const DEFAULTS = {
 }
 
 /**
- * Parses the options of the driver. Throws a SwarmError `invalid-argument` that names `field` and
- * the wrong option.
+ * Parses the log driver's options. Throws an `invalid-argument` SwarmError that names `field` and
+ * the invalid option.
  */
 export function parseLogTarget({ name, options }: LogDriver, field: string): LogTarget {
   const reader = new Reader(options, field)
@@ -128,7 +126,7 @@ export function parseLogTarget({ name, options }: LogDriver, field: string): Log
   }
 }
 
-/** Returns the server's address in the form in which users write it in options. */
+/** Formats the log server's address the way users write it in the options. */
 export function formatLogAddress(address: LogAddress): string {
   if ('path' in address) return `${address.kind}://${address.path || '/dev/log'}`
   const host = address.host.includes(':') ? `[${address.host}]` : address.host
@@ -170,8 +168,8 @@ function parseSyslog(options: Reader): Pick<LogTarget, 'protocol' | 'address' | 
       caPath: options.text('syslog-tls-ca-cert'),
       certPath: options.text('syslog-tls-cert'),
       keyPath: options.text('syslog-tls-key'),
-      // As in Docker, the server's certificate is not checked if the option
-      // `syslog-tls-skip-verify` is set, whatever its value is.
+      // As in Docker, the mere presence of `syslog-tls-skip-verify` disables certificate
+      // verification, regardless of its value.
       isUnchecked: options.has('syslog-tls-skip-verify'),
     },
   }
@@ -243,7 +241,7 @@ function parseFluentd(options: Reader): Omit<LogTarget, 'tls' | 'waitingBytesMax
   }
 }
 
-/** Reads the values of options by name. If a value is wrong, the error names the option. */
+/** Reads option values by name. If a value is invalid, the error names the option. */
 class Reader {
   readonly #options: ReadonlyMap<string, string>
   readonly #field: string
@@ -285,7 +283,7 @@ class Reader {
     throw this.refusal(option, `"${option}" must be a positive integer`)
   }
 
-  /** Parses a duration in the syntax of Go, such as `1m30s`. Returns milliseconds. */
+  /** Parses a Go-style duration, such as `1m30s`, into milliseconds. */
   duration(option: string): number | undefined {
     const text = this.text(option)
     if (text === '') return undefined
@@ -306,7 +304,7 @@ class Reader {
     throw this.refusal(option, `"${text}" is no size, use one like 1m`)
   }
 
-  /** Parses the address of a server. If it does not name a protocol, TCP is used. */
+  /** Parses a server address. The protocol defaults to TCP. */
   address(option: string, defaultPort: number): LogAddress {
     const text = this.text(option)
     const [, scheme = 'tcp', rest = ''] = /^(?:([a-z+]+):\/\/)?(.*)$/.exec(text) ?? []

@@ -1,8 +1,8 @@
 /**
- * NetworkTable describes what a node knows about one network of the swarm: the tasks in it and
- * their nodes, and the virtual IPs of services (docs/overlay.md). Agents update it with messages
- * from managers (`agent/network/network-table.ts`), and runtimes configure the kernel with it. A
- * table is never modified, only replaced.
+ * NetworkTable holds a node's view of one swarm network: its tasks, their nodes, and the services'
+ * virtual IPs (docs/overlay.md). Agents build it from the managers' messages
+ * (`agent/network/network-table.ts`), and runtimes use it to configure the kernel. Tables are
+ * immutable, so an update creates a new one.
  */
 import type { Endpoint, NetworkService } from './gen/dispatcher.ts'
 import type { Network } from './gen/objects.ts'

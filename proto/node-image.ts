@@ -1,7 +1,7 @@
 /**
- * Defines how the Engine API describes the images of a node: one entry per image, with all of its
- * names. As in Docker, an image's id is the hash of its config. This file also resolves a user's
- * reference to an image: a full id, an id prefix, or a name with a tag or digest.
+ * Defines how the Engine API describes a node's images: one entry per image, with all of its names.
+ * As in Docker, an image's id is the hash of its config. This file also resolves image references,
+ * which may be a full id, an id prefix, or a name with a tag or digest.
  * `agent/runtime/containerd/image/image-store.ts` stores the images.
  */
 import { SwarmError } from '../lib/errors.ts'
@@ -12,24 +12,19 @@ import type { Healthcheck } from './gen/specs.ts'
 export type NodeImage = {
   readonly id: string
   readonly names: readonly ImageName[]
-  /**
-   * The wall-clock time at which the image was created, in milliseconds. 0 if the time is unknown.
-   */
+  /** When the image was created, in wall-clock milliseconds. 0 if unknown. */
   readonly createdMs: number
   readonly labels: ReadonlyMap<string, string>
-  /** The layers of the image. The lowest one comes first. */
+  /** The image's layers, base layer first. */
   readonly layers: readonly ImageLayer[]
-  /** The containers that use this image, including ended ones. */
+  /** The containers that use this image, including stopped ones. */
   readonly users: readonly ImageContainer[]
   /**
    * Whether the agent retains the image for an internal reason, for example because a service could
    * be rolled back to it, or because it comes from the airgap folder.
    */
   readonly isKept: boolean
-  /**
-   * The image from which a build step created this image. Empty if the image was not built on this
-   * node.
-   */
+  /** The id of the parent image in the build. Empty if this image was not built on this node. */
   readonly parentId: string
 }
 
@@ -45,7 +40,7 @@ export type ImageName = {
    * instead of the tag.
    */
   readonly name: string
-  /** The hash (digest) of the manifest or index to which the name refers. */
+  /** The digest of the manifest or index that the name points to. */
   readonly digest: string
 }
 
@@ -77,21 +72,18 @@ export type ImageConfig = {
   /** The shell for commands in shell form (Dockerfile's SHELL). If empty, it is `/bin/sh -c`. */
   readonly shell: readonly string[]
   readonly healthcheck: Healthcheck | undefined
-  /** The hashes of the uncompressed layers. The lowest layer comes first. */
+  /** The hashes of the uncompressed layers, base layer first. */
   readonly diffIds: readonly string[]
 }
 
-/**
- * The settings that an image defines for its containers, and further information about the image
- * that is only displayed.
- */
+/** An image's container settings, plus metadata that is used only for display. */
 export type ImageDetails = ImageConfig & {
   readonly osVersion: string
   readonly author: string
   readonly comment: string
   readonly dockerVersion: string
   /**
-   * The container from which the image was committed, and the name and ID of that container's
+   * The container that this image was committed from, and the name and ID of that container's
    * image.
    */
   readonly origin?: {
@@ -113,18 +105,18 @@ export type ImageStep = {
 }
 
 /**
- * A request to pull an image. The image is pulled even if the node already has one with this name.
- * `registryAuth` contains the credentials for the registry, as in the HTTP header X-Registry-Auth.
+ * A request to pull an image, even if the node already has one with this name. `registryAuth` holds
+ * the registry credentials, in the format of the X-Registry-Auth HTTP header.
  */
 export type PullRequest = { readonly image: string; readonly registryAuth: string }
 
-/** The image to which a name currently refers in its registry. */
+/** The image that a name currently resolves to in its registry. */
 export type ResolvedImage = {
   readonly mediaType: string
   readonly digest: string
   readonly sizeBytes: number
   readonly platforms: readonly ImageDetails['platform'][]
-  /** True if no registry was asked, because the image was built on this node or loaded into it. */
+  /** True if the registry lookup was skipped because the image was built or loaded locally. */
   readonly isLoaded?: boolean
 }
 
@@ -137,7 +129,7 @@ export type LayerProgress = {
 }
 
 export type PullEvent =
-  /** The progress of each layer. The lowest layer comes first. */
+  /** The progress of each layer, base layer first. */
   | { readonly kind: 'layers'; readonly layers: readonly LayerProgress[] }
   /** The last event of a pull. `isNew` is true if the name did not refer to this image before. */
   | { readonly kind: 'done'; readonly digest: string; readonly isNew: boolean }
@@ -150,8 +142,8 @@ export type LayerUpload = {
   readonly bytes: number
   readonly totalBytes: number
   /**
-   * The repository from which the registry has mounted the layer, so that no upload was needed.
-   * Empty if the layer was not mounted.
+   * The source repository, if the registry mounted the layer from there instead of requiring an
+   * upload. Otherwise empty.
    */
   readonly from: string
 }
@@ -166,9 +158,7 @@ export type ImportRequest = {
   /** The full name of the new image. Empty if it should have no name. */
   readonly name: string
   readonly comment: string
-  /**
-   * Instructions of a Dockerfile that change the settings of the new image, such as `CMD ["sh"]`.
-   */
+  /** Dockerfile instructions to apply to the new image's config, such as `CMD ["sh"]`. */
   readonly changes: readonly string[]
 }
 
@@ -177,13 +167,13 @@ export type CommitRequest = Omit<ImportRequest, 'name'> & {
   readonly name: string
   readonly author: string
   /**
-   * The settings of the container, which replace those of its image. The names are the same as in
-   * an image's config, such as `Cmd` and `Env`.
+   * The container's settings, which override those of its image. The keys are the same as in an
+   * image config, such as `Cmd` and `Env`.
    */
   readonly config: JsonObject
 }
 
-/** An image that was found by a search in a registry. */
+/** One result of a registry search. */
 export type FoundImage = {
   readonly name: string
   readonly description: string
@@ -193,15 +183,15 @@ export type FoundImage = {
 
 export type SearchRequest = {
   /**
-   * The text to search for in names of images. It may begin with the address of a registry other
-   * than Docker Hub.
+   * The text to search for in image names. Prefix it with a registry address to search somewhere
+   * other than Docker Hub.
    */
   readonly term: string
   readonly limit: number
   readonly registryAuth: string
 }
 
-/** An image that is written to an archive, with the full names that it gets in the archive. */
+/** An image to save to an archive, and the full names to save it under. */
 export type SavedImage = { readonly image: NodeImage; readonly names: readonly string[] }
 
 /**
@@ -214,8 +204,8 @@ const ID = /^(?:sha256:)?([0-9a-f]{1,64})$/
 const ID_LENGTH = 64
 
 /**
- * Returns the image to which `text` refers. Throws a SwarmError with Docker's message: `not-found`
- * if there is none, `invalid-argument` if the string is not a valid name.
+ * Resolves the image reference `text`. Throws a SwarmError with Docker's message: `not-found` if no
+ * image matches, or `invalid-argument` if the reference is malformed.
  */
 export function getNodeImage(images: readonly NodeImage[], text: string): NodeImage {
   const hex = ID.exec(text)?.[1] ?? ''
@@ -228,7 +218,7 @@ export function getNodeImage(images: readonly NodeImage[], text: string): NodeIm
   throw new SwarmError('not-found', `No such image: ${shown}`, { facts: { image: text } })
 }
 
-/** Whether `text` refers to the image by its id or the beginning of the id, and not by a name. */
+/** Whether `text` matches the image by id or id prefix, rather than by name. */
 export function isImageId({ id, names }: NodeImage, text: string): boolean {
   const hex = ID.exec(text)?.[1]
   if (hex === undefined || !id.startsWith(`sha256:${hex}`)) return false
@@ -252,9 +242,9 @@ export function listMeant(names: readonly ImageName[], text: string): readonly I
 }
 
 /**
- * Returns the images to which `text` refers, for writing them to an archive. A name without a tag
- * stands for all tags of the repository. If `text` is an id or hash, the image is written without a
- * name. Throws a SwarmError `not-found` if there is no such image.
+ * Returns the images that `docker save` should export for the reference `text`. A name without a
+ * tag matches all tags in the repository. An image referenced by id or digest is saved without a
+ * name. Throws a `not-found` SwarmError if no image matches.
  */
 export function listSaved(images: readonly NodeImage[], text: string): readonly SavedImage[] {
   if (text.lastIndexOf(':') <= text.lastIndexOf('/') && ID.exec(text)?.[1]?.length !== ID_LENGTH) {

@@ -17,35 +17,33 @@ import type {
 } from './node-image.ts'
 import type { Volume, WantedVolume } from './volume-options.ts'
 
-/** The volumes of a node. If an operation is refused, the error has Docker's message. */
+/** A node's volumes. Refused operations use Docker's error messages. */
 export interface LocalVolumes {
   list(): Promise<readonly Volume[]>
   get(name: string): Promise<Volume>
   /**
-   * Returns the volume with this name. If it does not exist, it is created. Throws an error if the
-   * volume exists but has other options.
+   * Returns the named volume, creating it if necessary. Throws if the volume exists with different
+   * options.
    */
   create(wanted: WantedVolume): Promise<Volume>
-  /**
-   * Removes the volume. Throws an error if a container uses it, even if that container has ended.
-   */
+  /** Removes the volume. Throws if any container uses it, even a stopped one. */
   remove(name: string): Promise<void>
   /** Returns the size of the volume's own files on disk, in bytes. */
   measure(name: string): Promise<number>
 }
 
-/** The images of a node. If an operation is refused, the error has Docker's message. */
+/** A node's images. Refused operations use Docker's error messages. */
 export interface LocalImages {
   list(): Promise<readonly NodeImage[]>
   /** Returns the number of images. This is faster than counting the result of `list`. */
   count(): Promise<number>
-  /** Finds an image by its id, by the beginning of its id, or by name. */
+  /** Finds an image by id, id prefix or name. */
   get(reference: string): Promise<{ readonly image: NodeImage; readonly details: ImageDetails }>
   /** Gives the image an additional name. If another image has this name, that image loses it. */
   tag(reference: string, name: string): Promise<void>
   /**
-   * Removes names of an image. If no name is left, the image is removed too, together with the
-   * images of its build steps. Throws an error if containers need the image.
+   * Untags an image. If no names remain, the image and its intermediate build images are removed
+   * too. Throws if containers need the image.
    */
   remove(
     reference: string,
@@ -62,8 +60,8 @@ export interface LocalImages {
    */
   push(request: PullRequest, signal: AbortSignal): AsyncIterable<PushEvent>
   /**
-   * Creates an image from an archive of a root file system, or from the address of such an archive.
-   * Returns the image's id.
+   * Creates an image from a root file system archive, or from the URL of one. Returns the image's
+   * id.
    */
   import(
     source: AsyncIterable<Uint8Array> | URL,
@@ -71,16 +69,16 @@ export interface LocalImages {
     signal: AbortSignal,
   ): Promise<string>
   /**
-   * Creates an image from a container of this node, even if the container has ended. Returns the
-   * image's id. The container may be paused during this call.
+   * Creates an image from a running or stopped container on this node. Returns the image's id. The
+   * container may be paused during the commit.
    */
   commit(containerId: string, request: CommitRequest, signal: AbortSignal): Promise<string>
   /** Searches Docker Hub or another registry for images. */
   search(request: SearchRequest): Promise<readonly FoundImage[]>
   listTags(request: PullRequest, signal: AbortSignal): Promise<readonly string[]>
   /**
-   * Writes images to an archive, as `docker save` does. If a reference is an id, the image is
-   * written without a name. A name without a tag stands for all tags.
+   * Writes images to an archive, as `docker save` does. An image referenced by id is saved without
+   * a name. A name without a tag matches all tags.
    */
   save(references: readonly string[], signal: AbortSignal): Promise<AsyncIterable<Uint8Array>>
   /**
@@ -98,14 +96,17 @@ export interface LocalImages {
    * X-Registry-Auth.
    */
   login(registry: string, registryAuth: string): Promise<void>
-  /** Returns how many bytes a container has written to its root file system, without its mounts. */
+  /** Returns how many bytes a container has written to its root file system, excluding mounts. */
   measure(taskId: string): Promise<number>
 }
 
-/** The details of a container that are known only on its own node, not to the managers. */
+/** Container details that only its own node knows. The managers do not have them. */
 export type ContainerPlace = {
-  /** The container's address on its network link to the host. Empty if it has no such link. */
+  /**
+   * The container's address on the interface that connects it to the host. Empty if it has no such
+   * interface.
+   */
   readonly address: string
-  /** The paths on the host of the container's /etc/hosts, /etc/hostname and /etc/resolv.conf. */
+  /** The host paths of the container's /etc/hosts, /etc/hostname and /etc/resolv.conf. */
   readonly files: { readonly hosts: string; readonly hostname: string; readonly resolvConf: string }
 }

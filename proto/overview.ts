@@ -1,7 +1,7 @@
 /**
- * The types of the JSON lines that `GET /tsswarm/v1/overview` streams, a compact form of the
- * cluster's state. The manager writes the lines and the dashboard in `ui/` reads them, so this file
- * contains only types and imports nothing. All times are wall-clock times in milliseconds.
+ * Defines the JSON lines that `GET /tsswarm/v1/overview` streams, which summarize the cluster
+ * state. Both the manager and the browser dashboard (`ui/`) use this file, so it contains only
+ * types and imports nothing. All times are wall-clock times in milliseconds.
  */
 
 /**
@@ -10,10 +10,7 @@
 export type RowChanges<T> = Readonly<Record<string, T | null>>
 
 export type OverviewLine = {
-  /**
-   * If true, this message is a full snapshot, and the client must discard the rows that it already
-   * has.
-   */
+  /** If true, this message is a full snapshot, and the client must discard its existing rows. */
   readonly IsComplete: boolean
   readonly Time: number
   /** The ID of the manager that sends the overview. */
@@ -63,8 +60,8 @@ export type ServiceRow = {
   /** The number of tasks that have not ended and are not being stopped. */
   readonly Active: number
   /**
-   * The reason why one of the service's tasks is waiting. If no task reports one, this is the error
-   * of the most recently failed task.
+   * Explains why one of the service's tasks is waiting. If no task reports a reason, this is the
+   * error from the most recently failed task.
    */
   readonly Err: { readonly Text: string; readonly Since: number } | undefined
   readonly Rollout: Rollout | undefined
@@ -82,9 +79,9 @@ export type Rollout = {
   readonly State: string
   readonly Message: string
   readonly Started: number
-  /** The time at which the rollout was completed, or 0 while it is in progress. */
+  /** When the rollout completed, or 0 while it is in progress. */
   readonly Completed: number
-  /** The number of running tasks that have the current spec. */
+  /** The number of running tasks that use the current spec. */
   readonly UpToDate: number
 }
 
@@ -106,26 +103,26 @@ export type TaskRow = {
   readonly Desired?: string
   readonly Err?: string
   readonly Health?: string
-  /** The CPU cores and the bytes of memory that the task reserves on its node. */
+  /** The CPU cores and memory (in bytes) that the task reserves on its node. */
   readonly Cpus?: number
   readonly Memory?: number
-  /** Set if the task does not have the current spec of its service. */
+  /** Set if the task is not using its service's current spec. */
   readonly IsOld?: true
   /**
-   * Further details of the task. Present only for tasks of the service that the request's parameter
-   * `history` names.
+   * Additional task details. Present only for tasks of the service named in the request's `history`
+   * parameter.
    */
   readonly Details?: TaskDetails
 }
 
 /**
- * The details of one task, including the times of its life cycle. Each time is 0 until the task
+ * The details of one task, including its life cycle timestamps. Each timestamp is 0 until the task
  * reaches that stage.
  */
 export type TaskDetails = {
   readonly Image: string
   readonly Created: number
-  /** When the container was started. The task may still have to become healthy. */
+  /** When the container started. It may not have been healthy yet at that point. */
   readonly Started: number
   readonly Running: number
   readonly Ended: number

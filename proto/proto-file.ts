@@ -11,8 +11,8 @@
  */
 export interface ProtoFile {
   /**
-   * The path of the .proto file, relative to the top folder and with forward slashes, as in an
-   * import.
+   * The .proto file's path as it would appear in an import: relative to the root directory, with
+   * forward slashes.
    */
   readonly path: string
   readonly enums: readonly EnumType[]
@@ -35,7 +35,7 @@ export interface EnumValue {
 
 export interface MessageType {
   readonly name: string
-  /** The name of the message with its package, as in protobuf. */
+  /** The message's fully qualified protobuf name. */
   readonly fullName: string
   readonly comment: string | undefined
   readonly fields: readonly Field[]
@@ -47,13 +47,13 @@ export interface Field {
   readonly comment: string | undefined
   readonly type: ValueType
   /**
-   * Whether the field has the option `(shared)`, which interns its messages: equal ones that are
-   * decoded close together share one object in memory.
+   * Whether the field has the `(shared)` option, which interns its messages. Equal messages that
+   * are decoded close together then share one object in memory.
    */
   readonly isShared: boolean
   /**
-   * Whether the field has one value or several. With `optional`, an absent value differs from the
-   * default value.
+   * The field's cardinality. An `optional` field distinguishes an absent value from the default
+   * value.
    */
   readonly shape:
     | { readonly kind: 'single' | 'optional' | 'list' }
@@ -99,7 +99,7 @@ export interface MethodType {
   readonly roles: readonly string[]
 }
 
-/** The simple types of protobuf that this project uses. */
+/** The protobuf scalar types that this project uses. */
 export type ScalarName =
   | 'int32'
   | 'uint32'

@@ -1,7 +1,7 @@
 /**
- * The message stream of one gRPC call, for both the server and the client. Messages are read as an
- * async iterable. `send` waits under backpressure, and throws once the call has ended. `grpc.ts`
- * encodes the messages and connects the stream to the library grpc-js.
+ * The message stream of one gRPC call, used by both the server and the client. Messages are read as
+ * an async iterable. `send` waits under backpressure, and throws once the call has ended. `grpc.ts`
+ * encodes the messages and connects the stream to grpc-js.
  */
 import { assert } from '../lib/assert.ts'
 import { SwarmError } from '../lib/errors.ts'
@@ -30,8 +30,8 @@ export interface StreamParts<In, Out> {
   readonly encode: (message: Out) => Uint8Array
   readonly decode: (bytes: Uint8Array) => In
   /**
-   * Called after the last message of the call was read. Returns the error if the call has failed,
-   * and undefined if it has succeeded.
+   * Returns the gRPC call's error, or undefined if it succeeded. Called after the last message has
+   * been read.
    */
   readonly failure: () => Promise<SwarmError | undefined>
   readonly cancel: () => void

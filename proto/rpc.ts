@@ -1,17 +1,18 @@
 /**
  * Types for gRPC calls between nodes: handlers, clients and streams. They are derived from the
- * descriptions of services that `generate.ts` creates. The file contains no code, so handlers and
- * their tests need no network. `grpc.ts` implements the calls, their limits and errors.
+ * service descriptors that `generate.ts` creates. This file contains only types, so handlers can be
+ * written and tested without a network. `grpc.ts` implements the calls, including limits and error
+ * handling.
  */
 import type { Method, Service } from './wire.ts'
 
-/** Information about a call for the function that handles it. */
+/** The context passed to a gRPC handler. */
 export interface CallContext {
-  /** The address of the caller as `ip:port`. It is `unknown` if the caller uses a unix socket. */
+  /** The caller's address as `ip:port`, or `unknown` on a Unix socket. */
   readonly peerAddress: string
   /**
-   * The caller's certificate in DER format. It is present only if a certificate authority that the
-   * server trusts has signed it. The caller has proved that it owns the private key.
+   * The caller's certificate in DER format. Present only if it was signed by a CA that the server
+   * trusts. The TLS handshake proves that the caller holds the private key.
    */
   readonly certificate: Uint8Array | undefined
   /**

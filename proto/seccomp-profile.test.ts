@@ -1,6 +1,6 @@
 /**
- * Tests how seccomp profiles in Docker's format are parsed. If a profile is wrong, the error must
- * name the position.
+ * Tests parsing of seccomp profiles in Docker's format. The error for an invalid profile must say
+ * where the problem is.
  */
 import { expect, test } from 'vitest'
 import { parseSeccompProfile } from './seccomp-profile.ts'

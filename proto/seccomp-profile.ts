@@ -21,7 +21,7 @@ export type SeccompProfile = {
   readonly defaultErrnoRet: number | undefined
   readonly flags: readonly string[]
   /**
-   * The CPU architectures that the profile covers, with libseccomp's names. If the list is empty,
+   * The CPU architectures that the profile covers, using libseccomp's names. If the list is empty,
    * the profile's `archMap` is used.
    */
   readonly architectures: readonly string[]
@@ -45,7 +45,7 @@ export type SeccompCalls = {
 
 export type SeccompFilter = {
   readonly caps: readonly string[]
-  /** The processor architectures with Docker's names, such as amd64. */
+  /** The CPU architectures, using Docker's names, such as amd64. */
   readonly arches: readonly string[]
   readonly minKernel: readonly [number, number] | undefined
 }
@@ -91,7 +91,8 @@ const PATH = 'ContainerSpec.Privileges.Seccomp.Profile'
 const ARG_INDEX_MAX = 5
 
 /**
- * Parses the profile. Throws a SwarmError `invalid-argument` that names the wrong part of the JSON.
+ * Parses a seccomp profile. Throws an `invalid-argument` SwarmError that points to the invalid part
+ * of the JSON.
  */
 export function parseSeccompProfile(text: string): SeccompProfile {
   const at = membersOf({ json: parseJson(text), path: PATH }, [

@@ -1,6 +1,4 @@
-/**
- * Tests all forms in which users can write a signal.
- */
+/** Tests every accepted way to specify a signal. */
 import { constants } from 'node:os'
 import { expect, test } from 'vitest'
 import { findSignal, parseSignal, SIGKILL, SIGTERM } from './signal.ts'

@@ -1,7 +1,7 @@
 /**
- * Converts the name of a signal to Linux' number on x86_64 and arm64. Images, services and clients
- * can write a signal as `SIGTERM`, `term`, `15` or `SIGRTMIN+3`. Managers refuse unknown signals,
- * and agents send them to containers.
+ * Converts signal names to their Linux numbers on x86_64 and arm64. Images, services and clients
+ * can specify a signal as `SIGTERM`, `term`, `15` or `SIGRTMIN+3`. Managers use this to refuse
+ * unknown signals, and agents use it to signal containers.
  */
 import { SwarmError } from '../lib/errors.ts'
 
@@ -14,16 +14,13 @@ const NAMES: readonly string[] = (
   'TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS'
 ).split(' ')
 const SYNONYMS: Readonly<Record<string, string>> = { IOT: 'ABRT', POLL: 'IO', CLD: 'CHLD' }
-/**
- * The number of the first real-time signal that programs can use. The C library uses the signals 32
- * and 33 itself.
- */
+/** The first real-time signal available to programs. The C library reserves signals 32 and 33. */
 const SIGRTMIN = 34
 const SIGRTMAX = 64
 
 /**
- * Returns the signal's number. An empty string means SIGTERM. Throws a SwarmError
- * `invalid-argument` if the signal is unknown.
+ * Returns the signal's number. An empty string means SIGTERM. Throws an `invalid-argument`
+ * SwarmError if the signal is unknown.
  */
 export function parseSignal(text: string): number {
   const number = text === '' ? SIGTERM : findSignal(text)

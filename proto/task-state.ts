@@ -1,13 +1,12 @@
 /**
- * Compares the states of tasks and answers questions about them. The order of the states is the
- * same as in SwarmKit. The observed state of a task never goes back to an earlier one. A task in
- * the state `complete` or a later one has ended.
+ * Compares and classifies task states. The states are ordered as in SwarmKit, and a task's observed
+ * state only moves forward. `complete` and all later states are terminal.
  */
 import { type TaskState, TaskStateNumber } from './gen/types.ts'
 
 /**
- * Compares two states by their order in the life of a task. Returns a negative number if the state
- * `a` comes before `b`, 0 if both are equal, and a positive number otherwise.
+ * Compares two task states by their order in the life cycle. Returns a negative number if `a` comes
+ * before `b`, 0 if they are equal, and a positive number otherwise.
  */
 export function compareTaskState(a: TaskState, b: TaskState): number {
   return TaskStateNumber[a] - TaskStateNumber[b]
@@ -23,7 +22,7 @@ export function isWanted(desired: TaskState): boolean {
   return TaskStateNumber[desired] <= TaskStateNumber.running
 }
 
-/** Whether the task uses resources of its node, because it may still start or is still running. */
+/** Whether the task occupies resources on its node, because it is running or may still start. */
 export function isActive(desired: TaskState, observed: TaskState): boolean {
   return TaskStateNumber[desired] <= TaskStateNumber.complete && !isTerminal(observed)
 }

@@ -1,6 +1,5 @@
 /**
- * Tests templates in the settings of a service's containers: their results for a task, and which
- * templates are refused.
+ * Tests how templates in a container spec are expanded for a task, and which templates are refused.
  */
 import { expect, test } from 'vitest'
 import { task } from '../test/build.ts'

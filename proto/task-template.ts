@@ -1,9 +1,9 @@
 /**
- * Expands templates in the settings of a service's containers, as in Docker Swarm. Examples are
- * `{{.Service.Name}}`, `{{.Node.Hostname}}` and `{{.Task.Slot}}`. Users can write them in the
- * hostname, environment variables, sources and targets of mounts, and labels and options of
- * volumes. Managers test the templates when a service is created or changed, and agents expand them
- * for each task.
+ * Expands templates in a service's container spec, as in Docker Swarm. Examples are
+ * `{{.Service.Name}}`, `{{.Node.Hostname}}` and `{{.Task.Slot}}`. Templates are allowed in the
+ * hostname, environment variables, mount sources and targets, and volume labels and options.
+ * Managers validate them when a service is created or updated, and agents expand them for each
+ * task.
  */
 import { SwarmError } from '../lib/errors.ts'
 import { compileTemplate, formatValue, type Method, type TemplateObject } from '../lib/template.ts'
@@ -11,7 +11,10 @@ import type { Task } from './gen/objects.ts'
 import type { ContainerSpec } from './gen/specs.ts'
 import type { Platform } from './gen/types.ts'
 
-/** Facts about the node on which the task runs. The task itself contains the node's id. */
+/**
+ * Template data about the task's node. The node id is not included, because the task already has
+ * it.
+ */
 export type TemplateHost = { readonly hostname: string; readonly platform: Platform }
 
 /**
@@ -19,9 +22,9 @@ export type TemplateHost = { readonly hostname: string; readonly platform: Platf
  * character counts against it.
  */
 const WORK_MAX = 50_000
-/** The maximum work for expanding the templates in all strings of a container's spec together. */
+/** The total work budget for expanding all templates in one container spec. */
 const TEXTS_WORK_MAX = 1_000_000
-/** The maximum cost of expanding the templates in the content of one secret or config. */
+/** The work budget for expanding the template in one secret or config. */
 const CONTENTS_WORK_MAX = 10_000_000
 /**
  * Matches valid hostnames, which may include a domain. The kernel stores at most 64 bytes, and a
@@ -30,8 +33,8 @@ const CONTENTS_WORK_MAX = 10_000_000
 const HOSTNAME = /^[a-zA-Z0-9_](?:[a-zA-Z0-9_.-]{0,62}[a-zA-Z0-9_])?$/
 
 /**
- * Returns the settings of the container for this task, with all templates expanded. Throws a
- * SwarmError `invalid-argument` that names the wrong field.
+ * Returns the task's container spec with all templates expanded. Throws an `invalid-argument`
+ * SwarmError that names the invalid field.
  */
 export function expandContainer(
   container: ContainerSpec,
@@ -79,8 +82,8 @@ export function expandContainer(
 }
 
 /**
- * Returns the description of an environment variable for an error message. It contains the
- * variable's position in the list, and its name unless the name is a template.
+ * Describes an environment variable in an error message, using its position in the list and its
+ * name. The name is omitted if it is a template.
  */
 function envField(entry: string): string {
   const name = /^[\w.-]{1,100}(?==)/.exec(entry)?.[0]
@@ -99,8 +102,8 @@ export type Lookup = {
 }
 
 /**
- * Checks the template in a secret or config. Throws a SwarmError `invalid-argument` if it is not
- * valid.
+ * Validates the template in a secret or config. Throws an `invalid-argument` SwarmError if it is
+ * invalid.
  */
 export function checkContents(text: string): void {
   const none = (): undefined => undefined
@@ -111,9 +114,9 @@ export function checkContents(text: string): void {
 }
 
 /**
- * Expands the template in a secret or config for this task. In addition to data about the task, the
- * template can use `secret "TARGET"`, `config "TARGET"` and `env "NAME"`. Throws a SwarmError
- * `invalid-argument` if this fails.
+ * Expands the template in a secret or config for this task. Besides the task's data, the template
+ * can use `secret "TARGET"`, `config "TARGET"` and `env "NAME"`. Throws an `invalid-argument`
+ * SwarmError on failure.
  */
 export function expandContents(
   text: string,
@@ -141,7 +144,7 @@ function functionsOf(lookup: Lookup): Readonly<Record<string, Method>> {
 function contextOf(task: Task, { hostname, platform }: TemplateHost): TemplateObject {
   const { id, nodeId, serviceId, slot, serviceAnnotations } = task
   const name = serviceAnnotations?.name ?? ''
-  // A task of a global service has no slot number. The id of its node is used instead.
+  // Tasks of a global service have no slot number, so the node id is used instead.
   const place = slot > 0 ? String(slot) : nodeId
   return {
     Service: { ID: serviceId, Name: name, Labels: serviceAnnotations?.labels ?? new Map() },

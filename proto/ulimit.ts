@@ -1,9 +1,9 @@
 /**
- * Docker's names for the resource limits of processes (ulimits), which are those of ulimit(3) in
+ * Defines Docker's names for process resource limits (ulimits), which are the ulimit(3) names in
  * lower case. Managers refuse unknown names, and agents apply the limits.
  */
 
-/** This value of a soft or hard limit means that there is no limit. */
+/** The soft or hard limit value that means unlimited. */
 export const NO_LIMIT: number = -1
 
 const NAMES: ReadonlySet<string> = new Set([

@@ -1,4 +1,4 @@
-/** Tests how the options of volumes are parsed, and which are refused with Docker's messages. */
+/** Tests parsing of volume options, and that invalid ones are refused with Docker's messages. */
 import { expect, test } from 'vitest'
 import { findVolumeDevice } from './volume-options.ts'
 

@@ -1,12 +1,12 @@
 /**
- * Parses the options of volumes with the driver `local`, as Docker does. The options `type`,
- * `device` and `o` define a file system that is mounted while containers use the volume. Without
- * them, the volume is a folder on its node. Managers check the options when a service is created or
- * changed, and nodes when they create a volume.
+ * Parses the options of the `local` volume driver, as Docker does. The `type`, `device` and `o`
+ * options define a file system that is mounted while containers use the volume. Without them, the
+ * volume is a plain directory on its node. Managers validate the options when a service is created
+ * or updated, and nodes validate them when they create a volume.
  */
 import { SwarmError } from '../lib/errors.ts'
 
-/** The label that Docker gives to volumes for which the user has chosen no name. */
+/** The label that Docker puts on anonymous volumes. */
 export const ANONYMOUS_LABEL = 'com.docker.volume.anonymous'
 export const VOLUME_NAME: RegExp = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/
 
@@ -20,7 +20,7 @@ export type Volume = WantedVolume & {
   /** The path of the volume's files on the node. */
   readonly mountpoint: string
   readonly createdMs: number
-  /** The tasks whose containers use the volume, including ended containers. */
+  /** The tasks whose containers use the volume, including stopped containers. */
   readonly taskIds: readonly string[]
 }
 
@@ -42,9 +42,8 @@ const NEEDS: ReadonlyMap<string, readonly string[]> = new Map([
 ])
 
 /**
- * Returns the file system that must be mounted for the volume. Returns undefined if the volume is a
- * folder on the node. Throws a SwarmError `invalid-argument` with Docker's message if the options
- * are wrong.
+ * Returns the file system to mount for the volume, or undefined if the volume is a plain directory.
+ * If the options are invalid, throws an `invalid-argument` SwarmError with Docker's message.
  */
 export function findVolumeDevice(options: ReadonlyMap<string, string>): VolumeDevice | undefined {
   for (const [name, value] of options) {
@@ -62,8 +61,8 @@ export function findVolumeDevice(options: ReadonlyMap<string, string>): VolumeDe
 }
 
 /**
- * Throws a SwarmError `invalid-argument` with Docker's message if a node could not create this
- * volume.
+ * Validates a volume's name and options. Throws an `invalid-argument` SwarmError with Docker's
+ * message if a node could not create the volume.
  */
 export function checkVolume({ name, options }: WantedVolume): void {
   if (!VOLUME_NAME.test(name))

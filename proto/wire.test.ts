@@ -1,6 +1,7 @@
 /**
- * Tests the protobuf Reader and Writer on their own: 64-bit integers against BigInt, their use of
- * memory, and the order of map entries. `generate.test.ts` tests them together with generated code.
+ * Tests the protobuf Reader and Writer in isolation: 64-bit integers (checked against BigInt),
+ * memory use, and the order of map entries. `generate.test.ts` tests them together with generated
+ * code.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'

@@ -17,18 +17,18 @@ export const DEPTH_MAX = 64
  */
 const SHORT_BYTES_MAX = 64
 /**
- * The number of messages that are cached for each field with the option `(shared)`.
- * `SHARED_BYTES_MAX` is the maximum length of a cached message.
+ * The number of messages cached for each `(shared)` field. `SHARED_BYTES_MAX` is the maximum size
+ * of a cached message.
  */
 const SHARED_SLOTS = 256
 const SHARED_BYTES_MAX = 4_096
 /**
- * The maximum size at which the scratch buffer for encoding messages is reused. If a message has
- * grown it beyond this size, it is replaced.
+ * The largest scratch buffer that the encoder keeps for reuse. A buffer that has grown beyond this
+ * size is replaced.
  */
 const SCRATCH_BYTES_MAX = 65_536
 
-/** A method of a service, as the generated code describes it. */
+/** The generated descriptor of a gRPC method. */
 export interface Method<
   Request,
   Response,
@@ -39,7 +39,7 @@ export interface Method<
   readonly path: string
   readonly requestStream: RequestStream
   readonly responseStream: ResponseStream
-  /** The roles of nodes that may call the method. Empty if the .proto file names none. */
+  /** The node roles that may call the method. Empty if the .proto file specifies none. */
   readonly roles: readonly string[]
   encodeRequest(value: Request): Uint8Array
   decodeRequest(bytes: Uint8Array): Request
@@ -47,7 +47,7 @@ export interface Method<
   decodeResponse(bytes: Uint8Array): Response
 }
 
-/** A service, as the generated code describes it. */
+/** The generated descriptor of a gRPC service. */
 export interface Service {
   /** The name of the service, including its package. */
   readonly name: string
@@ -59,8 +59,8 @@ export const EMPTY_LIST: readonly never[] = Object.freeze([])
 export const EMPTY_MAP: ReadonlyMap<never, never> = new Map<never, never>()
 
 /**
- * The range of `buf` from `start` to `end`, for comparison with cached bytes. A `subarray` would
- * take longer to create than the comparison takes.
+ * A range of `buf` to compare with cached bytes. This avoids creating a `subarray`, which would
+ * take longer than the comparison itself.
  */
 type Bytes = { readonly buf: Uint8Array; readonly start: number; readonly end: number }
 
@@ -91,8 +91,8 @@ export class Shared<T> {
    */
   find(bytes: Bytes, depth: number): T | undefined {
     const kept = this.#kept[hashOf(bytes) % SHARED_SLOTS]
-    // A cached message is reused only at the nesting depth at which it was decoded, because the
-    // same bytes could exceed the depth limit at another depth.
+    // A cached message is reused only at the same nesting depth, because the same bytes could
+    // exceed the depth limit if they were nested deeper.
     return kept?.depth === depth && isEqual(kept.bytes, bytes) ? kept.value : undefined
   }
 
@@ -112,8 +112,8 @@ export class Shared<T> {
   }
 
   /**
-   * Records that `value` was written. If it was written twice in a row, its encoded bytes are kept
-   * for the next time.
+   * Records that `value` was written. If the same object is written twice in a row, its encoding is
+   * cached.
    */
   noteWritten(value: T, bytes: () => Uint8Array): void {
     if (this.#written === value) this.#writtenBytes = bytes()
@@ -231,7 +231,7 @@ export class Writer {
   }
 
   /**
-   * Appends fields that are already encoded, for example fields of a newer version in `$unknown`.
+   * Appends fields that are already encoded, such as the unknown fields preserved in `$unknown`.
    */
   raw(value: Uint8Array): void {
     this.#out.raw(value)
@@ -242,17 +242,12 @@ export class Writer {
     return this.#out.buf.slice(0, this.#out.pos)
   }
 
-  /**
-   * Returns the bytes that were written, without a copy. They are valid only until the next write.
-   */
+  /** Returns the written bytes without copying them. They are valid only until the next write. */
   written(): Uint8Array {
     return this.#out.buf.subarray(0, this.#out.pos)
   }
 
-  /**
-   * Removes the written bytes but keeps the memory for the next message. Returns the size of that
-   * memory.
-   */
+  /** Clears the writer but keeps its buffer for the next message. Returns the buffer's size. */
   reset(): number {
     this.#out.pos = 0
     this.#out.states = null
@@ -262,8 +257,8 @@ export class Writer {
 }
 
 /**
- * Reads the fields of an encoded message. It throws plain errors. `decode` converts them to a
- * SwarmError that contains the message's name.
+ * Reads the fields of an encoded message. It throws plain errors, which `decode` converts to a
+ * SwarmError that includes the message's name.
  */
 export class Reader {
   readonly #in: protobuf.Reader
@@ -274,12 +269,14 @@ export class Reader {
    */
   #tag = 0
   #tagAt = 0
-  /** The two halves of the 64-bit integer that was read last, as signed 32-bit integers. */
+  /**
+   * The low and high halves of the most recently read 64-bit integer, as signed 32-bit integers.
+   */
   #low = 0
   #high = 0
   /**
-   * One copy of the input, into which all long byte arrays of the decoded message are views. It is
-   * made when the first such array is read.
+   * A copy of the input that backs all the long byte arrays in the decoded message. It is created
+   * on first use.
    */
   #copy: Uint8Array | undefined
 
@@ -300,8 +297,8 @@ export class Reader {
   }
 
   /**
-   * Must be called before the fields of the outermost message are read. Returns the position at
-   * which this message ends, which is the end of the input.
+   * Starts reading the outermost message, and must be called before any field is read. Returns the
+   * message's end offset, which is the end of the input.
    */
   openAll(): number {
     this.#depth += 1
@@ -309,8 +306,8 @@ export class Reader {
   }
 
   /**
-   * Reads the length that precedes a message or list. Returns the position at which the message or
-   * list ends. This position must later be passed to `close`.
+   * Reads the length prefix of a message or list. Returns its end offset, which must later be
+   * passed to `close`.
    */
   open(): number {
     const end = this.#in.size() + this.#in.pos
@@ -320,7 +317,7 @@ export class Reader {
     return end
   }
 
-  /** Ends the reading of a message or list. Its fields must end exactly at the given position. */
+  /** Finishes reading a message or list. Its fields must end exactly at the given offset. */
   close(end: number): void {
     if (this.#in.pos !== end) throw new RangeError('a field goes past the end of its message')
     this.#depth -= 1
@@ -426,8 +423,8 @@ export class Reader {
   }
 }
 
-// A writer that is used for all messages, one after another. This is possible because encoding is
-// synchronous and never nested. A new writer for each message would take twice as long.
+// A single writer that is reused for every message. This is safe because encoding is synchronous
+// and never reentrant. Creating a writer per message would double the encoding time.
 let scratch: Writer = new Writer()
 
 /** Encodes `value` and returns the bytes in a new array. */
@@ -435,7 +432,8 @@ export function encode<T>(value: T, write: (value: T, writer: Writer) => void): 
   if (scratch.reset() > SCRATCH_BYTES_MAX) scratch = new Writer()
   write(value, scratch)
   const bytes = scratch.written()
-  // A large buffer is not used for another message. If the message fills it, no copy is needed.
+  // Large buffers are never reused, so a message that fills one exactly can be returned without a
+  // copy.
   const isOwn = bytes.length > SCRATCH_BYTES_MAX && bytes.length === bytes.buffer.byteLength
   if (!isOwn) return scratch.finish()
   scratch = new Writer()
@@ -443,8 +441,8 @@ export function encode<T>(value: T, write: (value: T, writer: Writer) => void): 
 }
 
 /**
- * Encodes `value` and returns the bytes without a copy. The next message overwrites them, so the
- * caller must use them immediately.
+ * Encodes `value` and returns the bytes without copying them. The next message overwrites them, so
+ * the caller must use them immediately.
  */
 export function encodePassing<T>(value: T, write: (value: T, writer: Writer) => void): Uint8Array {
   if (scratch.reset() > SCRATCH_BYTES_MAX) scratch = new Writer()
@@ -453,8 +451,8 @@ export function encodePassing<T>(value: T, write: (value: T, writer: Writer) => 
 }
 
 /**
- * Decodes a message. Throws a SwarmError `invalid-argument` with the message's `name` if the bytes
- * are malformed.
+ * Decodes a message. If the bytes are malformed, throws an `invalid-argument` SwarmError that
+ * includes the message's `name`.
  */
 export function decode<T>(
   bytes: Uint8Array,

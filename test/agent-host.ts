@@ -1,7 +1,7 @@
 /**
- * Simulates a host with one agent, for tests. The test decides when the agent's operations and disk
- * writes complete, and sees what the agent sends. The file also contains functions that build task
- * lists, containers and saved states of agents.
+ * Simulates a host with one agent. The test controls when the agent's operations and disk writes
+ * complete, and can inspect what the agent sends. This file also has helpers that build task lists,
+ * containers and saved agent states.
  */
 import { Agent, type AgentInput, type AgentNow, type AgentOutput } from '../agent/agent.ts'
 import type { Container } from '../agent/runtime/runtime.ts'
@@ -40,7 +40,7 @@ export function container(taskId: string, state: Container['state']): Container 
   return { taskId, containerId: `c-${taskId}`, state, pid: 1, exit: undefined, hostPorts: [] }
 }
 
-/** Returns the state that an agent with these tasks has saved on its disk. */
+/** Returns the on-disk state of an agent that has these tasks. */
 export function stateOf(
   index: number,
   tasks: Readonly<Record<string, TaskState>>,
@@ -152,7 +152,7 @@ export class Host {
     this.step({ kind: 'persisted', version: persist.version })
   }
 
-  /** Ids of all health checks that the agent has started. */
+  /** The ids of all health checks that the agent has started. */
   readonly probes: number[] = []
 
   probed(exitCode: number): void {

@@ -1,7 +1,7 @@
 /**
- * A table of sample requests for each operation of the HTTP API: one that succeeds, and one for
- * each other status code. They assume a node that has objects of every kind. Tests send them
- * unchanged (`statuses.test.ts`) or with random mutations (`random-requests.ts`).
+ * A table of sample requests for each HTTP API operation: one that succeeds, and one for each other
+ * status code. They assume a node that has objects of every kind. Tests send them unchanged
+ * (`statuses.test.ts`) or with random mutations (`random-requests.ts`).
  */
 import { SwarmError } from '../lib/errors.ts'
 import { writeTar } from '../lib/tar.ts'
@@ -57,16 +57,16 @@ export type Call = {
   /** The sign-in code from a dashboard link, which is sent as the request's body. */
   readonly code?: string
   readonly node?: keyof typeof NODES
-  /** A folder in which the simulated containers have their files. */
+  /** The directory that holds the simulated containers' files. */
   readonly root?: string
   /**
-   * The generation number of the keys that encrypt the network `front`. Each replacement of the
-   * keys increases it. 0 if the network is not encrypted.
+   * The encryption key generation of the `front` network, or 0 if it is not encrypted. Each key
+   * rotation increases it.
    */
   readonly keys?: number
 }
 /**
- * A request that succeeds. `also` maps each other status of the operation to a request that
+ * A successful request. `also` maps each of the operation's other status codes to a request that
  * produces it.
  */
 export type Calls = Call & { readonly also?: Readonly<Record<number, Call>> }
@@ -403,8 +403,8 @@ function* pullKnown(_signal: AbortSignal, { image }: PullRequest): Generator<Pul
 }
 
 /**
- * Creates two commands in a container, as `docker exec` does, and starts one of them. Also creates
- * a link to the dashboard.
+ * Creates two exec instances in a container and starts one of them. Also creates a dashboard
+ * sign-in link.
  */
 export async function createExecs(client: Pick<ApiClient, 'ask'>): Promise<Ids> {
   const ids = new Map<string, string>()

@@ -1,12 +1,12 @@
 /**
- * RoleFollower decides which step a node must take next, so that its certificate, its Raft
- * membership and its log match the role that the cluster wants for it. It has no side effects. Each
- * step follows only from the current facts, so after a crash the next start continues at the right
- * place. `role-changes.ts` and the simulator carry out the steps.
+ * RoleFollower chooses a node's next step toward its desired role, until its certificate, Raft
+ * membership and log all match that role. It has no side effects. Each step depends only on the
+ * current state, so the node resumes at the right step after a crash. `role-changes.ts` and the
+ * simulator carry out the steps.
  *
  *   promoted:  renew ─▶ join-and-start
  *   removed:   stop ─▶ forget-member ─▶ join-and-start   (demoted and promoted before it noticed)
- *   demoted:   renew ─▶ stop ─▶ forget-member            (also if only a refusal reveals it)
+ *   demoted:   renew ─▶ stop ─▶ forget-member            (even if detected only through a refusal)
  */
 import type { Code } from '../../lib/errors.ts'
 import { type Life, renewalMs } from '../../manager/ca/certificate-life.ts'
