@@ -1,4 +1,4 @@
-/** Tests that a manager may lead only while a quorum of the managers can connect to it. */
+/** Tests that a manager may be the leader only while a quorum of managers can connect to it. */
 import { expect, test } from 'vitest'
 import { Reachability } from './reachability.ts'
 
@@ -6,8 +6,8 @@ const voters = (...raftIds: readonly number[]) =>
   raftIds.map((raftId) => ({ raftId, isVoter: true }))
 
 /**
- * Simulates manager 1 of a group. Time passes in steps of 100 ms, and some of the other members
- * connect to this manager in each step.
+ * Simulates manager 1 in a group. Time advances in 100 ms steps, and in each step some of the other
+ * members connect to this manager.
  */
 class Story {
   readonly reachability = new Reachability(1, 0)
@@ -26,7 +26,7 @@ class Story {
     return this.reachability.isReached(this.members)
   }
 
-  /** Simulates that the process of this manager is suspended. */
+  /** Simulates suspending this manager's process. */
   standStill(durationMs: number): boolean {
     this.#nowMs += durationMs
     this.reachability.tick(this.#nowMs, this.clusterVersion)

@@ -1,10 +1,10 @@
 /**
  * Reachability determines whether the other managers can connect to this one on its control port.
- * Raft uses a different port. So a manager can win an election although its control port is closed,
- * its clock is wrong or its certificate has expired. Such a leader would receive no heartbeats from
- * the agents of other managers. To detect this, all managers regularly connect to each other on the
- * control port, which is called a probe. A manager that receives no probes from a quorum must not
- * lead. `consensus.ts` ensures this.
+ * Raft uses a different port, so a manager can win an election even though its control port is
+ * closed, its clock is wrong or its certificate has expired. Such a leader would get no heartbeats
+ * from other managers' agents. To detect this, the managers regularly probe each other by
+ * connecting to the control port. A manager that is not being probed by a quorum must not be the
+ * leader, which `consensus.ts` enforces.
  */
 import { LivedTime } from '../lib/lived-time.ts'
 import type { MemberState } from './consensus/consensus-interface.ts'
@@ -14,8 +14,8 @@ const VERSION = 3
 const PROBE_INTERVAL_MS = 1_000
 /**
  * A member that has sent no probe for this long is considered unable to reach this manager. This is
- * half of the default timeout after which silent nodes are marked as down, so an unreachable leader
- * notices its problem before it wrongly marks nodes as down.
+ * half the default timeout for marking silent nodes as down, so an unreachable leader notices the
+ * problem before it wrongly marks any.
  */
 const SILENT_MS = 5_000
 
@@ -25,14 +25,14 @@ export class Reachability {
   readonly #raftId: number
   readonly #time: LivedTime
   /**
-   * The current time, in milliseconds. Like all times in this class, it comes from the clock
-   * `LivedTime`, which stands still while this process is suspended.
+   * The current time, in milliseconds. Like all times in this class, it comes from `LivedTime`, a
+   * clock that stops while this process is suspended.
    */
   #nowMs: number
   #sentMs = Number.NEGATIVE_INFINITY
   /**
-   * When each member last sent a probe to this manager, in milliseconds. For a member that has not
-   * sent a probe yet, it is the time at which this manager learned about the member.
+   * When each member last probed this manager, in milliseconds. For a member that never has, when
+   * this manager learned about it.
    */
   #probedMs = new Map<number, number>()
 
@@ -49,8 +49,8 @@ export class Reachability {
   tick(nowMs: number, clusterVersion: number): boolean {
     this.#nowMs = this.#time.at(nowMs)
     if (clusterVersion < VERSION) {
-      // Managers in a cluster of an older version send no probes, so missing probes must not count
-      // as a sign that this manager is unreachable.
+      // Managers send no probes at older cluster versions, so missing probes do not mean that this
+      // manager is unreachable.
       this.#probedMs.clear()
       return false
     }
@@ -64,10 +64,7 @@ export class Reachability {
     if (this.#probedMs.has(raftId)) this.#probedMs.set(raftId, this.#nowMs)
   }
 
-  /**
-   * Returns whether a quorum of the voters can reach this manager. This manager itself is included
-   * in the count.
-   */
+  /** Returns whether a quorum of voters, counting this manager itself, can reach this manager. */
   isReached(members: Members): boolean {
     const voters = members.filter(({ isVoter }) => isVoter).map(({ raftId }) => raftId)
     for (const raftId of this.#probedMs.keys())

@@ -1,6 +1,6 @@
 /**
- * The errors for requests that a manager cannot handle at the moment. `retriable` is set only if
- * the request has not been evaluated, so that the caller can safely try again.
+ * The errors for requests that a manager cannot handle right now. `retriable` is set only if the
+ * request was not processed, so that the caller can safely retry.
  */
 import { SwarmError } from '../lib/errors.ts'
 

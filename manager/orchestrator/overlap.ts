@@ -150,7 +150,7 @@ function mayBeBeside(view: View, others: readonly Task[], task: Task): boolean {
 }
 
 /**
- * Returns whether at most one of the service's tasks is assigned to any node. If there is one, it
+ * Returns whether at most one of the service's tasks has been placed on a node. If there is one, it
  * is the old task, which would stop to make room for the new one.
  */
 function isAlone(view: View, task: Task): boolean {

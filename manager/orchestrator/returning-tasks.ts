@@ -1,9 +1,9 @@
 /**
- * If a task was replaced because its node was down, the task can continue when the node returns in
- * time (docs/disconnect.md). Until then the task is called missing. Its desired state does not
- * change, so its agent does not stop it when the node returns. But the task does not count as a
- * task of its slot. A few seconds after the return, the agent has reported which tasks are still
- * running. Then the missing task either gets its slot back or ends.
+ * A task that was replaced because its node was down can resume if the node returns in time
+ * (docs/disconnect.md). Until then, the task is called missing. It does not count toward its slot,
+ * but its desired state is unchanged, so its agent does not stop it when the node returns. A few
+ * seconds after the node returns, once the agent has reported which tasks are still running, the
+ * missing task either gets its slot back or is stopped.
  *
  *            lost and replaced             node returned, task is running
  *   wanted ─────────────────────▶ missing ────────────────────────────────▶ wanted, replacements end

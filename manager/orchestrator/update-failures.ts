@@ -29,23 +29,22 @@ export type Update = {
 }
 
 /**
- * The status of an update that ends early because of too many failures, and the id of the last
+ * The status of an update that was aborted because of too many failures, and the id of the last
  * failed task.
  */
 export type EarlyEnd = { readonly status: UpdateStatus; readonly taskId: string }
 
 /**
- * Finds the tasks that have failed since the last call, and returns the update's status with these
- * tasks added. If so many tasks have failed that the update must end early, `end` contains this
- * status and the id of the last failed task.
+ * Adds the tasks that failed since the last call to the update status and returns it. If there are
+ * enough failures to abort the update, `end` holds that status and the id of the last failed task.
  */
 export function countFailures(
   status: UpdateStatus,
   { config, works }: Update,
 ): { readonly status: UpdateStatus; readonly end: EarlyEnd | undefined } {
   const known = new Set(status.failedTaskIds)
-  // If the update is a rollback, the service may already have had tasks with the same spec before.
-  // Tasks that failed before the update started do not count as its failures.
+  // In a rollback, the service may have had tasks with the same spec before. Tasks that failed
+  // before the update started do not count against it.
   const isBefore = ({ createdClusterMs, endedClusterMs }: Task): boolean =>
     createdClusterMs < status.startedClusterMs && endedClusterMs <= status.startedClusterMs
   const isNew = (task: Task): boolean =>
@@ -69,14 +68,13 @@ export function countFailures(
  */
 export type Room = {
   /**
-   * The number of further slots whose running task the update may stop. Infinity if no task has
-   * failed, or if failures do not limit the update.
+   * How many more slots the update may take down. Infinity if no task has failed, or if failures do
+   * not limit the update.
    */
   readonly left: number
   /**
-   * The earliest cluster time at which the update may be allowed to stop more tasks, because a
-   * failed slot has recovered. A slot has recovered when its new task has run for the monitor time.
-   * Undefined if no such time is known.
+   * The earliest cluster time when a failed slot may recover and let the update stop more tasks. A
+   * slot recovers once its new task has run for the monitor time. Undefined if not known.
    */
   readonly nextMs: number | undefined
   /**
@@ -89,12 +87,12 @@ export type Room = {
 const ALL_ROOM: Room = { left: Number.POSITIVE_INFINITY, nextMs: undefined, culprit: undefined }
 
 /**
- * Limits how many slots the update may stop after its first failure, so that the share of stopped
- * slots never exceeds `maxFailureRatio`. A slot counts as stopped while it is being replaced. After
- * a failure, it counts until a new task has run there for the monitor time.
+ * Limits how many slots the update may take down after its first failure, so that the share of down
+ * slots never exceeds `maxFailureRatio`. A slot counts as down while it is being replaced. After a
+ * failure, it counts as down until a new task has run there for the monitor time.
  *
- * If the failed slots alone reach the limit, the update ends in two cases: if one of them fails
- * again after a restart, or if none of them will be restarted.
+ * If the failed slots alone reach the limit, the update is aborted when one of them fails again
+ * after a restart, or when none of them will be restarted.
  */
 export function assessRoom(now: number, { service, status, config, works }: Update): Room {
   const isFree = config.order === 'start-first' || config.failureAction === 'continue'
@@ -103,8 +101,8 @@ export function assessRoom(now: number, { service, status, config, works }: Upda
   const monitorMs = getMonitorMs(config)
   const getUpMs = ({ keep, isServing }: SlotWork): number => {
     if (!isServing) return Number.POSITIVE_INFINITY
-    // A slot in which the old task still runs counts as working at once. A new task must first run
-    // for the monitor time.
+    // A slot whose old task is still running counts as healthy right away. A new task must first
+    // run for the monitor time.
     return keep !== undefined && getState(keep) === 'running'
       ? keep.runningClusterMs + monitorMs
       : 0
@@ -131,8 +129,8 @@ export function assessRoom(now: number, { service, status, config, works }: Upda
 }
 
 /**
- * Returns whether an old task of the slot is still running while the new one is prepared or
- * started. In this case, the slot does not count as down.
+ * Returns whether one of the slot's old tasks is still running while the new one is being prepared
+ * or started. If so, the slot does not count as down.
  */
 export function isOldServing({ isOldUp, isServing }: SlotWork): boolean {
   return isOldUp && isServing
@@ -158,9 +156,9 @@ function findCulprit(failed: readonly SlotWork[], service: Service): Task | unde
 }
 
 /**
- * Finds a slot in which tasks with the current spec have failed more than once, and returns its
- * last failed task, or undefined. An update that is blocked by such a slot ends and reports this
- * task as the cause.
+ * Returns the last failed task of a slot where tasks with the current spec failed more than once,
+ * or undefined if there is none. An update that is blocked by such a slot is aborted and reports
+ * this task as the cause.
  */
 export function findLasting(works: readonly SlotWork[], service: Service): Task | undefined {
   for (const { slot } of works) {
@@ -178,9 +176,9 @@ export function findLasting(works: readonly SlotWork[], service: Service): Task 
 }
 
 /**
- * Returns whether a task of the update counts as failed, because it ended too early and no one had
- * requested its end. The update reconciler runs before the restart reconciler. So it sees each
- * failed task before the restart reconciler changes its desired state.
+ * Returns whether one of the update's tasks counts as failed: it ended too early without being told
+ * to stop. The update reconciler runs before the restart reconciler, so it sees each failed task
+ * before its desired state is changed.
  */
 function isFailure(task: Task, config: UpdateConfig): boolean {
   const state = getState(task)
@@ -193,8 +191,8 @@ function isFailure(task: Task, config: UpdateConfig): boolean {
 }
 
 /**
- * Returns for how many milliseconds after its start a new task is monitored for failures. After the
- * last slot has been replaced, the update waits for the same time before it is complete.
+ * Returns how long a new task is monitored for failures after it starts, in milliseconds. After
+ * replacing the last slot, the update waits this long before it completes.
  */
 export function getMonitorMs(config: UpdateConfig): number {
   return config.delayMs >= config.monitorMs ? config.delayMs + MONITOR_MARGIN_MS : config.monitorMs

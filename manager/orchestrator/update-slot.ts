@@ -1,14 +1,14 @@
 /**
- * Determines the state of one slot in a rolling update, and replaces its task. The new task is
- * created alongside the old one but must not start yet. First its node prepares it: it pulls the
- * image and checks volumes, secrets and devices. With stop-first, the old task then ends before the
- * new one starts. With start-first, the old task ends when the new one is running. If a task only
- * moves because the service's constraints have changed, it is always replaced start-first. If no
- * node has room for both tasks, the new one is prepared on the node of the old one, and the slot is
- * replaced stop-first (`handover.ts`).
+ * Determines one slot's state in a rolling update and replaces its task. The new task is created
+ * alongside the old one but does not start yet. Its node first prepares it by pulling the image and
+ * checking volumes, secrets and devices. With stop-first, the old task then stops before the new
+ * one starts. With start-first, it stops once the new one is running. A task that is only moving
+ * because the service's constraints changed is always replaced start-first. If no node has room for
+ * both tasks, the new one is prepared on the old one's node, and the slot is replaced stop-first
+ * (`handover.ts`).
  *
- * An update replaces `parallelism` slots at the same time. In this diagram, it has that many
- * workers, and each worker replaces one slot at a time:
+ * An update replaces `parallelism` slots at once. The diagram models this as a pool of that many
+ * workers, each replacing one slot at a time:
  *
  *           worker free              prepared            budget allows
  *     due ─────────────▶ waiting ───────────────▶ prepared ─────────────▶ current
@@ -51,33 +51,32 @@ import { findRetryEndMs } from './update-stall.ts'
 
 /**
  * The state of a slot in an update:
- * - `current`: the slot needs no replacement. If it still has old tasks alongside a running new
- *   one,
- *   they end.
- * - `due`: the slot must be replaced, and waits until the parallelism of the update permits it.
- * - `waiting`: the old task continues until the new one is prepared, or with start-first until the
- *   new one is running.
- * - `prepared`: the old task ends next, because the new one could start at once. If the new task
- *   has no node and needs the old one's room, it is assigned to the old one's node instead.
- * - `postponed`: the node of the old task is temporarily away, so the old task cannot be stopped.
- * - `left`: the new task cannot run, so the old task continues.
+ * - `current`: the slot needs no replacement. Any old tasks alongside a running new one are
+ *   stopped.
+ * - `due`: the slot must be replaced and is waiting until the update's parallelism allows it.
+ * - `waiting`: the old task keeps running until the new one is prepared (or running, with
+ *   start-first).
+ * - `prepared`: the new task could start at once, so the old one is stopped next. If the new task
+ *   has no node and needs the old one's resources, it is assigned to the old one's node instead.
+ * - `postponed`: the old task's node is temporarily unreachable, so the old task cannot be stopped.
+ * - `left`: the new task cannot run, so the old task keeps running.
  */
 type Kind = 'current' | 'due' | 'waiting' | 'prepared' | 'postponed' | 'left'
 
-/** The tasks of a slot, divided by their role in an update. */
+/** A slot's tasks, grouped by their role in an update. */
 type SlotTasks = {
   readonly slot: Slot
   /** The task with the current spec that should stay in the slot, if there is one. */
   readonly keep: Task | undefined
-  /** Tasks that do not have the current spec but should continue to run for now. */
+  /** Outdated tasks that should keep running for now. */
   readonly old: readonly Task[]
   /** Tasks with the current spec that this update or an earlier one created. */
   readonly made: readonly Task[]
   /** Whether an old task is running or starting, and the new one is not running yet. */
   readonly isOldUp: boolean
   /**
-   * Whether the old task must end first to free resources for the new one, because no node has room
-   * for both.
+   * Whether the old task must stop first to free resources for the new one, because no node has
+   * room for both.
    */
   readonly isMakingRoom: boolean
   /** Whether the new task may run at the same time as the old one, if there is room for both. */
@@ -86,15 +85,16 @@ type SlotTasks = {
 
 export type SlotWork = SlotTasks & {
   readonly kind: Kind
-  /** Tasks that are no longer needed and end now, regardless of the update's parallelism. */
+  /**
+   * Tasks that are no longer needed and are stopped now, regardless of the update's parallelism.
+   */
   readonly surplus: readonly Task[]
   /**
-   * The cluster time, in milliseconds, until which the slot counts as being updated. The
-   * parallelism of an update limits the number of such slots. Infinity if the new task has not
-   * started yet.
+   * The slot counts against the update's parallelism until this cluster time, in milliseconds.
+   * Infinity if the new task has not started yet.
    */
   readonly busyUntilMs: number
-  /** Whether a task of the slot is running. */
+  /** Whether the slot has a running task. */
   readonly isServing: boolean
   /**
    * The slot's new task if the update has given up on it, because it could not be scheduled or
@@ -110,9 +110,7 @@ export type SlotContext = {
   readonly isDirty: (task: Task) => boolean
 }
 
-/**
- * Determines the state of the slot in the update, and which tasks of the slot are no longer needed.
- */
+/** Determines the slot's state in the update, and which of its tasks are no longer needed. */
 export function assessSlot(slot: Slot, context: SlotContext): SlotWork {
   const { service, round, isDirty } = context
   const { view, now } = round
@@ -167,8 +165,8 @@ function describeTasks(
 }
 
 /**
- * Returns whether the new task has replaced the old ones, so that they can end. If the new task's
- * node is lost and an old task is still running, the result is false.
+ * Returns whether the new task has taken over, so that the old ones can be stopped. Returns false
+ * if the new task's node is lost and an old task is still running.
  */
 function isReplaced({ keep, old }: SlotTasks, { view, now }: Round): boolean {
   if (keep === undefined || getState(keep) !== 'running') return false
@@ -176,8 +174,8 @@ function isReplaced({ keep, old }: SlotTasks, { view, now }: Round): boolean {
 }
 
 /**
- * Returns the redundant old tasks of a slot, which can end at once. One old task is enough until
- * the new task takes over. A second one, left by an earlier start-first update, could hold
+ * Returns a slot's redundant old tasks, which can be stopped at once. One old task is enough until
+ * the new task takes over. A second one, left over from an earlier start-first update, could hold
  * resources that another slot needs.
  */
 function listSpare(tasks: SlotTasks, { view }: Round): readonly Task[] {
@@ -200,9 +198,8 @@ function kindWithNext(tasks: SlotTasks, keep: Task, view: View): Kind {
     if (tasks.isMakingRoom && !isAway) return 'prepared'
     return tasks.slot.number === 0 ? 'left' : 'waiting'
   }
-  // Keep the old task running in two cases. In a start-first update, it runs until the new task is
-  // running. If the new task has already ended, the old one runs until the new task is retried or
-  // given up.
+  // Keep the old task running in two cases: in a start-first update, until the new task is running;
+  // and if the new task has already ended, until it is retried or abandoned.
   if (isStartFirst(tasks) || isDead(keep)) return 'waiting'
   if (isAway) return 'postponed'
   if (!tasks.isOldUp) return 'due'
@@ -210,8 +207,8 @@ function kindWithNext(tasks: SlotTasks, keep: Task, view: View): Kind {
 }
 
 /**
- * Returns the state of a slot in which the update has not created a new task yet. Such a slot has
- * either tasks with an outdated spec, or no task that should run.
+ * Returns the state of a slot where the update has not created a new task yet. The slot has either
+ * outdated tasks or no task that should run.
  */
 function kindWithoutNext({ slot, old }: SlotTasks, { round, service, isDirty }: SlotContext): Kind {
   if (old.length === 0) {
@@ -239,8 +236,8 @@ function isAnyUp(view: View, tasks: readonly Task[]): boolean {
 }
 
 /**
- * Returns whether the task has completed, failed or been rejected. Tasks that `enforcer.ts` has
- * rejected do not count, because the reason was a change of their node.
+ * Returns whether the task completed, failed or was rejected. Rejections by `enforcer.ts` do not
+ * count, because they are caused by a change to the node.
  */
 function hasFailed(task: Task): boolean {
   const state = getState(task)
@@ -249,20 +246,20 @@ function hasFailed(task: Task): boolean {
 }
 
 /**
- * Returns whether one of the tasks is on a node that is disconnected but has announced its return.
- * No task can be stopped there until the node is back.
+ * Returns whether any of the tasks is on a disconnected node that said it will return. No task can
+ * be stopped there until the node is back.
  */
 function isAnyAway(tasks: readonly Task[], view: View): boolean {
   return tasks.some((task) => view.nodes.get(task.nodeId)?.status?.state === 'disconnected')
 }
 
 /**
- * Returns the cluster time until which the slot counts towards the update's parallelism.
+ * Returns the cluster time when the slot stops counting against the update's parallelism.
  *
- * The slot counts until the update's delay has passed since the new task started, or since it ended
- * if it never ran. If the new task was lost through no fault of its own, the delay runs from the
- * start of its replacement. With start-first, the slot also counts until the old task has ended, so
- * that not too many slots have two tasks at once.
+ * That is the update's delay after the new task started, or after it ended if it never ran. If the
+ * new task was lost through no fault of its own, the delay runs from the start of its successor.
+ * With start-first, the slot also counts until the old task has ended, to limit how many slots have
+ * two tasks at once.
  */
 function getBusyMs(tasks: SlotTasks, { round, config }: SlotContext): number {
   const { slot, made, old, keep } = tasks
@@ -286,9 +283,9 @@ function getBusyMs(tasks: SlotTasks, { round, config }: SlotContext): number {
 }
 
 /**
- * Returns the cluster time until which a slot whose new task cannot be scheduled counts towards the
- * update's parallelism. After that, the update moves on to other slots, which may free resources
- * for the task. There is no timeout while an old task of the slot is ending, or is about to end to
+ * Returns the cluster time when a slot with an unschedulable new task stops counting against the
+ * update's parallelism. The update then moves on to other slots, which may free resources for the
+ * task. There is no timeout while one of the slot's old tasks is stopping, or is about to stop to
  * free resources.
  */
 function getUnplacedMs({ slot, isOldUp, isMakingRoom }: SlotTasks, task: Task, view: View): number {
@@ -303,9 +300,9 @@ function getUnplacedMs({ slot, isOldUp, isMakingRoom }: SlotTasks, task: Task, v
 }
 
 /**
- * Begins or continues the replacement of a slot's tasks. If the slot has no task with the current
- * spec yet, one is created. The old tasks end as soon as the new task is prepared. If none of the
- * old tasks is running or starting, they end immediately.
+ * Begins or continues replacing a slot's tasks. Creates a task with the current spec if the slot
+ * has none. The old tasks are stopped as soon as the new one is prepared, or immediately if none of
+ * them is running or starting.
  */
 export function replaceInSlot(
   work: SlotWork,

@@ -1,6 +1,6 @@
 /**
- * Tests updates that make no progress, mostly because other slots have no running task. Such an
- * update must continue when these slots recover, and otherwise end with the reason.
+ * Tests stalled updates, mostly ones that are blocked because other slots have no running task. The
+ * update must resume if those slots recover, and fail with a reason if they do not.
  */
 import { describe, expect, test } from 'vitest'
 import { MINUTE_MS } from '../../lib/clock.ts'
@@ -12,8 +12,8 @@ describe.each([
   ['a new leader after every event', true],
 ] as const)('with %s', (_name, isNewLeader) => {
   /**
-   * Begins an update of a service with four replicas, of which at most one may be unavailable. One
-   * replica is already unavailable, because it cannot be scheduled.
+   * Starts updating a service with four replicas, at most one of which may be unavailable. One is
+   * already unavailable, because it cannot be scheduled.
    */
   const beginCrowded = (update: UpdateShape['update']): UpdateStory => {
     const story = new UpdateStory(

@@ -1,9 +1,9 @@
 /**
- * Decides when an update has stalled. The disruption budget and the failure ratio can forbid an
- * update to stop further tasks, because other slots have no running task. If these slots do not
- * recover, the update would wait forever. It therefore fails after some time, and names the task
- * for which it has waited. The same happens if an old task does not stop, and its successor needs
- * its room. All times are computed from the store, so a new leader gets the same result.
+ * Decides when an update has stalled. If other slots have no running task, the disruption budget
+ * and the failure ratio can keep an update from stopping more tasks. Rather than wait forever for
+ * those slots to recover, the update times out and names the task it was waiting for. The same
+ * happens if an old task does not stop and its successor needs its resources. All times are
+ * computed from the store, so a new leader gets the same result.
  */
 import { MINUTE_MS } from '../../lib/clock.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -18,8 +18,8 @@ import type { Update } from './update-failures.ts'
 import type { SlotWork } from './update-slot.ts'
 
 /**
- * How long an update waits for other slots or other services, in milliseconds. The progress
- * deadline of a Kubernetes deployment has the same default.
+ * How long an update waits for other slots or services, in milliseconds. This matches the default
+ * progress deadline of a Kubernetes deployment.
  */
 export const STALL_MS: number = 10 * MINUTE_MS
 
@@ -30,20 +30,19 @@ export const STALL_MS: number = 10 * MINUTE_MS
 const RETRY_LIMIT_SINCE = 3
 
 export type Stall = {
-  /** The cluster time at which the stalled update fails if it has made no progress by then. */
+  /** The cluster time when the stalled update fails unless it makes progress. */
   readonly atMs: number
   /**
-   * A message that names the task for which the stalled update waits, and says why it is not
+   * A message that names the task that the stalled update is waiting for, and says why it is not
    * running.
    */
   readonly reason: string
 }
 
 /**
- * Returns the deadline and the reason for the failure of an update that is blocked from stopping
- * more tasks. Returns undefined if the update is still replacing a slot, or has no task to stop.
- * The timeout is `PLACE_WAIT_MS` if the update only waits for tasks that cannot be scheduled, and
- * `STALL_MS` otherwise.
+ * Returns when and why an update will fail if it remains blocked from stopping more tasks. Returns
+ * undefined if the update is still replacing a slot or has no task to stop. The timeout is
+ * `PLACE_WAIT_MS` if the update is waiting only for unschedulable tasks, and `STALL_MS` otherwise.
  */
 export function findStall(round: Round, { status, works }: Update): Stall | undefined {
   const isBusy = works.some(
@@ -69,9 +68,9 @@ export function findStall(round: Round, { status, works }: Update): Stall | unde
 }
 
 /**
- * Returns when and why an update fails if an old task does not stop. Only an old task whose
- * successor needs its host port or resources counts, because other successors start without
- * waiting for it. Returns undefined if there is no such task.
+ * Returns when and why an update will fail if an old task does not stop, or undefined if there is
+ * no such task. An old task matters only if its successor needs its host port or resources, because
+ * other successors do not wait for it.
  */
 export function findStuckStop({ view }: Round, { status, works }: Update): Stall | undefined {
   const isStopping = (task: Task): boolean =>
@@ -91,8 +90,8 @@ export function findStuckStop({ view }: Round, { status, works }: Update): Stall
 }
 
 /**
- * Returns the cluster time at which the update gives up on a task whose preparation keeps failing
- * on an old agent, since old agents retry forever. Returns undefined for all other tasks.
+ * Returns the cluster time when the update gives up on a task that an older agent keeps failing to
+ * prepare, since older agents retry forever. Returns undefined for all other tasks.
  */
 export function findRetryEndMs(view: View, task: Task): number | undefined {
   if (getState(task) !== 'preparing' || task.status?.error === '') return undefined
@@ -101,8 +100,8 @@ export function findRetryEndMs(view: View, task: Task): number | undefined {
 }
 
 /**
- * Returns the last cluster time at which the slot was created, or got or lost a running task.
- * Replacements that never ran do not count, because a slot may create such tasks forever.
+ * Returns the latest cluster time when the slot was created or gained or lost a running task.
+ * Successors that never ran do not count, because a slot may keep producing them forever.
  */
 function getChangedMs({ view }: Round, { slot }: SlotWork): number {
   const times = slot.tasks

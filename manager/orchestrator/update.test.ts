@@ -1,7 +1,7 @@
 /**
- * Tests the order, parallelism, delay, monitoring and failures of rolling updates. The cases of
- * SwarmKit's tests are included. Each test runs twice. In the second run, there is a new leader
- * after every event, which must not change the result.
+ * Tests the order, parallelism, delay, monitoring and failure handling of rolling updates,
+ * including cases from SwarmKit. Each test runs twice. In the second run the leader changes after
+ * every event, which must not affect the result.
  */
 import { describe, expect, test } from 'vitest'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -352,8 +352,8 @@ describe.each([
       expect(story.status()).toMatchObject({ state: 'updating' })
       expect(story.status()?.failedTaskIds.length).toBe(expected)
     }
-    // Two of the four slots have failed, which is the permitted maximum, and the second one is
-    // still down. So the update must not stop a third slot.
+    // Two of the four slots have failed, the maximum allowed, and the second is still down, so the
+    // update must not stop a third slot.
     expect(story.tasks('old').length).toBe(2)
     const [again] = story.tasks('new')
     story.report(again, 'failed')
@@ -423,8 +423,8 @@ describe.each([
     })
     story.update()
     const [, second] = story.tasks('new')
-    // From now on, the update ends an old task before it starts the new one, and replaces only one
-    // slot at a time. So the second slot has to wait for its turn.
+    // From now on, the update is stop-first and replaces one slot at a time, so the second slot has
+    // to wait its turn.
     story.configure({ parallelism: 1, order: 'stop-first' })
     story.report(second, 'failed')
     expect([story.status()?.failedTaskIds.length, story.running()]).toEqual([1, 2])
@@ -593,8 +593,8 @@ describe.each([
 
     story.update({ order: 'stop-first', parallelism: 1 })
 
-    // A slot must not keep two old tasks. They could use resources that the new task of another
-    // slot needs.
+    // A slot must not keep two old tasks, because they could hold resources that another slot's new
+    // task needs.
     expect(first.map((task) => story.get(task).desiredState)).toEqual(['shutdown', 'shutdown'])
     expect(second.map((task) => story.get(task).desiredState)).toEqual(['running', 'running'])
   })
@@ -765,8 +765,7 @@ describe.each([
   }
 
   /**
-   * Begins an update of a service with 12 slots. The update tolerates failures in a quarter of
-   * them.
+   * Starts updating a service with 12 slots. The update tolerates failures in a quarter of them.
    */
   function quarter(
     update: Partial<UpdateConfig>,

@@ -1,14 +1,13 @@
 /**
- * The update reconciler replaces outdated tasks slot by slot. At most `parallelism` slots are
- * replaced at the same time. After a slot's new task has started, the slot counts towards this
- * number until `delay` has passed. The whole state of an update is stored in the service's update
- * status and in its tasks (`update-slot.ts`), so a new leader can continue the update at any point.
- * The restart reconciler allows new tasks to start and replaces failed ones. `update-failures.ts`
- * decides whether there are too many failures. `update-stall.ts` and `update-dependencies.ts` limit
- * how long an update waits for other slots and other services.
+ * The update reconciler replaces outdated tasks slot by slot, at most `parallelism` slots at a
+ * time. A slot counts against this limit until `delay` after its new task starts. An update's
+ * entire state is stored in the service's update status and tasks (`update-slot.ts`), so a new
+ * leader can resume it at any point. The restart reconciler lets new tasks start and replaces
+ * failed ones. `update-failures.ts` decides whether there are too many failures. `update-stall.ts`
+ * and `update-dependencies.ts` limit how long an update waits for other slots and other services.
  *
- * A rollback is an update to the previous spec. It uses that spec's settings for rollbacks, and a
- * failed rollback is not rolled back again. A paused update changes no tasks.
+ * A rollback is an update to the previous spec. It uses that spec's rollback config, and a failed
+ * rollback is not rolled back again. A paused update changes no tasks.
  */
 import { SECOND_MS } from '../../lib/clock.ts'
 import { isEqual } from '../../lib/equal.ts'
@@ -55,7 +54,7 @@ import {
 import { assessSlot, replaceInSlot, type SlotWork } from './update-slot.ts'
 import { findStall, findStuckStop } from './update-stall.ts'
 
-/** The default settings of an update, which are the same as in Docker Swarm. */
+/** The default update config, the same as in Docker Swarm. */
 export const DEFAULT_UPDATE: UpdateConfig = {
   ...emptyUpdateConfig,
   parallelism: 1,
@@ -67,7 +66,7 @@ export const DEFAULT_UPDATE: UpdateConfig = {
  * in its first run.
  */
 type Memory = {
-  /** The ids of the services whose updates wait for other services. */
+  /** The ids of the services whose updates are waiting for other services. */
   readonly waiting: Set<string>
   readonly handovers: Handovers
 }
@@ -87,8 +86,8 @@ export function newUpdateReconciler(): Reconcile {
 }
 
 /**
- * Returns the ids of changed services. Also returns services with a changed task or node, if an
- * update is running or may be necessary.
+ * Returns the ids of changed services, and of services with a changed task or node if an update is
+ * in progress or may be needed.
  */
 function listTouched({ view, changed }: Round): Iterable<string> {
   if (changed.all) return [...view.services.list()].map((service) => service.id)
@@ -107,13 +106,13 @@ function listTouched({ view, changed }: Round): Iterable<string> {
 function lookAt(round: Round, serviceId: string, { waiting, handovers }: Memory): Look {
   waiting.delete(serviceId)
   const service = round.view.services.get(serviceId)
-  // Jobs are not updated slot by slot. A changed job runs again as a whole.
+  // Jobs are not updated slot by slot. A changed job is rerun from scratch.
   if (service === undefined || isJob(service)) return NOTHING
   if (isWaitOver(service)) return { changes: [updateService(service, undefined)] }
   const status = findCurrentStatus(service)
   if (isPaused(status)) return NOTHING
-  // If tasks become outdated after a completed rollback, a new update begins. It does not continue
-  // the rollback.
+  // If tasks become outdated after a rollback has completed, this starts a new update instead of
+  // resuming the rollback.
   const isGoing = status !== undefined && isUnderWay(status)
   const running = isGoing ? status : beginStatus(round, service)
   const config = findUpdateConfig({ ...service, updateStatus: running }) ?? DEFAULT_UPDATE
@@ -131,16 +130,16 @@ function lookAt(round: Round, serviceId: string, { waiting, handovers }: Memory)
   return { ...look, nextMs: earlier(look.nextMs, stuck?.atMs) }
 }
 
-/** Handles a service in which no slot needs a replacement. `isGoing` says that an update runs. */
+/** Handles a service with no slots to replace. `isGoing` is true if an update is in progress. */
 function lookAtUpToDate(round: Round, update: Update, isGoing: boolean): Look {
   const look = isGoing ? lookAtEnd(round, update) : forgetStale(update.service)
   return { ...look, changes: [...look.changes, ...endSurplus(update, round.now)] }
 }
 
 /**
- * Handles an update of a service that must first wait for other services. Running tasks are not
- * replaced yet. Only old tasks that were never allowed to start are replaced now, so that they get
- * the current spec.
+ * Handles an update that must first wait for other services. Running tasks are not replaced yet.
+ * Only old tasks that were never allowed to start are replaced now, so that they get the current
+ * spec.
  */
 function lookAtWaiting(round: Round, update: Update): Look {
   const { service, status, works } = update
@@ -152,8 +151,8 @@ function lookAtWaiting(round: Round, update: Update): Look {
       old.every((task) => isHeldBack(service, task)),
   )
   const changes = idle.flatMap((work) => replaceInSlot(work, { round, service }))
-  // Skip the timeout for dependencies if the service has never started. Its first start is not an
-  // update, so it may wait forever.
+  // Skip the dependency timeout if the service has never started. Its first start is not an update,
+  // so it may wait forever.
   if (changes.length > 0 || service.startedSpecVersion === 0) return { changes }
   const wait = assessWait(round, service, status)
   if (wait.kind === 'failed') return endEarly(round, update, { status, cause: wait.cause })
@@ -198,8 +197,8 @@ function beginStatus(round: Round, service: Service): UpdateStatus {
 }
 
 /**
- * Determines the state of each slot in the update. A global service is not updated on nodes that
- * accept no new tasks, such as paused nodes. The slots on these nodes count as up to date.
+ * Determines each slot's state in the update. A global service is not updated on nodes that accept
+ * no new tasks, such as paused nodes, so those slots count as up to date.
  */
 function assessSlots(round: Round, service: Service, config: UpdateConfig): readonly SlotWork[] {
   const findNode = (id: string): Node | undefined => round.view.nodes.get(id)
@@ -214,8 +213,8 @@ function assessSlots(round: Round, service: Service, config: UpdateConfig): read
 }
 
 /**
- * Starts and continues the replacement of outdated slots as far as the parallelism, the disruption
- * budget and earlier failures permit.
+ * Replaces outdated slots, as far as the parallelism, the disruption budget and earlier failures
+ * allow.
  */
 function lookAtWork(round: Round, update: Update, handovers: Handovers): Look {
   const { service, config, works } = update
@@ -273,8 +272,8 @@ function getNextMs(
 }
 
 /**
- * Returns the message for the update status. The message mentions if an old task must stop first to
- * free resources for its successor.
+ * Returns the update status message, which notes when an old task must stop first to free resources
+ * for its successor.
  */
 function describeProgress({ message }: UpdateStatus, works: readonly SlotWork[]): string {
   const isNew = !message.endsWith(MAKING_ROOM) && works.some(({ isMakingRoom }) => isMakingRoom)
@@ -285,8 +284,8 @@ const MAKING_ROOM =
   ': no node has room for both an old task and the next one, so the old one ends first'
 
 /**
- * Completes the update after all slots have been replaced. Before that, the last new tasks are
- * monitored for a while.
+ * Completes the update once all slots are replaced and the monitor time of the last new tasks has
+ * passed.
  */
 function lookAtEnd(round: Round, update: Update): Look {
   const { service, config, works } = update
@@ -313,9 +312,8 @@ function lookAtEnd(round: Round, update: Update): Look {
 }
 
 /**
- * Returns a part of the message in the update status. It says how many old tasks continue to run,
- * and why the last of them was not replaced. Returns an empty string if all old tasks were
- * replaced.
+ * Returns the part of the update status message that says how many old tasks are still running and
+ * why the last one was not replaced. Returns an empty string if all were replaced.
  */
 function describeLeft(works: readonly SlotWork[]): string {
   const left = works.filter(({ kind }) => kind === 'left')
@@ -326,15 +324,15 @@ function describeLeft(works: readonly SlotWork[]): string {
   return `, but ${tasks} on: ${reason}`
 }
 
-/** Ends an update with too many failures, and names the last failed task as the cause. */
+/** Aborts an update with too many failures, and names the last failed task as the cause. */
 function endByTask(round: Round, update: Update, { status, taskId }: EarlyEnd): Look {
   const cause = `due to failure or early termination of task ${taskId}${findReason(round, taskId)}`
   return endEarly(round, update, { status, cause })
 }
 
 /**
- * Ends an update that has failed. The service is rolled back if its spec requests this and if its
- * previous spec can still be used. Otherwise the update is paused.
+ * Aborts a failed update. The service is rolled back if its spec asks for that and the previous
+ * spec is still usable. Otherwise the update is paused.
  */
 function endEarly(
   round: Round,
@@ -364,7 +362,7 @@ function endEarly(
 }
 
 /**
- * Returns a colon and the error of the task, which can be appended to a message. Returns an empty
+ * Returns the task's error prefixed with a colon, for appending to a message. Returns an empty
  * string if the task has no error.
  */
 function findReason({ view }: Round, taskId: string): string {
@@ -373,9 +371,9 @@ function findReason({ view }: Round, taskId: string): string {
 }
 
 /**
- * Returns the reason why the service cannot return to its previous spec, or undefined if it can.
- * For example, a secret may no longer exist, or another service may have published the same port in
- * the meantime.
+ * Returns why the service cannot be rolled back to its previous spec, or undefined if it can. For
+ * example, a secret may no longer exist, or another service may have published the same port in the
+ * meantime.
  */
 function findObstacle({ view }: Round, { id, previousSpec }: Service): string | undefined {
   if (previousSpec === undefined) return undefined

@@ -1,9 +1,9 @@
 /**
  * Tests the Raft core with random faults: lost, duplicated and reordered messages, slow disks,
  * crashes that lose unsynced writes, membership changes and compaction. All faults are derived from
- * a seed, so a failure can be repeated. After each step, no term may have two leaders, and no two
- * nodes may have applied different entries at the same index. When the faults have ended, all
- * members must catch up.
+ * a seed, so failures are reproducible. After each step, no term may have two leaders, and no two
+ * nodes may have applied different entries at the same index. Once the faults stop, all members
+ * must catch up.
  */
 import { describe, expect, test } from 'vitest'
 import { newSeededRandom, type SeededRandom } from '../../lib/random.ts'
@@ -33,8 +33,8 @@ class ChaosNode {
   appends: Message[] = []
   applies: Message[] = []
   /**
-   * The members of the Raft group after the last applied entry. After a crash, the node starts with
-   * the members in its newest snapshot and applies the later entries again.
+   * The Raft group's members as of the last applied entry. After a crash, the node starts from the
+   * members in its newest snapshot and replays the later entries.
    */
   confState: ConfState
   applied = 2
@@ -74,8 +74,8 @@ class ChaosNode {
     this.appends = []
     this.applies = []
     const { confState } = this.storage.initialState()
-    // After the restart, the node applies all log entries after its newest snapshot again. It must
-    // therefore start with the list of members in this snapshot.
+    // After the restart, the node replays all log entries after its newest snapshot, so it must
+    // start from that snapshot's member list.
     this.applied = this.storage.firstIndex() - 1
     this.confState = confState
     const snapshot = this.storage.snapshot()
@@ -92,8 +92,8 @@ class Chaos {
   readonly nodes: readonly ChaosNode[]
   #flying: Message[] = []
   /**
-   * The first entry that any node has applied at each index, as text. All other nodes must apply
-   * the same entry.
+   * For each index, the entry that was first applied there by any node, as text. All other nodes
+   * must apply the same entry.
    */
   readonly #history = new Map<number, string>()
   readonly #leaders = new Map<number, number>()
@@ -128,7 +128,7 @@ class Chaos {
     this.check()
   }
 
-  /** Runs the cluster without faults for a while: every node works, and every message arrives. */
+  /** Runs the cluster without faults for a while: every node is up, and every message arrives. */
   heal(): void {
     for (let round = 0; round < 200; round++) {
       for (const node of this.nodes) {
@@ -205,10 +205,10 @@ class Chaos {
     const count = 1 + this.#random.integer(3)
     const changes = Array.from({ length: count }, () => ({
       type: types[this.#random.integer(3)] ?? 'add-voter',
-      // Only nodes 4 and 5 are added and removed. Nodes 1 to 3 always stay voters, because the
-      // removal of a leader could block the cluster. The removed leader might be the only node that
-      // knows of its removal. If it also had the longest log, the other nodes could not win an
-      // election without it (docs/raft.md).
+      // Only nodes 4 and 5 are added and removed. Nodes 1 to 3 always stay voters, because removing
+      // a leader could deadlock the cluster. The removed leader might be the only node that knows
+      // about its removal, and if it also had the longest log, the others could not win an election
+      // without it (docs/raft.md).
       nodeId: 4 + this.#random.integer(2),
     }))
     node.raw.proposeConfChange({ transition: 'auto', changes, context: NO_BYTES })

@@ -61,9 +61,8 @@ describe('figure 8', () => {
   const options = { voters, messageBytesMax: 0, committedBytesMax: 1_000 }
 
   /**
-   * Sets up the case in which a majority has an entry of an old term that is not committed yet.
-   * Server S1 leads term 4, and its entry of term 4 has not reached any other server. This is stage
-   * (c) of the diagram above.
+   * Sets up stage (c) of the diagram above: a majority has an uncommitted entry from an old term.
+   * S1 is the leader of term 4, but its term 4 entry has not reached any other server.
    */
   function clusterAtC(): TestCluster {
     const cluster = new TestCluster(0)
@@ -75,8 +74,8 @@ describe('figure 8', () => {
     // other server.
     cluster.lose(({ type, from, to }) => type === 'append' || [from, to].some((id) => id < 3))
     cluster.elect(5)
-    // S5 fails and S1 restarts. S3 and S4 have already voted in term 3. So S1 wins only its second
-    // election, in term 4.
+    // S5 fails and S1 restarts. S3 and S4 already voted in term 3, so S1 needs a second election,
+    // and wins in term 4.
     cluster.restart(1, options)
     cluster.lose(({ type, from, to }) => {
       const isNew = cluster.nodes.get(to)?.storage.lastIndex() !== 1

@@ -1,8 +1,8 @@
 /**
- * Tests membership changes on running nodes. Only one change can be made at a time, and it takes
- * effect when it is applied. If several voters change, the old and the new group must both agree
- * for a while (a joint configuration). This file also tests what the leader does when its quorum
- * changes.
+ * Tests membership changes on running nodes. Only one change can be in progress at a time, and it
+ * takes effect when it is applied. If several voters change, decisions temporarily need a majority
+ * of both the old and the new group (a joint configuration). Also tests what the leader does when
+ * its quorum changes.
  */
 import { describe, expect, test } from 'vitest'
 import { encode, storageAt, TestCluster, TestNode } from '../../test/raft-cluster.ts'
@@ -22,8 +22,8 @@ const letters = {
 } as const
 
 /**
- * Parses a membership change from a short text. For example, `v1 l2 r3` makes node 1 a voter and
- * node 2 a learner, and removes node 3.
+ * Parses a membership change from shorthand. For example, `v1 l2 r3` makes node 1 a voter and node
+ * 2 a learner, and removes node 3.
  */
 function change(text: string, transition: ConfChangeTransition = 'auto'): ConfChangeV2 {
   const changes = text.split(' ').map((token): ConfChangeSingle => {
@@ -35,8 +35,8 @@ function change(text: string, transition: ConfChangeTransition = 'auto'): ConfCh
 }
 
 /**
- * Returns a cluster whose voters start with a snapshot in their storage. New nodes receive this
- * snapshot from the leader, and learn from it who the members are.
+ * Returns a cluster whose voters start with a snapshot in storage. New nodes receive this snapshot
+ * from the leader and learn the membership from it.
  */
 function clusterAfterSnapshot(voters: readonly number[], newcomers: readonly number[]) {
   const cluster = new TestCluster(0)

@@ -1,9 +1,9 @@
 /**
  * Applies membership changes (chapter 4 of the Raft thesis). As in etcd, a change takes effect when
- * its entry is *applied*, and not already when it is appended, as in the thesis. This requires two
- * additional rules: a node does not start an election while it has a committed change that it has
- * not applied, and only one change can be in progress. `configuration.ts` computes the new
- * configuration, and `proposal.ts` decides which proposals are accepted.
+ * its entry is *applied*, whereas in the thesis it takes effect when it is appended. This requires
+ * two extra rules: a node does not start an election while it has a committed but unapplied change,
+ * and only one change can be in progress. `configuration.ts` computes the new configuration, and
+ * `proposal.ts` decides which proposals are accepted.
  */
 import { assert } from '../../lib/assert.ts'
 import {
@@ -28,9 +28,8 @@ import { becomeFollower } from './role.ts'
 import { adoptMembership, type Raft } from './state.ts'
 
 /**
- * The log entry with which the leader automatically ends a joint configuration. The entry contains
- * no change. So its size is 0, and the size limit for proposals never rejects it. Its term and
- * index are set when it is added to the log.
+ * The log entry that the leader appends to leave a joint configuration automatically. It is empty,
+ * so the proposal size limit never rejects it. Its term and index are set when it is appended.
  */
 const LEAVE_JOINT_ENTRY: Entry = {
   term: 0,
@@ -82,7 +81,8 @@ function leadNewConfiguration(raft: Raft): void {
 
 /**
  * Records that the log has been applied up to `index`. `bytes` is the total size of the newly
- * applied entries. If the leader can now leave a joint configuration, it proposes this.
+ * applied entries. On the leader, also proposes leaving a joint configuration if that is now
+ * possible.
  */
 export function appliedTo(raft: Raft, index: number, bytes: number): void {
   raft.log.appliedTo(Math.max(index, raft.log.applied), bytes)
@@ -90,10 +90,9 @@ export function appliedTo(raft: Raft, index: number, bytes: number): void {
 }
 
 /**
- * Proposes to leave the joint configuration, if this node is the leader, has applied the joint
- * configuration, and should leave it automatically. The proposal is dropped during a leadership
- * transfer. It is then repeated when the next entry is applied. Unlike in etcd, it is also repeated
- * when the transfer is given up.
+ * Proposes leaving the joint configuration if this node is the leader, has applied it, and should
+ * leave it automatically. During a leadership transfer the proposal is dropped, and is retried when
+ * the next entry is applied. Unlike in etcd, it is also retried when the transfer is aborted.
  */
 export function leaveJointIfDue(raft: Raft): void {
   const { confState } = raft

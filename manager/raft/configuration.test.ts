@@ -1,7 +1,7 @@
 /**
- * Tests how membership changes are computed, with random changes. Several single changes must have
- * the same result as one joint change, and a stored configuration must be restored exactly. etcd's
- * own test files with fixed examples run in `test/conformance/raft`.
+ * Tests the computation of membership changes with random inputs. A series of single changes must
+ * give the same result as one joint change, and a stored configuration must be restored exactly.
+ * etcd's own fixed test cases run in `test/conformance/raft`.
  */
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
@@ -25,7 +25,9 @@ const change: fc.Arbitrary<ConfChangeSingle> = fc.record({
   nodeId: fc.integer({ min: 1, max: 9 }),
 })
 
-/** Random changes of nodes 1 to 9. Node 100 always stays a voter, so at least one voter remains. */
+/**
+ * Random changes to nodes 1 through 9. Node 100 is always a voter, so at least one voter remains.
+ */
 const setup = fc.record({
   before: fc.array(change, { maxLength: 8 }),
   changes: fc.array(change, { maxLength: 12 }),
@@ -47,7 +49,7 @@ function withFirst(changes: readonly ConfChangeSingle[]): readonly ConfChangeSin
 }
 
 /**
- * Random changes of only five nodes, so that a test can try every set of nodes. These changes can
+ * Random changes to just five nodes, so that a test can try every subset of them. These changes can
  * remove all voters.
  */
 const narrowChange: fc.Arbitrary<ConfChangeSingle> = fc.record({
@@ -66,8 +68,8 @@ function carryOut(
 }
 
 /**
- * Returns every set of nodes that forms a quorum. The function tries all possible sets. Each set is
- * represented by a number in which bit N stands for node N.
+ * Returns every set of nodes that forms a quorum, found by brute force. Each set is a bitmask with
+ * bit N for node N.
  */
 function listQuorums({ voters, votersOutgoing }: ConfState): readonly number[] {
   return Array.from({ length: 2 ** 6 }, (_, set) => set).filter((set) => {
@@ -144,7 +146,7 @@ describe('configuration', () => {
         let membership = stepByStep(empty, [{ type: 'add-voter', nodeId: 1 }])
         for (const { kind, changes } of actions) {
           const after = carryOut(membership, kind, changes)
-          // A string is the reason why the change was refused. The configuration stays as it was.
+          // A string result means that the change was refused, so the configuration stays the same.
           if (typeof after === 'string') continue
           const quorums = [membership, after].map(({ confState }) => listQuorums(confState))
           for (const one of quorums[0] ?? [])

@@ -15,19 +15,17 @@ import { assert, defined, unreachable } from '../../lib/assert.ts'
 import type { ConfChangeSingle, ConfState } from './message.ts'
 import { newProgress, type Progress, type Window } from './progress.ts'
 
-/**
- * A configuration and the replication progress of its members, both in ascending order of node ids.
- */
+/** A configuration and its members' replication progress, both sorted by node id. */
 export type Membership = {
   readonly confState: ConfState
   readonly progress: ReadonlyMap<number, Progress>
 }
 
-/** The values from which the leader initialises the replication progress of a new member. */
+/** The values that the leader uses to initialise a new member's replication progress. */
 export type Tracking = {
   /**
-   * The index of the last entry in the leader's log. The leader first tests whether the new
-   * member's log matches its own log at this index.
+   * The index of the leader's last log entry. This is where the leader first probes the new
+   * member's log for a match.
    */
   readonly lastIndex: number
   readonly window: Window
@@ -42,8 +40,7 @@ export type MembershipRefusal =
   | 'several-voters'
 
 /**
- * Restores the membership from a stored configuration. The replication progress of each member
- * starts again.
+ * Restores the membership from a stored configuration. Each member's replication progress is reset.
  */
 export function restoreMembership(confState: ConfState, tracking: Tracking): Membership {
   const draft = newDraft({ confState, progress: new Map() })
@@ -130,8 +127,8 @@ type Draft = {
 }
 
 /**
- * Returns a copy of the membership that can be changed. The replication progress of each member is
- * copied too, but the copy and the original share the list of append messages in flight.
+ * Returns a mutable copy of the membership. Each member's replication progress is copied too, but
+ * its list of in-flight append messages is shared with the original.
  */
 function newDraft(membership: Membership): Draft {
   const { confState } = membership
@@ -208,14 +205,14 @@ function remove(draft: Draft, id: number): void {
 }
 
 /**
- * Adds the replication progress of a new member, which starts at the end of the leader's log. If
- * the node is already a member, its progress does not change.
+ * Starts tracking a new member's replication progress at the end of the leader's log. An existing
+ * member's progress is left unchanged.
  */
 function track(draft: Draft, id: number, isLearner: boolean, tracking: Tracking): void {
   if (draft.progress.has(id)) return
   const progress = newProgress(Math.max(tracking.lastIndex, 1), isLearner, tracking.window)
-  // A new member counts as active at first. Otherwise the leader could step down at the next check
-  // of its quorum, before the new member is able to answer.
+  // A new member initially counts as active. Otherwise the leader could step down at its next
+  // quorum check, before the new member has had a chance to respond.
   progress.recentActive = true
   draft.progress.set(id, progress)
 }

@@ -1,7 +1,7 @@
 /**
- * Tests the parts of elections that the Raft paper does not describe: pre-votes, the leader's lease
- * with CheckQuorum, learners, unfinished membership changes, late responses, forgetting the leader
- * and leadership transfers.
+ * Tests the parts of elections that the Raft paper does not cover: pre-votes, the leader lease with
+ * CheckQuorum, learners, pending membership changes, late responses, forgetting the leader, and
+ * leadership transfers.
  */
 import { describe, expect, test } from 'vitest'
 import { encode, entry, message, TestCluster, TestNode } from '../../test/raft-cluster.ts'

@@ -1,8 +1,8 @@
 /**
- * Elections (thesis section 3.4) with pre-votes (9.6) and the leader's lease of CheckQuorum. This
- * file decides when the node starts an election, how it votes and who has won. It also handles
- * leadership transfers (3.10), in which the leader asks another node to start an election.
- * `role.ts` changes the role of the node.
+ * Elections (thesis section 3.4), with pre-votes (9.6) and the CheckQuorum leader lease. This file
+ * decides when the node starts an election, how it votes and who wins. It also handles leadership
+ * transfers (3.10), where the leader asks another node to start an election. `role.ts` changes the
+ * node's role.
  */
 import { assert } from '../../lib/assert.ts'
 import { listVoters } from './configuration.ts'
@@ -14,8 +14,8 @@ import { becomeCandidate, becomeFollower, becomeLeader, becomePreCandidate } fro
 import { isPromotable, type Raft, send } from './state.ts'
 
 /**
- * Marks a vote request as part of a leadership transfer. Voters answer such a request even though
- * the current leader is still active.
+ * Marks a vote request as part of a leadership transfer, so that voters answer it even though the
+ * current leader is still active.
  */
 const TRANSFER_CONTEXT: Uint8Array = new TextEncoder().encode('CampaignTransfer')
 
@@ -47,16 +47,16 @@ function requestVotes(raft: Raft, campaign: Campaign): void {
   const isPre = campaign === 'pre-election'
   if (isPre) becomePreCandidate(raft)
   else becomeCandidate(raft)
-  // A pre-vote request carries the term that the real election would have, although the node has
-  // not incremented its term yet.
+  // A pre-vote request carries the term of the prospective election, although the node has not
+  // incremented its own term yet.
   const term = isPre ? raft.term + 1 : raft.term
   const request = isPre ? 'pre-vote' : 'vote'
   const context = campaign === 'transfer' ? TRANSFER_CONTEXT : NO_BYTES
   const last = raft.log.last()
   for (const to of listVoters(raft.confState)) {
     if (to === raft.id) {
-      // The node votes for itself through a message, because its vote may only count once it is on
-      // disk.
+      // The node votes for itself by sending a message, because its vote must not count until it is
+      // on disk.
       send(raft, { type: responseTo(request), to, term })
       continue
     }
@@ -78,9 +78,9 @@ function hasUnappliedConfChange(raft: Raft): boolean {
 }
 
 /**
- * Returns whether this node must ignore a vote request with a higher term, because the current
- * leader is still active. Otherwise a removed or disconnected node could disturb the cluster (Raft
- * thesis, section 4.2.3).
+ * Returns whether this node must ignore a vote request with a higher term because the current
+ * leader is still active. This keeps a removed or partitioned node from disrupting the cluster
+ * (Raft thesis, section 4.2.3).
  */
 export function isIgnoredInLease(raft: Raft, message: Message): boolean {
   const { electionTicks, checkQuorum } = raft.settings
@@ -108,7 +108,7 @@ export function handleVoteRequest(raft: Raft, message: Message): void {
     return
   }
   raft.trace?.({ kind: 'vote-cast', ...describeRequest(raft, message) })
-  // Answer with the request's term and not with this node's term, because a pre-candidate ignores
+  // Respond with the request's term rather than this node's, because a pre-candidate ignores
   // granted pre-votes that carry any other term.
   send(raft, { type: responseTo(type), to, term })
   if (isPre) return
@@ -116,9 +116,7 @@ export function handleVoteRequest(raft: Raft, message: Message): void {
   raft.vote = to
 }
 
-/**
- * Rejects a vote or pre-vote request. The response informs the candidate about this node's term.
- */
+/** Rejects a vote or pre-vote request. The response carries this node's term. */
 export function refuseVote(raft: Raft, message: Message): void {
   const { type, from: to } = message
   raft.trace?.({ kind: 'vote-rejected', ...describeRequest(raft, message) })
@@ -168,8 +166,8 @@ function countVotes(raft: Raft): { readonly granted: number; readonly rejected: 
 }
 
 /**
- * Leader: starts to transfer the leadership to the node `message.from`, which takes over as soon as
- * it has all entries.
+ * On the leader, starts transferring leadership to the node `message.from`, which takes over as
+ * soon as its log has caught up.
  */
 export function handleTransferLeader(raft: Raft, message: Message, progress: Progress): void {
   const target = message.from
@@ -191,8 +189,8 @@ export function handleTransferLeader(raft: Raft, message: Message, progress: Pro
     return
   }
   raft.trace?.({ kind: 'transfer', step: 'started', target, term })
-  // The transfer of the leadership must succeed within one election timeout. After this time, the
-  // leader gives up the transfer and accepts proposals again.
+  // A leadership transfer must finish within one election timeout. After that, the leader aborts it
+  // and accepts proposals again.
   raft.electionElapsedTicks = 0
   raft.leadTransferee = target
   if (progress.match === raft.log.lastIndex()) {
@@ -203,7 +201,7 @@ export function handleTransferLeader(raft: Raft, message: Message, progress: Pro
   }
 }
 
-/** Follower: forwards a request for a leadership transfer to the leader. */
+/** On a follower, forwards a leadership transfer request to the leader. */
 export function forwardTransfer(raft: Raft, message: Message): void {
   if (raft.leader === NONE) {
     const target = message.from
@@ -214,8 +212,8 @@ export function forwardTransfer(raft: Raft, message: Message): void {
 }
 
 /**
- * Follower: starts an election because the leader has requested it. Pre-votes are only necessary
- * for nodes that may have been disconnected, and this node is in contact with the leader.
+ * On a follower, starts an election at the leader's request. The pre-vote is skipped: it is needed
+ * only for nodes that may have been partitioned, and this node is in contact with the leader.
  */
 export function handleTimeoutNow(raft: Raft, message: Message): void {
   raft.trace?.({ kind: 'timeout-now-received', from: message.from, term: raft.term })

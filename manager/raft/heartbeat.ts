@@ -1,5 +1,5 @@
 /**
- * Sends and answers heartbeats, which show followers that the leader is alive. A heartbeat carries
+ * Sends and answers heartbeats, which tell followers that the leader is alive. A heartbeat carries
  * the commit index and identifies the pending linearizable reads, which the follower's response
  * confirms. `replication.ts` and `read-index.ts` handle the responses.
  */
@@ -8,8 +8,8 @@ import type { Progress } from './progress.ts'
 import { type Raft, send } from './state.ts'
 
 /**
- * Sends a heartbeat to every peer. The responses confirm the leadership for all pending
- * linearizable reads.
+ * Sends a heartbeat to every peer. The responses confirm leadership for all pending linearizable
+ * reads.
  */
 export function broadcastHeartbeat(raft: Raft): void {
   const context = raft.reads.context()
@@ -30,7 +30,7 @@ function sendHeartbeat(
   progress.sentCommit = commit
 }
 
-/** Follower: adopts the leader's commit index and answers the heartbeat. */
+/** On a follower, adopts the leader's commit index and answers the heartbeat. */
 export function handleHeartbeat(raft: Raft, message: Message): void {
   raft.log.commitTo(message.commit)
   send(raft, { type: 'heartbeat-response', to: message.from, context: message.context })

@@ -1,7 +1,7 @@
 /**
- * Tests the log, which combines the entries on disk with those that are still only in memory. This
- * file also tests which entries count as committed, as received by the application, and as applied.
- * The part in memory has its own tests.
+ * Tests the log, which combines the entries on disk with those that are only in memory, and how it
+ * tracks which entries are committed, handed to the application, and applied. The in-memory part
+ * has its own tests.
  */
 import { describe, expect, test } from 'vitest'
 import { entry } from '../../test/raft-cluster.ts'

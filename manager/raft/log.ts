@@ -1,7 +1,7 @@
 /**
- * The whole log of a node: the entries on disk (`storage.ts`), followed by the entries that are
- * still only in memory (`unstable.ts`). This class also tracks which entries are committed, which
- * of them the application has received (*applying*), and which of them the application has applied.
+ * A node's complete log: the entries on disk (`storage.ts`), followed by those that are only in
+ * memory so far (`unstable.ts`). This class also tracks which entries are committed, which have
+ * been handed to the application (*applying*), and which it has applied.
  *
  * Invariants: applied <= applying <= committed <= lastIndex. `committed` never decreases.
  */
@@ -18,7 +18,7 @@ export class Log {
   readonly #trace: Trace | undefined
   /** The index of the last entry that is known to be committed, because a quorum has it on disk. */
   #committed: number
-  /** The index of the last committed entry that has been handed to the application for applying. */
+  /** The index of the last committed entry handed to the application. */
   #applying: number
   /** The index of the last entry that the application has reported as applied. */
   #applied: number
@@ -70,9 +70,8 @@ export class Log {
   }
 
   /**
-   * Returns the term of the entry at `index`. The term is also known for the last entry before the
-   * start of the log. For all other indexes outside of the log, returns the reason why the term is
-   * unknown.
+   * Returns the term of the entry at `index`, which may also be the entry just before the start of
+   * the log. For any other index outside the log, returns why the term is unknown.
    */
   term(index: number): number | Absence {
     const unstable = this.#unstable.term(index)
@@ -109,10 +108,10 @@ export class Log {
   }
 
   /**
-   * Adds entries that a leader has sent. `previous` is the position of the entry before them, which
-   * this log must already contain. Existing entries that differ from the leader's are removed.
-   * Returns the index of the last entry that now matches the leader's log, or undefined if
-   * `previous` is not in this log.
+   * Appends entries from a leader. `previous` is the position of the preceding entry, which this
+   * log must already contain. Existing entries that conflict with the leader's are removed. Returns
+   * the index of the last entry that now matches the leader's log, or undefined if `previous` is
+   * not in this log.
    */
   appendAfter(
     previous: Position,
@@ -160,9 +159,9 @@ export class Log {
   }
 
   /**
-   * Returns the last position at which this log can match another log that contains `position`.
-   * Entries with a higher term than `position` cannot match, so they are skipped. If the term of an
-   * entry is unknown, the search ends there, and the result has term 0.
+   * Returns the last position where this log could match another log that contains `position`.
+   * Entries with a higher term than `position` cannot match, so they are skipped. The search stops
+   * at an entry whose term is unknown, and the result then has term 0.
    */
   findMatchHint(position: Position): Position {
     for (let index = position.index; index > 0; index--) {
@@ -174,8 +173,8 @@ export class Log {
   }
 
   /**
-   * Returns the entries from index `low` on, up to a total size of `bytesMax`. The first entry is
-   * returned even if it alone exceeds the limit.
+   * Returns the entries starting at index `low`, up to a total size of `bytesMax`. The first entry
+   * is returned even if it alone exceeds the limit.
    */
   entries(low: number, bytesMax: number): readonly Entry[] | 'compacted' {
     return low > this.lastIndex() ? [] : this.slice(low, this.lastIndex() + 1, bytesMax)
@@ -228,10 +227,10 @@ export class Log {
   }
 
   /**
-   * Returns the committed entries that the application must apply next. The result is limited by
-   * the maximum size of unapplied entries. It is empty while a snapshot is waiting, because the
-   * snapshot must be applied first. If `allowUnstable` is true, the result can contain entries that
-   * are not on this node's disk yet.
+   * Returns the next committed entries for the application to apply, subject to the size limit on
+   * unapplied entries. Returns none while a snapshot is pending, because it must be applied first.
+   * If `allowUnstable` is true, the result may include entries that are not on this node's disk
+   * yet.
    */
   nextCommittedEntries(allowUnstable: boolean): readonly Entry[] {
     if (!this.hasNextCommittedEntries(allowUnstable)) return []
@@ -270,7 +269,7 @@ export class Log {
 
   /**
    * Records that the application has applied all entries up to `index`. `bytes` is the total size
-   * of the entries that it has applied since the last call.
+   * of the entries applied since the last call.
    */
   appliedTo(index: number, bytes: number): void {
     assert(this.#applied <= index && index <= this.#committed, 'applied only what is committed', {
@@ -281,7 +280,7 @@ export class Log {
     this.#applied = index
     this.#applying = Math.max(this.#applying, index)
     // Reset the byte count of unapplied entries once the application has caught up. Subtracting is
-    // not enough, because entries that a snapshot has replaced are never reported as applied.
+    // not enough, because entries that were superseded by a snapshot are never reported as applied.
     const isDone = this.#applied === this.#applying
     this.#applyingBytes = isDone ? 0 : Math.max(0, this.#applyingBytes - bytes)
     this.#applyingPaused = this.#applyingBytes >= this.#applyingBytesMax

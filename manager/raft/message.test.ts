@@ -1,8 +1,7 @@
 /**
- * Tests that the message types of the Raft core are the same as in `proto/raft.proto`. The compiler
- * checks that values of each type can be assigned to the other one, and a test encodes and decodes
- * them. This file also tests the computed sizes of log entries, which limit how much is sent at
- * once.
+ * Tests that the Raft core's message types match those in `proto/raft.proto`. The compiler checks
+ * that they are assignable in both directions, and a test encodes and decodes them. Also tests the
+ * computed log entry sizes, which limit how much is sent at once.
  */
 import { describe, expect, test } from 'vitest'
 import {

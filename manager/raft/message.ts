@@ -2,21 +2,21 @@
  * The data types of the Raft core: entries, snapshots, stored state, configurations and messages.
  * They have the same fields as etcd's `raftpb`.
  *
- * `proto/raft.proto` describes the same types, so these values can be encoded for the disk and the
- * network without a conversion. The core does not import anything from `proto`. One detail differs
- * from etcd: an entry contains its membership change as an object and not as bytes.
+ * `proto/raft.proto` describes the same types, so these values can be encoded for disk and network
+ * without conversion. The core imports nothing from `proto`. One detail differs from etcd: an entry
+ * holds its membership change as an object rather than as bytes.
  */
 
 /**
- * The id that stands for no node. It is used if no leader is known, if a node has not voted, or if
- * a message has no address yet.
+ * The placeholder id for "no node". It is used when no leader is known, a node has not voted, or a
+ * message has not been addressed yet.
  */
 export const NONE = 0
 
 /**
- * The addresses of the two local storage threads, which write the log and apply entries. They are
- * used if `asyncStorageWrites` is on. They are higher than all node ids, and messages to or from
- * these addresses never leave the node.
+ * The ids of the two local storage threads, which write the log and apply entries when
+ * `asyncStorageWrites` is on. They are higher than any node id, and their messages never leave the
+ * node.
  */
 export const LOCAL_APPEND_THREAD: number = Number.MAX_SAFE_INTEGER
 export const LOCAL_APPLY_THREAD: number = Number.MAX_SAFE_INTEGER - 1
@@ -47,16 +47,16 @@ export type Entry = {
 }
 
 /**
- * The state of a node, apart from the log entries, that must be on disk before the node sends a
- * vote or an acknowledgement.
+ * The state, other than log entries, that a node must persist before it sends a vote or an
+ * acknowledgement.
  */
 export type HardState = {
   readonly term: number
-  /** The candidate for which this node has voted in `term`, or NONE. */
+  /** The candidate that this node voted for in `term`, or NONE. */
   readonly vote: number
   /**
-   * The index of the last entry that is known to be committed. It does no harm if a crash loses the
-   * newest value.
+   * The index of the last entry known to be committed. Losing the latest value in a crash is
+   * harmless.
    */
   readonly commit: number
 }
@@ -85,7 +85,7 @@ export type Snapshot = {
    * The members of the cluster at the snapshot's index. Undefined means that there are no members.
    */
   readonly confState: ConfState | undefined
-  /** The state of the application at the snapshot's index. Raft does not interpret this data. */
+  /** The application's state at the snapshot's index. It is opaque to Raft. */
   readonly data: Uint8Array
 }
 
@@ -105,20 +105,17 @@ export type ConfChangeSingle = {
  */
 export type ConfChangeTransition = 'auto' | 'joint-implicit' | 'joint-explicit'
 
-/** A membership change. If it contains no single changes, it ends the joint configuration. */
+/** A membership change. An empty list of changes ends the joint configuration. */
 export type ConfChangeV2 = {
   readonly transition: ConfChangeTransition
   readonly changes: readonly ConfChangeSingle[]
-  /**
-   * Additional data from the application that has proposed the change. Raft does not interpret it.
-   */
+  /** Extra data from the application that proposed the change. It is opaque to Raft. */
   readonly context: Uint8Array
 }
 
 /**
- * The types of messages. The first ones in this list are used only within a node. Types that begin
- * with `storage-` are for messages between the Raft algorithm and the local threads that store and
- * apply its log entries.
+ * The message types. The first ones in the list are local to a node. Those that begin with
+ * `storage-` pass between the Raft core and the local threads that store and apply log entries.
  */
 export type MessageType =
   | 'campaign'
@@ -147,8 +144,8 @@ export type MessageType =
   | 'forget-leader'
 
 /**
- * All types of messages have the same fields, as in etcd. Fields that a type does not use are zero
- * or empty.
+ * All message types share the same fields, as in etcd. Fields that a type does not use are zero or
+ * empty.
  */
 export type Message = {
   readonly type: MessageType
@@ -180,10 +177,7 @@ export type Message = {
    */
   readonly snapshot: Snapshot | undefined
   readonly reject: boolean
-  /**
-   * In the rejection of an append message: the highest index at which the follower's log may match
-   * the leader's log.
-   */
+  /** In a rejected append: the highest index where the follower's log may match the leader's. */
   readonly rejectHint: number
   /**
    * In a heartbeat and its response: identifies the pending linearizable reads that the response

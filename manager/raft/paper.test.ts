@@ -16,7 +16,7 @@ import type { Message } from './message.ts'
 const ELECTION_TICKS = 10
 
 /**
- * Returns a node with this role. Its earlier messages are removed, so that a test sees only the new
+ * Returns a node with this role. Its earlier messages are discarded, so that a test sees only new
  * ones.
  */
 function nodeAs(role: 'follower' | 'candidate' | 'leader', options: NodeOptions = {}): TestNode {
@@ -251,8 +251,8 @@ describe('log replication (section 5.3)', () => {
     { logTerm: 0, index: 0, expected: { index: 1, reject: false } },
     { logTerm: 1, index: 1, expected: { index: 1, reject: false } },
     { logTerm: 2, index: 2, expected: { index: 2, reject: false } },
-    // The follower has an entry of another term at this index. The rejection names the last entry
-    // at which the logs of leader and follower may still agree.
+    // The follower's entry at this index has a different term. The rejection names the last entry
+    // where the two logs may still agree.
     { logTerm: 1, index: 2, expected: { index: 2, reject: true, rejectHint: 1, logTerm: 1 } },
     // The follower's log ends before the index in the leader's message. The rejection contains the
     // last entry that may match.

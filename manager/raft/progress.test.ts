@@ -1,6 +1,6 @@
 /**
- * Tests what the leader records about another member: its replication state, the handling of
- * outdated responses, and the limit for append messages in flight.
+ * Tests the leader's record of another member's progress: replication states, handling of stale
+ * responses, and the limit on in-flight append messages.
  */
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
@@ -59,13 +59,13 @@ describe('progress', () => {
   })
 
   test.each([
-    // In state `replicate`, a rejection is outdated if the member has already acknowledged the
-    // rejected index. Otherwise the leader continues after the last acknowledged entry (`match`).
+    // In state `replicate`, a rejection is stale if the member has already acknowledged the
+    // rejected index. Otherwise the leader resumes after the last acknowledged entry (`match`).
     { state: 'replicate', match: 5, next: 10, rejected: 5, hint: 5, isTaken: false, to: 10 },
     { state: 'replicate', match: 5, next: 10, rejected: 9, hint: 9, isTaken: true, to: 6 },
-    // In state `probe`, the leader ignores a rejection of an earlier message than the one in
-    // flight. Otherwise it continues after the last entry that may match according to the rejection
-    // (`hint`), but never with an entry that was already acknowledged (`match`).
+    // In state `probe`, the leader ignores rejections of messages older than the one in flight.
+    // Otherwise it resumes after the rejection's `hint` (the last entry that may match), but never
+    // resends an acknowledged entry (`match`).
     { state: 'probe', match: 0, next: 10, rejected: 5, hint: 0, isTaken: false, to: 10 },
     { state: 'probe', match: 0, next: 10, rejected: 9, hint: 9, isTaken: true, to: 9 },
     { state: 'probe', match: 0, next: 10, rejected: 9, hint: 2, isTaken: true, to: 3 },
@@ -185,8 +185,7 @@ function happen(peer: Progress, happened: typeof event extends fc.Arbitrary<infe
       // acknowledged.
       return becomeSnapshot(peer, Math.max(peer.match, happened.index))
     case 'send':
-      // The test imitates the leader, which sends no entries to a peer while flow control has
-      // paused it.
+      // Like the real leader, the test sends no entries to a peer that flow control has paused.
       if (!isPaused(peer)) sentEntries(peer, happened.count, happened.count)
       return undefined
     case 'acknowledge': {

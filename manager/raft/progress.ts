@@ -30,20 +30,18 @@ export type Progress = {
    */
   next: number
   /**
-   * The highest commit index that the leader has sent to the peer. If the peer has probably missed
-   * it, the leader lowers this value together with `next`, and so sends the commit index again.
+   * The highest commit index sent to the peer. If the peer probably missed it, the leader lowers
+   * this value along with `next`, so that the commit index is resent.
    */
   sentCommit: number
   /** The index of the snapshot that is being sent. 0 if the state is not `snapshot`. */
   pendingSnapshot: number
-  /**
-   * Whether the peer has sent any message since the leader last checked whether a quorum is active.
-   */
+  /** Whether the peer has sent any message since the leader's last quorum check. */
   recentActive: boolean
   /**
-   * Whether the leader must wait for a response before it sends the next append message. This is
-   * the case in state `probe` after each message, and in state `replicate` when the limit for
-   * messages in flight is reached.
+   * Whether the leader must wait for a response before sending the next append message. It must
+   * after each message in state `probe`, and when the in-flight limit is reached in state
+   * `replicate`.
    */
   flowPaused: boolean
   /** The append messages that were sent in state `replicate` and have not been acknowledged yet. */
@@ -51,12 +49,12 @@ export type Progress = {
   isLearner: boolean
 }
 
-/** The limits for append messages in flight to one peer. */
+/** The limits on append messages in flight to one peer. */
 export type Window = { readonly messagesMax: number; readonly bytesMax: number }
 
 /**
- * Creates the leader's record about a peer whose log is unknown. `next` is the index of the first
- * entry that the leader tries to send, although the peer's log may end earlier.
+ * Creates the leader's progress record for a peer whose log is unknown. `next` is the index of the
+ * first entry to try sending, although the peer's log may end earlier.
  */
 export function newProgress(next: number, isLearner: boolean, window: Window): Progress {
   return {
@@ -95,10 +93,7 @@ export function becomeSnapshot(progress: Progress, index: number): void {
   progress.sentCommit = index
 }
 
-/**
- * Records that an append message was sent. `count` is the number of its entries, and `bytes` is the
- * size of their data.
- */
+/** Records that an append message with `count` entries and `bytes` bytes of data was sent. */
 export function sentEntries(progress: Progress, count: number, bytes: number): void {
   assert(progress.state !== 'snapshot', 'an append to a peer that waits for a snapshot')
   if (progress.state === 'probe') {
@@ -109,8 +104,8 @@ export function sentEntries(progress: Progress, count: number, bytes: number): v
     progress.next += count
     progress.inflights.add(progress.next - 1, bytes)
   }
-  // If the limit for messages in flight is reached, the leader waits for a response before it sends
-  // the next append message.
+  // Once the in-flight limit is reached, the leader waits for a response before sending the next
+  // append message.
   progress.flowPaused = progress.inflights.isFull()
 }
 
@@ -132,10 +127,9 @@ export function acknowledge(progress: Progress, index: number): boolean {
 }
 
 /**
- * Lowers `next` after the peer has rejected an append message. `rejected` is the index that did not
- * match, and `hint` is the index at which the peer's log may match. Returns false if the rejection
- * is outdated, because the peer has acknowledged later entries or because a newer message is in
- * flight.
+ * Lowers `next` after the peer rejects an append message. `rejected` is the index that did not
+ * match, and `hint` is where the peer's log may match. Returns false if the rejection is stale,
+ * because the peer has acknowledged later entries or a newer message is in flight.
  */
 export function decrease(progress: Progress, rejected: number, hint: number): boolean {
   if (progress.state === 'replicate') {
@@ -146,8 +140,8 @@ export function decrease(progress: Progress, rejected: number, hint: number): bo
     progress.next = Math.max(Math.min(rejected, hint + 1), progress.match + 1)
     progress.flowPaused = false
   }
-  // The peer has probably ignored the commit index in the message that it rejected. Lower
-  // `sentCommit`, so that the leader sends the commit index again.
+  // The peer probably ignored the commit index in the message it rejected. Lower `sentCommit` so
+  // that the leader resends it.
   progress.sentCommit = Math.min(progress.sentCommit, progress.next - 1)
   return true
 }
@@ -179,14 +173,14 @@ function resetState(progress: Progress, state: Progress['state']): void {
 }
 
 /**
- * The append messages in flight to one peer, oldest first. For each message, this list contains the
- * index of its last entry and the size of its data.
+ * The append messages in flight to one peer, oldest first. Each is recorded as the index of its
+ * last entry and the size of its data.
  */
 export class Inflights {
   readonly #window: Window
   /**
-   * The queue of append messages. Those before the position `#head` have been acknowledged, and are
-   * removed in batches for speed.
+   * The queue of append messages. Those before `#head` have been acknowledged and are removed in
+   * batches for speed.
    */
   #appends: { readonly index: number; readonly bytes: number }[] = []
   #head = 0
@@ -205,8 +199,8 @@ export class Inflights {
   }
 
   /**
-   * Records that an append message was sent to the member and not acknowledged yet. `index` is the
-   * index of its last entry. The messages must be recorded in the order of their indexes.
+   * Records an append message as in flight. `index` is the index of its last entry. Messages must
+   * be added in index order.
    */
   add(index: number, bytes: number): void {
     assert(!this.isFull(), 'an append is added to a full window', { index })
@@ -215,8 +209,8 @@ export class Inflights {
   }
 
   /**
-   * Removes the messages that the peer has acknowledged from this list. These are all messages
-   * whose last entry has the index `index` or a lower one.
+   * Frees the in-flight messages that the peer has acknowledged: those whose last entry is at or
+   * before `index`.
    */
   freeTo(index: number): void {
     for (let append = this.#appends[this.#head]; append !== undefined; ) {

@@ -1,10 +1,9 @@
 /**
- * Decides what happens to proposals, which are requests to add entries to the log. A leader appends
- * them to its log, a follower forwards them to the leader, and a candidate drops them. If a
- * membership change cannot be made now, for example because another one is in progress, an empty
- * entry takes its place (thesis section 4.1). The proposer then sees that its entry was committed
- * without effect. The check uses the configuration that is applied now. This is not exact, because
- * the configuration can change before the new change is applied.
+ * Handles proposals, which are requests to add entries to the log. A leader appends them, a
+ * follower forwards them to the leader, and a candidate drops them. If a membership change cannot
+ * be made now, for example because another is in progress, it is replaced by an empty entry (thesis
+ * section 4.1), which commits with no effect. This check uses the currently applied configuration,
+ * so it is only approximate: the configuration can change before the new change is applied.
  */
 import { assert } from '../../lib/assert.ts'
 import { isJoint } from './configuration.ts'
@@ -16,8 +15,8 @@ import type { ConfChangeRefusal, ProposalRefusal } from './trace.ts'
 export type ProposalOutcome = 'ok' | 'proposal-dropped'
 
 /**
- * Leader: appends all entries of the proposal to the log and sends them to the other members, or
- * drops all of them.
+ * On the leader, appends the proposal's entries to the log and sends them to the other members.
+ * Either all entries are accepted or all are dropped.
  */
 export function propose(raft: Raft, message: Message): ProposalOutcome {
   assert(message.entries.length > 0, 'a proposal has entries')
@@ -33,8 +32,8 @@ export function propose(raft: Raft, message: Message): ProposalOutcome {
 }
 
 /**
- * Follower: forwards the proposal to the leader. The proposal is dropped if there is no leader or
- * if forwarding is disabled.
+ * On a follower, forwards the proposal to the leader. The proposal is dropped if there is no leader
+ * or if forwarding is disabled.
  */
 export function forwardProposal(raft: Raft, message: Message): ProposalOutcome {
   const { leader } = raft
@@ -46,7 +45,7 @@ export function forwardProposal(raft: Raft, message: Message): ProposalOutcome {
   return 'ok'
 }
 
-/** Candidate: drops the proposal, because there is no leader. */
+/** On a candidate, drops the proposal, because there is no leader. */
 export function dropProposal(raft: Raft): ProposalOutcome {
   return drop(raft, { kind: 'no-leader' })
 }
@@ -74,8 +73,8 @@ function admitEntry(raft: Raft, entry: Entry, index: number): Entry {
 }
 
 /**
- * Returns whether this node is the leader and can store a membership change in the log now. At
- * other times, the leader stores an empty entry instead of the proposed change.
+ * Returns whether this node is the leader and can accept a membership change now. If a leader
+ * cannot, it appends an empty entry in place of the proposed change.
  */
 export function canChangeMembers(raft: Raft): boolean {
   return raft.role === 'leader' && findRefusal(raft, false) === undefined

@@ -1,5 +1,5 @@
 /**
- * Compares the functions for quorums with simple reference implementations that try every index and
+ * Compares the quorum functions with brute-force reference implementations that try every index and
  * count every vote.
  */
 import fc from 'fast-check'

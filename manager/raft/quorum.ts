@@ -1,8 +1,8 @@
 /**
- * Decides what a majority of the voters agrees on: the index of the last entry that a quorum has
- * acknowledged, and the result of an election. In a joint configuration, the old and the new voters
- * must both agree (thesis section 4.3). Outside of joint configurations, one of these two halves is
- * empty. An empty half agrees to everything, so the same rule works in both cases.
+ * Computes what a majority of voters agrees on: the last index acknowledged by a quorum, and the
+ * result of an election. In a joint configuration, the old and the new voters must both agree
+ * (thesis section 4.3). Otherwise one of these two halves is empty. An empty half agrees to
+ * everything, so the same rule covers both cases.
  */
 
 /**
@@ -55,7 +55,8 @@ export function voteResult(quorum: Quorum, votes: ReadonlyMap<number, boolean>):
 }
 
 /**
- * Returns whether an election among `voters` is won, lost or undecided. Without voters, it is won.
+ * Returns whether an election among `voters` is won, lost or undecided. An election with no voters
+ * counts as won.
  */
 export function majorityVote(
   voters: readonly number[],

@@ -1,9 +1,9 @@
 /**
- * The entry points of a Raft node: `step` handles a message, and `tick` advances the time. They
- * select the right function by the message's term and type and the node's role. These functions are
- * in the other files of this folder. The state is in `state.ts`, and `role.ts` changes the role.
+ * The entry points of a Raft node: `step` handles a message, and `tick` advances time. They
+ * dispatch on the message's term and type and the node's role, to functions in the other files of
+ * this folder. The state is in `state.ts`, and `role.ts` changes the role.
  *
- * The behaviour follows the Raft thesis as etcd-io/raft implements it. docs/raft.md lists the
+ * The behaviour follows the Raft thesis as implemented by etcd-io/raft. docs/raft.md lists the
  * differences.
  */
 import { appliedTo, leaveJointIfDue } from './conf-change.ts'
@@ -102,7 +102,7 @@ function tickLeader(raft: Raft): void {
   if (raft.electionElapsedTicks >= raft.settings.electionTicks) {
     raft.electionElapsedTicks = 0
     if (raft.settings.checkQuorum) checkQuorum(raft)
-    // The leadership transfer has not succeeded within an election timeout, so it is given up.
+    // The leadership transfer did not finish within an election timeout, so it is aborted.
     raft.leadTransferee = NONE
     leaveJointIfDue(raft)
   }
@@ -112,7 +112,7 @@ function tickLeader(raft: Raft): void {
   broadcastHeartbeat(raft)
 }
 
-/** Leader: steps down unless it has received messages from a quorum since the last check. */
+/** On the leader, steps down unless it has received messages from a quorum since the last check. */
 function checkQuorum(raft: Raft): void {
   const active = new Map<number, boolean>()
   for (const [id, { isLearner, recentActive }] of raft.progress) {
@@ -135,9 +135,8 @@ function enterHigherTerm(raft: Raft, message: Message): boolean {
   const { type, from, term: messageTerm } = message
   const isRequest = type === 'vote' || type === 'pre-vote'
   if (isRequest && isIgnoredInLease(raft, message)) return false
-  // A pre-vote request contains the next term, which has not started yet, and so does a response
-  // that grants the pre-vote. This node therefore does not adopt the term of these messages. A
-  // response that rejects a pre-vote contains the sender's current term.
+  // Pre-vote requests and granted pre-votes carry the next term, which has not started yet, so this
+  // node does not adopt their term. A rejected pre-vote carries the sender's current term.
   if (type === 'pre-vote' || (type === 'pre-vote-response' && !message.reject)) return true
   raft.trace?.({ kind: 'higher-term', term: raft.term, type, from, messageTerm })
   const isFromLeader = type === 'append' || type === 'heartbeat' || type === 'snapshot'
@@ -146,8 +145,8 @@ function enterHigherTerm(raft: Raft, message: Message): boolean {
 }
 
 /**
- * Handles a message with an outdated term. Where necessary, it replies so that the sender learns
- * the current term. The state of this node does not change.
+ * Handles a message with a stale term, replying where necessary so that the sender learns the
+ * current term. This node's state does not change.
  */
 function answerLowerTerm(raft: Raft, message: Message): void {
   const { type, from } = message
@@ -163,9 +162,9 @@ function answerLowerTerm(raft: Raft, message: Message): void {
     // can happen after pre-votes are enabled on a running cluster.
     refuseVote(raft, message)
   } else if (type === 'storage-append-response') {
-    // Ignore the entries that a storage response from an earlier term reports as written. Pending
-    // writes of the new term may still overwrite them (see `newStorageAppendResponse` in
-    // `ready.ts`). A snapshot in the response remains valid in every term.
+    // Ignore the entries that a storage response from an earlier term reports as written, because
+    // pending writes from the new term may overwrite them (see `newStorageAppendResponse` in
+    // `ready.ts`). A snapshot in the response is valid in any term.
     if (message.index !== 0) {
       raft.trace?.({ kind: 'stale-append-ignored', term: raft.term, messageTerm: message.term })
     }
@@ -228,7 +227,7 @@ function stepLeader(raft: Raft, message: Message): ProposalOutcome {
   }
 }
 
-/** Leader: processes a message from another member. */
+/** On the leader, processes a message from another member. */
 function stepPeer(raft: Raft, message: Message, progress: Progress): void {
   switch (message.type) {
     case 'append-response':
@@ -263,8 +262,8 @@ function stepCandidate(
     case 'append':
     case 'heartbeat':
     case 'snapshot':
-      // Only the leader of a term sends this type of message, so the candidate has lost the
-      // election and becomes the sender's follower.
+      // Only a term's leader sends this type of message, so the candidate has lost the election and
+      // becomes the sender's follower.
       becomeFollower(raft, term, from)
       return stepFollower(raft, message)
     case 'vote-response':
@@ -319,9 +318,9 @@ function stepFollower(raft: Raft, message: Message): ProposalOutcome {
 }
 
 /**
- * Follower: forgets its leader, so that it can vote for another node immediately. This is not
- * allowed with lease-based reads, because they require that followers do not vote while the
- * leader's lease is valid.
+ * On a follower, forgets the leader so that the node can vote for another one immediately. This is
+ * not allowed with lease-based reads, which rely on followers not voting while the leader's lease
+ * is valid.
  */
 function forgetLeader(raft: Raft): void {
   const { leader, term } = raft

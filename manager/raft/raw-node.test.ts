@@ -1,7 +1,6 @@
 /**
- * Tests RawNode, the interface of the Raft core. The tests cover the work that it returns,
- * restarts, the size limit for entries that are being applied, and asynchronous storage writes with
- * their race conditions.
+ * Tests RawNode, the interface to the Raft core: the work that it returns, restarts, the size limit
+ * on entries being applied, and asynchronous storage writes and their races.
  */
 import { describe, expect, test } from 'vitest'
 import {
@@ -173,8 +172,8 @@ describe('asynchronous storage writes', () => {
   }
 
   /**
-   * Carries out the disk writes and other work that the node requests from its storage threads.
-   * Returns the messages with these requests. The threads' responses are not delivered.
+   * Performs the disk writes and other work that the node requests from its storage threads, and
+   * returns the request messages. The threads' responses are not delivered.
    */
   function write(node: TestNode): readonly Message[] {
     const messages = node.raw.ready()?.messages ?? []

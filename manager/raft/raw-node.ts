@@ -1,8 +1,7 @@
 /**
- * RawNode is the interface of the Raft core. Its methods report events, and `ready` returns the
- * work that results from them. The core itself does not write to disk, send messages or apply
- * entries, and it has no clock. Its behaviour is determined by its inputs, except for the random
- * election timeouts.
+ * RawNode is the interface to the Raft core. The caller reports events through its methods, and
+ * `ready` returns the resulting work. The core itself does not write to disk, send messages or
+ * apply entries, and it has no clock. It is deterministic, except for the random election timeouts.
  *
  * The interface behaves like RawNode in etcd-io/raft. docs/raft.md describes how to use it.
  */
@@ -50,8 +49,8 @@ export type BasicStatus = {
 export type Status = BasicStatus & {
   readonly confState: ConfState
   /**
-   * The replication progress of all members, in ascending order of their node ids. Empty if this
-   * node is not the leader.
+   * The replication progress of all members, sorted by node id. Empty if this node is not the
+   * leader.
    */
   readonly progress: ReadonlyMap<number, ProgressView>
 }
@@ -81,22 +80,22 @@ export class RawNode {
   }
 
   /**
-   * Returns whether this node accepts Raft requests, such as append messages, from the node with
-   * this id. The other node must be a member, be the current leader, or have been admitted with
-   * `admit`. If this node knows no voters yet, it accepts requests from every node.
+   * Returns whether this node accepts Raft requests, such as append messages, from node `id`. That
+   * node must be a member, be the current leader, or have been admitted with `admit`. If this node
+   * knows of no voters yet, it accepts requests from any node.
    */
   knows(id: number): boolean {
     const { progress, confState } = this.#raft
-    // A leader that was removed from the cluster continues to lead until it steps down. So its
-    // messages are still accepted.
+    // A leader that was removed from the cluster keeps leading until it steps down, so its messages
+    // are still accepted.
     const isLeader = this.#raft.leader === id
     return confState.voters.length === 0 || progress.has(id) || isLeader || this.#admitted.has(id)
   }
 
   /**
-   * Accepts Raft requests, such as append messages, from these nodes even if this node does not
-   * know them as members. This node's log may not contain the newest members yet, and one of them
-   * may be the leader.
+   * Accepts Raft requests, such as append messages, from these nodes even if they are not known
+   * members. This node's log may not include the newest members yet, and one of them may be the
+   * leader.
    */
   admit(ids: readonly number[]): void {
     this.#admitted = new Set(ids)
@@ -112,8 +111,8 @@ export class RawNode {
   }
 
   /**
-   * Proposes `data` as a new log entry. The result `ok` means that the entry is in the leader's log
-   * or on its way to the leader. It may still get lost before it is committed.
+   * Proposes `data` as a new log entry. `ok` means that the entry is in the leader's log or on its
+   * way there. It may still be lost before it is committed.
    */
   propose(data: Uint8Array): StepOutcome {
     return this.#propose(newEntry({ data }))
@@ -146,8 +145,8 @@ export class RawNode {
   }
 
   /**
-   * Returns whether a membership change can be made now. If one is proposed anyway, Raft writes an
-   * empty entry to the log instead.
+   * Returns whether a membership change can be made now. If one is proposed when it cannot, Raft
+   * appends an empty entry instead.
    */
   canChangeMembers(): boolean {
     return canChangeMembers(this.#raft)
@@ -155,9 +154,9 @@ export class RawNode {
 
   /**
    * Applies a membership change and returns the new configuration. The application must call this
-   * method for each membership change in the log, unless it cancels the change. An undefined
-   * `change` ends a joint configuration. If the change's log `index` is given, the change is
-   * skipped if a snapshot already contains it.
+   * for every membership change in the log that it does not cancel. An undefined `change` ends a
+   * joint configuration. If the change's log `index` is passed and a snapshot already covers it,
+   * the change is skipped.
    */
   applyConfChange(change: ConfChangeV2 | undefined, index?: number): ConfState {
     if (index !== undefined && index < this.#raft.log.firstIndex()) return this.#raft.confState
@@ -165,8 +164,8 @@ export class RawNode {
   }
 
   /**
-   * Requests a linearizable read. The read is permitted when `ready` returns a ReadState with the
-   * same context. The request can get lost, so the caller must repeat it if necessary.
+   * Requests a linearizable read. The read may proceed once `ready` returns a ReadState with the
+   * same context. The request can be lost, so the caller must retry if necessary.
    */
   readIndex(context: Uint8Array): void {
     step(this.#raft, {
@@ -204,8 +203,8 @@ export class RawNode {
   }
 
   /**
-   * Reports whether the snapshot for the node `id` was delivered. The leader sends nothing else to
-   * that node until it gets the report, or until the node acknowledges the snapshot.
+   * Reports whether the snapshot for node `id` was delivered. The leader sends that node nothing
+   * else until it gets this report or the node acknowledges the snapshot.
    */
   reportSnapshot(id: number, outcome: 'finished' | 'failed'): void {
     const reject = outcome === 'failed'
@@ -227,8 +226,8 @@ export class RawNode {
   }
 
   /**
-   * Reports that the caller has carried out all work that the last call of `ready` returned. This
-   * method is not used with `asyncStorageWrites`.
+   * Reports that the caller has finished all the work from the last `ready` call. Not used with
+   * `asyncStorageWrites`.
    */
   advance(ready: Ready): void {
     assert(!this.#handover.asyncStorageWrites, 'storage messages are answered, not advanced')
@@ -274,9 +273,7 @@ function newEntry(fields: Partial<Entry>): Entry {
   return { term: 0, index: 0, type: 'normal', data: NO_BYTES, confChange: undefined, ...fields }
 }
 
-/**
- * Returns whether messages of this type are local, which means that they never go to another node.
- */
+/** Returns whether messages of this type are local, that is, never sent to another node. */
 function isLocal(type: MessageType): boolean {
   switch (type) {
     case 'campaign':

@@ -92,8 +92,8 @@ describe('safe reads', () => {
   })
 
   test.each([1, 2])('of node %i wait for the first commit of a single voter’s term', (asked) => {
-    // The only voter starts with an entry on disk, which is therefore committed. But its stored
-    // commit index is older, so it does not know yet that the entry is committed.
+    // The only voter starts with an entry on disk, which is therefore committed. Its stored commit
+    // index is older, however, so it does not know that yet.
     const node = new TestNode({ voters: [1], learners: [2], terms: [1], hardState: { term: 1 } })
     node.raw.campaign()
     const vote = defined(node.raw.ready(), 'the vote is to be written')

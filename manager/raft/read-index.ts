@@ -1,11 +1,11 @@
 /**
  * Linearizable reads without a log entry (thesis section 6.4). The leader records its commit index,
- * gets a confirmation from a quorum that it still leads, and sends this index to the reader. The
- * reader waits until it has applied the log up to this index. A new leader must first commit an
- * entry of its own term, because it does not know the current commit index before that.
+ * confirms with a quorum that it is still the leader, and sends the index to the reader. The reader
+ * waits until it has applied the log up to that index. A new leader must first commit an entry in
+ * its own term, because until then it does not know the current commit index.
  *
- * With lease-based reads, the leader needs no confirmation while its lease is valid. Such reads are
- * only correct if the clocks of the nodes are accurate enough.
+ * With lease-based reads, the leader needs no confirmation while its lease is valid. These reads
+ * are correct only if the nodes' clocks are accurate enough.
  */
 import { assert, defined } from '../../lib/assert.ts'
 import { broadcastHeartbeat } from './heartbeat.ts'
@@ -13,15 +13,15 @@ import { type Message, NONE } from './message.ts'
 import { type Raft, send } from './state.ts'
 
 /**
- * Leader: accepts a read request of this node or of a follower. If the leader has not committed an
- * entry in its term yet, the request has to wait.
+ * On the leader, accepts a read request from this node or a follower. If the leader has not
+ * committed an entry in its term yet, the request has to wait.
  */
 export function handleReadRequest(raft: Raft, request: Message): void {
   if (hasCommittedInTerm(raft)) admit(raft, request)
   else raft.postponedReads.push(request)
 }
 
-/** Leader: accepts the read requests that were waiting for the first commit of this term. */
+/** On the leader, accepts the read requests that were waiting for the first commit of this term. */
 export function releasePostponedReads(raft: Raft): void {
   if (raft.postponedReads.length === 0) return
   assert(hasCommittedInTerm(raft), 'reads go on after the first commit of the term')
@@ -31,8 +31,8 @@ export function releasePostponedReads(raft: Raft): void {
 }
 
 /**
- * Leader: records a heartbeat response from the node `from`, which confirms the leadership for the
- * reads that `context` identifies. Answers the reads that a quorum has now confirmed.
+ * On the leader, records a heartbeat response from node `from`, which confirms leadership for the
+ * reads identified by `context`. Answers the reads that a quorum has now confirmed.
  */
 export function acknowledgeReads(raft: Raft, from: number, context: Uint8Array): void {
   if (raft.settings.readOnly !== 'safe' || context.length === 0) return
@@ -43,7 +43,8 @@ export function acknowledgeReads(raft: Raft, from: number, context: Uint8Array):
 }
 
 /**
- * Follower: receives the leader's answer to a read request, and passes it on to the application.
+ * On a follower, receives the leader's answer to a read request, and passes it on to the
+ * application.
  */
 export function handleReadResponse(raft: Raft, message: Message): void {
   const context = message.entries[0]?.data
@@ -52,8 +53,8 @@ export function handleReadResponse(raft: Raft, message: Message): void {
 }
 
 /**
- * Follower: forwards a read request to the leader. If there is no leader, the request is dropped,
- * and the caller must repeat it.
+ * On a follower, forwards a read request to the leader. If there is no leader, the request is
+ * dropped, and the caller must retry.
  */
 export function forwardRead(raft: Raft, request: Message): void {
   if (raft.leader === NONE) {

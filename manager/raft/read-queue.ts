@@ -1,9 +1,8 @@
 /**
- * Contains the reads that wait until a quorum has confirmed that the leader still leads (thesis
- * section 6.4). Each read has a number, which starts again in each term of a leader. A heartbeat
- * contains the sequence number of the last read, and its response confirms all reads up to this
- * number. So a single heartbeat to each member is sufficient for all waiting reads. `read-index.ts`
- * decides which reads enter the queue.
+ * Holds the reads that are waiting for a quorum to confirm leadership (thesis section 6.4). Each
+ * read has a sequence number, which restarts with each term. A heartbeat carries the latest read's
+ * number, and its response confirms all reads up to that number, so one heartbeat per member covers
+ * all waiting reads. `read-index.ts` decides which reads enter the queue.
  */
 import { type Message, NO_BYTES } from './message.ts'
 import { committedIndex, type Quorum } from './quorum.ts'
@@ -11,8 +10,8 @@ import { committedIndex, type Quorum } from './quorum.ts'
 export type WaitingRead = {
   readonly request: Message
   /**
-   * The leader's commit index at the time when the read arrived. The read can be answered when the
-   * log has been applied up to this index.
+   * The leader's commit index when the read arrived. The read can be answered once the log has been
+   * applied up to this index.
    */
   readonly index: number
 }
@@ -29,9 +28,8 @@ export class ReadQueue {
   }
 
   /**
-   * Returns the context that the next heartbeats must contain. Followers copy it into their
-   * responses, which then confirm all reads that are waiting now. The context is empty if no read
-   * is waiting.
+   * Returns the context to put in the next heartbeats. Followers echo it in their responses, which
+   * confirms all reads that are waiting now. The context is empty if no read is waiting.
    */
   context(): Uint8Array {
     if (this.#waiting.length === 0) return NO_BYTES
@@ -42,8 +40,8 @@ export class ReadQueue {
   }
 
   /**
-   * Records that the node `from` has answered a heartbeat. `context` is copied from this heartbeat.
-   * It identifies the newest read that was waiting when the heartbeat was sent.
+   * Records that node `from` answered a heartbeat. `context` is echoed from that heartbeat and
+   * identifies the newest read that was waiting when it was sent.
    */
   acknowledge(from: number, context: Uint8Array): void {
     if (context.length !== 8) return
@@ -52,7 +50,7 @@ export class ReadQueue {
     this.#acknowledged.set(from, Math.max(this.#acknowledged.get(from) ?? 0, position))
   }
 
-  /** Removes and returns the reads that a quorum has confirmed, in the order of their arrival. */
+  /** Removes and returns the reads that a quorum has confirmed, in arrival order. */
   takeConfirmed(quorum: Quorum): readonly WaitingRead[] {
     const position = committedIndex(quorum, (voter) => this.#acknowledged.get(voter))
     const count = Math.min(Math.max(position - this.#confirmed, 0), this.#waiting.length)

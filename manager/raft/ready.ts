@@ -1,12 +1,12 @@
 /**
- * Creates a Ready, which is an object with all work that the application must carry out for a node.
- * There are two ways to process it:
+ * Builds a Ready: an object with all the work that the application must do for a node. There are
+ * two ways to process it:
  *
- * - Synchronously: the application writes, sends and applies everything in the Ready. Then it calls
- *   `advance` to report that this work is done.
- * - With `asyncStorageWrites`: the Ready contains messages to two local threads. One thread writes
- *   the log to disk, and the other applies committed entries. Each of these messages contains the
- *   responses that report the work as done. Many such messages can be in progress at the same time.
+ * - Synchronously: the application writes, sends and applies everything in the Ready, and then
+ *   calls `advance`.
+ * - With `asyncStorageWrites`: the Ready contains messages for two local threads. One writes the
+ *   log to disk, and the other applies committed entries. Each message carries the responses to
+ *   deliver once its work is done. Many of these messages can be in progress at once.
  */
 import {
   type Entry,
@@ -20,15 +20,15 @@ import {
 import { entriesSize } from './size.ts'
 import type { Raft, ReadState, Role } from './state.ts'
 
-/** The known leader and this node's role, which are not stored on disk. */
+/** The known leader and this node's role. Neither is persisted. */
 export type SoftState = { readonly leader: number; readonly role: Role }
 
 export type Ready = {
-  /** The known leader and this node's role, if one of them has changed. */
+  /** The known leader and this node's role, if either changed. */
   readonly softState: SoftState | undefined
   /**
-   * The term, vote and commit index, if one of them has changed. If `mustSync` is true, they must
-   * be on disk before the messages are sent.
+   * The term, vote and commit index, if any of them changed. If `mustSync` is true, they must be on
+   * disk before the messages are sent.
    */
   readonly hardState: HardState | undefined
   /**
@@ -44,19 +44,19 @@ export type Ready = {
   /** A snapshot that must be written to disk and applied before everything else in this object. */
   readonly snapshot: Snapshot | undefined
   /**
-   * Committed entries to apply. A quorum has them on disk. This node itself may still have to write
-   * some of them, which are then also contained in `entries`.
+   * Committed entries to apply. A quorum has them on disk. Any that this node has yet to write also
+   * appear in `entries`.
    */
   readonly committedEntries: readonly Entry[]
   /**
-   * Messages to send. Without `asyncStorageWrites`, they must wait until the hard state, the
-   * entries and the snapshot in this object are on disk. With `asyncStorageWrites`, they can be
-   * sent immediately. The disk writes are then requested by messages to the local threads.
+   * Messages to send. Without `asyncStorageWrites`, they must wait until this object's hard state,
+   * entries and snapshot are on disk. With it, they can be sent immediately, and the disk writes
+   * are requested through messages to the local threads.
    */
   readonly messages: readonly Message[]
   /**
-   * Whether the disk write must be synced. This is the case if there are new entries, or if the
-   * term or the vote has changed.
+   * Whether the disk write must be synced. True if there are new entries or the term or vote
+   * changed.
    */
   readonly mustSync: boolean
 }
@@ -76,7 +76,7 @@ export type Handover = {
    */
   taken: Ready | undefined
   /**
-   * Messages of the node to itself, which it handles when `advance` is called. Not used with
+   * Messages from the node to itself, to be handled when `advance` is called. Not used with
    * `asyncStorageWrites`.
    */
   stepsOnAdvance: readonly Message[]
@@ -188,25 +188,25 @@ function newStorageAppend(raft: Raft, ready: Ready): Message {
 }
 
 /**
- * Returns whether Raft must be informed when this write to disk is complete. This is necessary if
- * Raft still keeps entries or a snapshot in memory because they are not on disk yet.
+ * Returns whether Raft must be notified when this disk write completes. It must if it is holding
+ * entries or a snapshot in memory until they are on disk.
  */
 function needsAppendResponse(raft: Raft, ready: Ready): boolean {
   return raft.log.unstable.count > 0 || ready.snapshot !== undefined
 }
 
 /**
- * Creates the response that confirms a disk write. It says that the whole log up to its current end
- * and the snapshot of this Ready are on disk.
+ * Creates the response that confirms a disk write. It states that this Ready's snapshot and the
+ * whole log, up to its current end, are on disk.
  *
- * The response contains the current term and is ignored in later terms, because the reported
- * entries may be overwritten again (an ABA problem). For example, three writes can be pending:
- * entries of a first leader, entries of a second leader that replace them, and the first leader's
- * entries again. After the first write, these entries must remain in memory, because the second
- * write will replace them on disk.
+ * The response carries the current term and is ignored in later terms, because the reported entries
+ * may be overwritten again (an ABA problem). For example, three writes can be pending: one leader's
+ * entries, a second leader's entries that replace them, and the first leader's entries again. After
+ * the first write, the entries must stay in memory, because the second write will replace them on
+ * disk.
  *
- * Because a response may be ignored, each response covers the whole log and not only the entries of
- * its own write. So no entry stays in memory forever.
+ * Since a response may be ignored, each one covers the whole log rather than just its own write, so
+ * no entry stays in memory forever.
  */
 function newStorageAppendResponse(raft: Raft, ready: Ready): Message {
   const last = raft.log.unstable.count > 0 ? raft.log.last() : { term: 0, index: 0 }

@@ -1,12 +1,12 @@
 /**
- * Tests how the log is replicated: proposals, followers that have to catch up, the contents of
- * rejections, and the limits for append messages in flight.
+ * Tests log replication: proposals, followers that have to catch up, the contents of rejections,
+ * and the limits on in-flight append messages.
  */
 import { describe, expect, test } from 'vitest'
 import { encode, entry, type NodeOptions, TestCluster, TestNode } from '../../test/raft-cluster.ts'
 import type { Message } from './message.ts'
 
-/** Returns a node that leads term 1 and whose first entry was acknowledged by node 2. */
+/** Returns the leader of term 1, whose first entry has been acknowledged by node 2. */
 function leader(options: NodeOptions = {}): TestNode {
   const node = new TestNode({ voters: [1, 2], ...options })
   node.lead()
@@ -201,9 +201,9 @@ describe('refusals (one round for each term)', () => {
 
 describe('an answer to the first probe of a new leader', () => {
   /**
-   * Returns a new leader in term 2. Its log already contains two entries of term 1, so its own
-   * first entry has index 3. The leader does not know the logs of nodes 2 and 3 yet, so it first
-   * sends them only this entry.
+   * Returns a new leader in term 2. Its log already has two entries from term 1, so its own first
+   * entry has index 3. It knows nothing about the logs of nodes 2 and 3 yet, so it starts by
+   * sending them only that entry.
    */
   function newLeader(): TestNode {
     const node = new TestNode({ terms: [1, 1], hardState: { term: 1 } })

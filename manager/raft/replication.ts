@@ -1,12 +1,11 @@
 /**
  * Replicates the log (thesis sections 3.5 and 3.6, flow control 10.2). This file decides what the
- * leader sends to each member, how it handles the responses, and when entries are committed. It
- * also decides whether a follower accepts or rejects entries. `progress.ts` limits the number of
- * append messages in flight.
+ * leader sends to each member, how it handles the responses, when entries are committed, and
+ * whether a follower accepts or rejects entries. `progress.ts` limits the number of append messages
+ * in flight.
  *
- * A follower that rejects entries also returns the index at which the logs may match. So if two
- * logs differ in many entries, the leader needs only one round trip for each differing term and not
- * for each entry.
+ * A follower's rejection includes the index where the logs may match. When two logs diverge by many
+ * entries, the leader therefore needs one round trip per divergent term rather than per entry.
  */
 
 import type { Entry, Message } from './message.ts'
@@ -28,15 +27,15 @@ import { sendSnapshot } from './snapshot.ts'
 import { type Raft, send } from './state.ts'
 
 /**
- * Leader: appends entries to the log in its own term, and acknowledges them to itself once they are
- * on disk. Returns false and appends nothing if the uncommitted entries would exceed their size
- * limit.
+ * On the leader, appends entries to the log in its own term, and acknowledges them to itself once
+ * they are on disk. Returns false and appends nothing if the uncommitted entries would exceed their
+ * size limit.
  */
 export function appendEntries(raft: Raft, entries: readonly Entry[]): boolean {
   const bytes = payloadsSize(entries)
-  // Entries are refused if they would make the uncommitted data too large. Entries without data,
-  // such as the first entry of a new leader, are always accepted. If no other data is waiting to be
-  // committed, an entry of any size is accepted.
+  // Refuses entries that would push the uncommitted data over its size limit. Empty entries, such
+  // as a new leader's first entry, are always accepted. So is an entry of any size if no other data
+  // is waiting to be committed.
   const isOver = raft.uncommittedBytes + bytes > raft.settings.uncommittedBytesMax
   if (raft.uncommittedBytes > 0 && bytes > 0 && isOver) return false
   raft.uncommittedBytes += bytes
@@ -48,8 +47,8 @@ export function appendEntries(raft: Raft, entries: readonly Entry[]): boolean {
 }
 
 /**
- * Leader: sends each member the entries that it lacks. A member that lacks none gets at least the
- * commit index.
+ * On the leader, sends each member the entries that it is missing. A member that is up to date
+ * still gets the commit index.
  */
 export function broadcastAppend(raft: Raft): void {
   for (const [id, progress] of raft.progress) {
@@ -57,7 +56,7 @@ export function broadcastAppend(raft: Raft): void {
   }
 }
 
-/** Leader: sends log entries to each member that does not have all of them yet. */
+/** On the leader, sends log entries to each member that does not have all of them yet. */
 export function broadcastMissingEntries(raft: Raft): void {
   for (const [id, progress] of raft.progress) {
     if (id !== raft.id) sendMissingEntries(raft, id, progress)
@@ -65,16 +64,16 @@ export function broadcastMissingEntries(raft: Raft): void {
 }
 
 /**
- * Leader: sends an append message to a member, even if the member already has all entries. Nothing
- * is sent while messages to this member are paused.
+ * On the leader, sends an append message to a member, even if the member already has all entries.
+ * Nothing is sent while messages to this member are paused.
  */
 export function sendAppend(raft: Raft, to: number, progress: Progress): void {
   trySend(raft, to, { progress, sendEmpty: true })
 }
 
 /**
- * Leader: sends an append message to a member only if it lacks entries. Returns whether a message
- * was sent.
+ * On the leader, sends an append message to a member only if it lacks entries. Returns whether a
+ * message was sent.
  */
 function sendMissingEntries(raft: Raft, to: number, progress: Progress): boolean {
   return trySend(raft, to, { progress, sendEmpty: false })
@@ -105,8 +104,8 @@ function trySend(
 }
 
 /**
- * Leader: commits all entries that a quorum has on disk, if the last of them belongs to the current
- * term (section 3.6.2). Returns whether the commit index has changed.
+ * On the leader, commits all entries that a quorum has on disk, provided that the last one is from
+ * the current term (section 3.6.2). Returns whether the commit index changed.
  */
 export function advanceCommit(raft: Raft): boolean {
   const index = committedIndex(raft.confState, (voter) => raft.progress.get(voter)?.match)
@@ -114,9 +113,9 @@ export function advanceCommit(raft: Raft): boolean {
 }
 
 /**
- * Leader: records which log entries a member has accepted or rejected in its response to an append
- * message, and sends further entries. The leader acknowledges its own entries with the same kind of
- * message when they are on disk.
+ * On the leader, records which entries a member accepted or rejected in its append response, and
+ * sends more entries. The leader uses the same message type to acknowledge its own entries once
+ * they are on disk.
  */
 export function handleAppendResponse(raft: Raft, message: Message, progress: Progress): void {
   progress.recentActive = true
@@ -128,7 +127,7 @@ function handleRejection(raft: Raft, message: Message, progress: Progress): void
   const { from, index } = message
   const hint = { term: message.logTerm, index: message.rejectHint }
   raft.trace?.({ kind: 'rejection-received', from, index, hint })
-  // A rejection carries a hint: the term and index of the last entry at which both logs may match.
+  // A rejection carries a hint: the term and index of the last entry where the two logs may match.
   // The leader's entries with a higher term than the hint cannot match, so the next probe skips
   // them.
   const nextProbe = hint.term > 0 ? raft.log.findMatchHint(hint).index : hint.index
@@ -141,7 +140,7 @@ function handleRejection(raft: Raft, message: Message, progress: Progress): void
 function handleAcknowledgement(raft: Raft, message: Message, progress: Progress): void {
   const { from, index } = message
   const isNews = acknowledge(progress, index)
-  // An acknowledgement ends the state `probe` even if it confirms no new entries. It proves that
+  // An acknowledgement ends the `probe` state even if it confirms no new entries. It proves that
   // the member's log matches, so the leader can pipeline entries again.
   const endsProbe = progress.match === index && progress.state === 'probe'
   if (!isNews && !endsProbe) return
@@ -153,8 +152,8 @@ function handleAcknowledgement(raft: Raft, message: Message, progress: Progress)
     sendAppend(raft, from, progress)
   }
   if (from === raft.id) return
-  // The response may have freed several places in the window of in-flight messages, so send as many
-  // append messages as fit.
+  // The response may have freed several slots in the in-flight window, so send as many append
+  // messages as fit.
   while (sendMissingEntries(raft, from, progress));
   if (from === raft.leadTransferee && progress.match === raft.log.lastIndex()) {
     raft.trace?.({ kind: 'transfer', step: 'timeout-now-sent', target: from, term: raft.term })
@@ -189,28 +188,25 @@ function resumeReplication(raft: Raft, { from, index }: Message, progress: Progr
 }
 
 /**
- * Leader: handles a heartbeat response. Resends entries that may have been lost, and confirms
- * pending linearizable reads.
+ * On the leader, handles a heartbeat response. Resends entries that may have been lost, and
+ * confirms pending linearizable reads.
  */
 export function handleHeartbeatResponse(raft: Raft, message: Message, progress: Progress): void {
   progress.recentActive = true
   progress.flowPaused = false
-  // The state `probe` ends only when the member responds to an append message. So the leader sends
-  // such a message even if the member lacks no entries.
+  // The `probe` state ends only when the member responds to an append message, so the leader sends
+  // one even if the member is up to date.
   if (progress.match < raft.log.lastIndex() || progress.state === 'probe') {
     sendAppend(raft, message.from, progress)
   }
   acknowledgeReads(raft, message.from, message.context)
 }
 
-/**
- * Leader: continues the replication to a member after the transfer of a snapshot has succeeded or
- * failed.
- */
+/** On the leader, resumes replication to a member after a snapshot transfer succeeds or fails. */
 export function handleSnapshotStatus(raft: Raft, message: Message, progress: Progress): void {
   if (progress.state !== 'snapshot') return
-  // If the transfer has failed, forget the snapshot's index, so that replication resumes after the
-  // member's last acknowledged entry and not after the snapshot.
+  // If the transfer failed, forget the snapshot's index, so that replication resumes after the
+  // member's last acknowledged entry rather than after the snapshot.
   if (message.reject) progress.pendingSnapshot = 0
   becomeProbe(progress)
   raft.trace?.({
@@ -226,8 +222,8 @@ export function handleSnapshotStatus(raft: Raft, message: Message, progress: Pro
 }
 
 /**
- * Leader: records that a member could not be reached. Append messages in flight to this member have
- * probably been lost.
+ * On the leader, records that a member could not be reached. Append messages in flight to this
+ * member have probably been lost.
  */
 export function handleUnreachable(raft: Raft, message: Message, progress: Progress): void {
   if (progress.state === 'replicate') becomeProbe(progress)
@@ -239,8 +235,8 @@ export function handleUnreachable(raft: Raft, message: Message, progress: Progre
 }
 
 /**
- * Follower: appends the leader's entries to its log. Rejects them if the log lacks the entry that
- * precedes them. A rejection carries a hint: the last index at which the two logs may match.
+ * On a follower, appends the leader's entries to the log, or rejects them if the log lacks the
+ * preceding entry. A rejection carries a hint: the last index where the two logs may match.
  */
 export function handleAppend(raft: Raft, message: Message): void {
   const { log } = raft
@@ -261,9 +257,8 @@ export function handleAppend(raft: Raft, message: Message): void {
     previous,
     from: to,
   })
-  // The terms in a log never decrease. Up to `previous.index`, the leader's log can therefore have
-  // no term above `previous.term`. Entries of this node with a higher term cannot match the
-  // leader's log, so they are skipped.
+  // Terms in a log never decrease, so up to `previous.index` the leader's log has no term above
+  // `previous.term`. This node's entries with a higher term cannot match and are skipped.
   const hint = log.findMatchHint({
     term: previous.term,
     index: Math.min(previous.index, log.lastIndex()),

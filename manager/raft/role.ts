@@ -67,9 +67,8 @@ export function becomeLeader(raft: Raft): void {
   assert(own !== undefined, 'a leader is a member', { id: raft.id })
   becomeReplicate(own)
   own.recentActive = true
-  // The log may contain a membership change that has not been applied yet. So new membership
-  // changes have to wait until the whole current log has been applied. This is simpler than
-  // searching the log for such a change.
+  // The log may contain an unapplied membership change, so new changes must wait until the whole
+  // current log is applied. This is simpler than searching the log for one.
   raft.pendingConfIndex = raft.log.lastIndex()
   assert(appendEntries(raft, [EMPTY_ENTRY]), 'an empty entry is always taken')
   raft.trace?.({ kind: 'became', role: 'leader', term: raft.term })

@@ -10,9 +10,8 @@ const ELECTION_TICKS = 10
 const ROLES = ['follower', 'pre-candidate', 'candidate', 'leader'] as const
 
 /**
- * Returns one node of a group of three, with the given role. The node is in term 1. Only a
- * pre-candidate is still in term 0, because it begins a new term only after it has won the
- * pre-votes.
+ * Returns a node with the given role in a group of three. It is in term 1, except that a
+ * pre-candidate is still in term 0, because it starts a new term only after winning the pre-vote.
  */
 function nodeAs(role: Role, options: NodeOptions = {}): TestNode {
   const node = new TestNode({ ...options, preVote: role === 'pre-candidate' })

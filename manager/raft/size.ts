@@ -1,7 +1,6 @@
 /**
- * Computes the sizes of entries in bytes for flow control. The sizes are those of etcd's protobuf
- * encoding, so that limits have the same meaning as in etcd. The real sizes on disk and on the
- * network are slightly different.
+ * Computes entry sizes in bytes for flow control. The sizes match etcd's protobuf encoding, so that
+ * limits mean the same as in etcd. The actual sizes on disk and on the wire differ slightly.
  */
 import type { ConfChangeV2, Entry } from './message.ts'
 
@@ -19,8 +18,8 @@ export function entriesSize(entries: readonly Entry[]): number {
 }
 
 /**
- * Returns the size of the data in an entry, without its term and index. It is 0 for the first entry
- * of a leader.
+ * Returns the size of an entry's data, excluding its term and index. It is 0 for a leader's first
+ * entry.
  */
 export function payloadSize(entry: Entry): number {
   return entry.confChange === undefined ? entry.data.length : confChangeSize(entry.confChange)
@@ -33,8 +32,8 @@ export function payloadsSize(entries: readonly Entry[]): number {
 }
 
 /**
- * Returns as many entries from the start of the range as fit into `bytesMax`, but at least one if
- * there is any. By default, the range contains all entries.
+ * Returns as many entries from the start of the range as fit in `bytesMax`, but at least one unless
+ * the range is empty. The range defaults to all entries.
  */
 export function limitSize(
   entries: readonly Entry[],

@@ -1,6 +1,4 @@
-/**
- * Tests how a follower handles a snapshot, and how the leader continues after it has sent one.
- */
+/** Tests how a follower handles a snapshot, and how the leader proceeds after sending one. */
 import { describe, expect, test } from 'vitest'
 import {
   encode,

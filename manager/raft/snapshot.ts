@@ -1,9 +1,9 @@
 /**
  * Transfers snapshots from the leader to other members (thesis chapter 5). The leader sends a
- * snapshot to a member if the member needs entries that the leader's log no longer contains. The
- * member replaces its whole log with the snapshot. The application creates, stores and applies
- * snapshots. It receives a snapshot from the leader in its next `Ready`, the object that contains
- * all work for the application (`ready.ts`).
+ * snapshot when a member needs entries that have been compacted away. The member replaces its whole
+ * log with the snapshot. The application creates, stores and applies snapshots. A snapshot from the
+ * leader reaches the application in the next `Ready`, the object that lists its pending work
+ * (`ready.ts`).
  */
 import { assert } from '../../lib/assert.ts'
 import { restoreMembership } from './configuration.ts'
@@ -12,8 +12,8 @@ import { becomeSnapshot, type Progress, viewProgress } from './progress.ts'
 import { adoptMembership, type Raft, send } from './state.ts'
 
 /**
- * Leader: sends the newest snapshot to the member `to`. Returns false if that member has not been
- * active recently, or if no snapshot is available at the moment.
+ * On the leader, sends the newest snapshot to the member `to`. Returns false if that member has not
+ * been active recently, or if no snapshot is available at the moment.
  */
 export function sendSnapshot(raft: Raft, to: number, progress: Progress): boolean {
   if (!progress.recentActive) {
@@ -42,8 +42,8 @@ export function sendSnapshot(raft: Raft, to: number, progress: Progress): boolea
 }
 
 /**
- * Follower: replaces its log with the leader's snapshot, unless the snapshot is outdated. The
- * answer contains this node's commit index.
+ * On a follower, replaces the log with the leader's snapshot, unless the snapshot is stale. The
+ * response carries this node's commit index.
  */
 export function handleSnapshot(raft: Raft, message: Message): void {
   const snapshot = message.snapshot ?? emptySnapshot

@@ -1,8 +1,7 @@
 /**
- * Defines the state and the settings of a Raft node. The state is one plain object, which only the
- * functions in this folder change. All outgoing messages pass through `send` in this file. It
- * delays votes and acknowledgements until the node's state is on disk, and lets other messages go
- * at once.
+ * Defines a Raft node's state and settings. The state is one plain object, changed only by the
+ * functions in this folder. All outgoing messages pass through `send` in this file, which delays
+ * votes and acknowledgements until the node's state is on disk and releases other messages at once.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Random } from '../../lib/random.ts'
@@ -23,13 +22,13 @@ export type Config = {
    */
   readonly id: number
   /**
-   * The minimum election timeout, in ticks. If a follower receives nothing from a leader, it starts
-   * an election after a random time between this value and almost twice this value.
+   * The minimum election timeout, in ticks. A follower that receives nothing from a leader starts
+   * an election after a random time between this value and just under twice this value.
    */
   readonly electionTicks: number
   /**
-   * The number of ticks between two heartbeats of a leader. It must be less than `electionTicks`,
-   * ideally a tenth of it.
+   * The leader's heartbeat interval, in ticks. It must be less than `electionTicks`, ideally a
+   * tenth of it.
    */
   readonly heartbeatTicks: number
   readonly storage: Storage
@@ -55,15 +54,15 @@ export type Config = {
    */
   readonly checkQuorum?: boolean
   /**
-   * How the leader confirms that it may answer reads: with heartbeats to a quorum, or with its
-   * lease (this requires `checkQuorum`).
+   * How the leader confirms that it may serve reads: by sending heartbeats to a quorum, or by
+   * relying on its lease (which requires `checkQuorum`).
    */
   readonly readOnly?: 'safe' | 'lease-based'
   /** If true, followers drop proposals instead of forwarding them to the leader. */
   readonly disableProposalForwarding?: boolean
   /**
-   * If true, membership changes are proposed without a check, because the caller has already
-   * checked them.
+   * If true, proposed membership changes are not validated, because the caller has already done
+   * that.
    */
   readonly disableConfChangeValidation?: boolean
   /** If true, a leader steps down when it is removed from the group or becomes a learner. */
@@ -123,13 +122,13 @@ export type Raft = {
   readonly log: Log
 
   /**
-   * The highest term that this node knows. It never decreases, and it is written to disk before the
-   * node sends a message that depends on it.
+   * The highest term that this node has seen. It never decreases, and is persisted before the node
+   * sends a message that depends on it.
    */
   term: number
   /**
-   * The candidate for which this node has voted in the current term, or NONE. It is set at most
-   * once in each term.
+   * The candidate that this node voted for in the current term, or NONE. It is set at most once per
+   * term.
    */
   vote: number
   role: Role
@@ -139,61 +138,57 @@ export type Raft = {
   /** The members of the cluster after the last applied membership change. */
   confState: ConfState
   /**
-   * The replication progress of all members, in ascending order of their node ids. It includes this
-   * node if it is a member. Only a leader keeps the progress up to date. Other nodes use only the
-   * ids and `isLearner`.
+   * The replication progress of all members, including this node if it is one, sorted by node id.
+   * Only a leader keeps it up to date. Other nodes use only the ids and `isLearner`.
    */
   progress: ReadonlyMap<number, Progress>
   /** Whether this node is a learner, which is a member without a vote. */
   isLearner: boolean
   /**
-   * Leader: the log index of the latest membership change. Only one change may be in progress, so
-   * the leader refuses another until it has applied this index. A new leader conservatively starts
-   * with the index of its last entry.
+   * On the leader, the log index of the latest membership change. Only one change may be in
+   * progress, so the leader refuses another until it has applied this index. A new leader
+   * conservatively starts with the index of its last entry.
    */
   pendingConfIndex: number
 
   /**
-   * Candidate and pre-candidate: the votes received in the current election, including the node's
-   * own vote.
+   * On a candidate or pre-candidate, the votes received in the current election, including its own.
    */
   votes: Map<number, boolean>
   /**
-   * Leader: the node to which the leadership is being transferred (section 3.10), or NONE. During
-   * the transfer, proposals are refused.
+   * On the leader, the target of a leadership transfer (section 3.10), or NONE. Proposals are
+   * refused during the transfer.
    */
   leadTransferee: number
 
   /**
-   * In a leader: the number of ticks since the last check whether a quorum is active. In other
-   * roles: the number of ticks since the last message from the leader, the last vote, or the start
-   * of the node's own election.
+   * On the leader, the ticks since the last quorum check. In other roles, the ticks since the last
+   * message from the leader, the last vote, or the start of the node's own election.
    */
   electionElapsedTicks: number
-  /** Leader: the number of ticks since the last heartbeat. */
+  /** On the leader, the number of ticks since the last heartbeat. */
   heartbeatElapsedTicks: number
   /**
-   * The current election timeout, in ticks. It is a random value from `electionTicks` to almost
-   * twice that value. If `hastyElectionTicks` is set, it is a random value from 1 to
-   * `hastyElectionTicks`.
+   * The current election timeout, in ticks: a random value from `electionTicks` to just under twice
+   * that, or from 1 to `hastyElectionTicks` if that is set.
    */
   randomizedElectionTicks: number
   /**
-   * Follower and pre-candidate: the upper bound of a shortened election timeout, in ticks, or 0 for
-   * the normal timeout. The timeout is shortened when the leader has probably failed, until there
-   * is an active leader or a new term.
+   * On a follower or pre-candidate, the upper bound of a shortened election timeout in ticks, or 0
+   * for the normal timeout. The timeout is shortened when the leader has probably failed, until
+   * there is an active leader or a new term.
    */
   hastyElectionTicks: number
 
-  /** Leader: the estimated total size of proposals that have not been applied yet. */
+  /** On the leader, the estimated total size of proposals that have not been applied yet. */
   uncommittedBytes: number
 
-  /** Leader: reads that are waiting for the responses of a quorum to a heartbeat. */
+  /** On the leader, reads that are waiting for a quorum to answer a heartbeat. */
   reads: ReadQueue
-  /** Leader: reads that are waiting for the first commit in the leader's term. */
+  /** On the leader, reads that are waiting for the first commit in the leader's term. */
   postponedReads: Message[]
   /**
-   * Read requests of this node that a quorum has confirmed. The application gets them with the next
+   * This node's read requests that a quorum has confirmed. The application gets them in the next
    * `Ready`, the list of work that the Raft core returns.
    */
   readStates: ReadState[]
@@ -201,8 +196,8 @@ export type Raft = {
   /** Messages that can be sent immediately. None of them is addressed to this node itself. */
   messages: Message[]
   /**
-   * Messages that must wait until the entries and the snapshot in memory are on disk. They are then
-   * sent to other members, or handled by this node if they are addressed to itself.
+   * Messages that must wait until the in-memory entries and snapshot are on disk. They are then
+   * sent to other members, or handled locally if addressed to this node.
    */
   messagesAfterAppend: Message[]
 }
@@ -289,8 +284,8 @@ function newSettings(config: Config): Settings {
 }
 
 /**
- * A message to send, with at least its type and its receiver. The function `send` adds the sender
- * and, for most types, the term. All other missing fields are empty.
+ * A message to send. Only its type and recipient are required. `send` adds the sender and, for most
+ * types, the term. Other omitted fields are empty.
  */
 export type Outgoing = Partial<Message> & Pick<Message, 'type' | 'to'>
 
@@ -362,8 +357,8 @@ export function followLeader(raft: Raft, leader: number): void {
 }
 
 /**
- * Chooses the next election timeout at random. Otherwise several nodes could start elections at the
- * same time and none of them would get enough votes (section 3.4).
+ * Picks a random election timeout, so that nodes do not start elections at the same time and split
+ * the vote (section 3.4).
  */
 export function drawElectionTimeout(raft: Raft): void {
   const { electionTicks } = raft.settings

@@ -1,9 +1,9 @@
 /**
- * Storage is the interface through which the Raft core reads the part of the log that is on disk.
- * MemoryStorage implements it with a copy of the log in memory, and does not write to disk itself.
- * The consensus state machine (`manager/consensus`) first has new data written to disk, then
- * updates MemoryStorage, and only then reports the write to the core. At the start, it fills
- * MemoryStorage from the log on disk. The interface behaves like `Storage` in etcd.
+ * Storage is the interface that the Raft core uses to read the on-disk part of the log. It behaves
+ * like `Storage` in etcd. MemoryStorage implements it with an in-memory copy of the log and never
+ * writes to disk itself. The consensus state machine (`manager/consensus`) waits until new data is
+ * on disk, updates MemoryStorage, and only then reports the write to the core. At startup, it fills
+ * MemoryStorage from the log on disk.
  */
 import { assert, defined } from '../../lib/assert.ts'
 import {
@@ -25,8 +25,8 @@ export type Absence = 'compacted' | 'unavailable'
 
 export interface Storage {
   /**
-   * Returns the hard state and the configuration that were stored before the start. The Raft core
-   * calls this method only once.
+   * Returns the persisted hard state and configuration. The Raft core calls this only once, at
+   * startup.
    */
   initialState(): { readonly hardState: HardState; readonly confState: ConfState }
   /**
@@ -34,10 +34,7 @@ export interface Storage {
    * entries is returned even if it is larger.
    */
   entries(low: number, high: number, bytesMax: number): readonly Entry[] | Absence
-  /**
-   * Returns the term of an entry. The term is also known for the last entry before the start of the
-   * log.
-   */
+  /** Returns the term of an entry, which may also be the entry just before the start of the log. */
   term(index: number): number | Absence
   /**
    * Returns the index of the first entry that can be read. If there are no entries, this is the
@@ -50,9 +47,9 @@ export interface Storage {
    */
   lastIndex(): number
   /**
-   * Returns the newest snapshot, or `unavailable` while a snapshot is being made. The Raft core
-   * then asks again later. A new snapshot must become available soon, because new members refuse
-   * snapshots that were made before they were added.
+   * Returns the newest snapshot, or `unavailable` while one is being created, in which case the
+   * Raft core retries later. A new snapshot must become available soon, because new members refuse
+   * snapshots from before they were added.
    */
   snapshot(): Snapshot | 'unavailable'
 }
@@ -69,7 +66,7 @@ export class MemoryStorage implements Storage {
   #compactedTerm = 0
   #entries: Entry[] = []
 
-  /** Creates an empty log. `confState` contains the members until there is a snapshot. */
+  /** Creates an empty log. `confState` provides the membership until there is a snapshot. */
   constructor(confState: ConfState = emptyConfState) {
     this.#confState = confState
   }
@@ -138,8 +135,8 @@ export class MemoryStorage implements Storage {
   }
 
   /**
-   * Removes all entries up to and including the one at `index`. The term of the last removed entry
-   * remains known.
+   * Removes all entries up to and including `index`. The term of the last removed entry is
+   * retained.
    */
   compact(index: number): void {
     if (index <= this.#compactedIndex) return

@@ -1,10 +1,9 @@
 /**
- * The events with which the Raft core reports its decisions. The core passes each event to the
- * `trace` callback in its settings. In production, a few of these events are written to the log of
- * the program. The conformance tests convert all of them into etcd's log lines.
+ * The events that the Raft core emits to report its decisions. The core passes each event to the
+ * `trace` callback in its settings. In production, a few of them are written to the daemon's log.
+ * The conformance tests convert all of them into etcd's log lines.
  *
- * An event contains copies of the core's state, so it always describes the moment at which it was
- * emitted.
+ * An event holds copies of the core's state, so it always describes the moment when it was emitted.
  */
 import type { ConfChangeV2, ConfState, EntryType, MessageType } from './message.ts'
 
@@ -69,7 +68,7 @@ export type TraceEvent =
     }
   | { readonly kind: 'joint-leave-started'; readonly confState: ConfState }
   | { readonly kind: 'joint-leave-dropped'; readonly confState: ConfState }
-  // The following events concern the node's role and term.
+  // Events about the node's role and term.
   | {
       readonly kind: 'became'
       readonly role: 'follower' | 'pre-candidate' | 'candidate' | 'leader'
@@ -152,7 +151,7 @@ export type TraceEvent =
   | {
       readonly kind: 'append-rejected'
       /**
-       * The term of this node's own entry at the index before the leader's new entries. It is 0 if
+       * The term of this node's entry at the index just before the leader's new entries, or 0 if
        * there is no such entry.
        */
       readonly ownTerm: number

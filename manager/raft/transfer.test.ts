@@ -1,7 +1,7 @@
 /**
  * Tests leadership transfers (thesis section 3.10): which nodes can take over, what must happen
- * before that, and when a transfer is given up. The scenarios come from etcd-io/raft.
- * `test/conformance/raft/scenarios.md` lists them.
+ * first, and when a transfer is aborted. The scenarios come from etcd-io/raft and are listed in
+ * `test/conformance/raft/scenarios.md`.
  */
 import { describe, expect, test } from 'vitest'
 import { encode, TestCluster, TestNode } from '../../test/raft-cluster.ts'

@@ -88,7 +88,7 @@ export class Unstable {
     return this.#entries.slice(low - this.#offset, high - this.#offset)
   }
 
-  /** Returns the entries whose write to disk has not begun yet. */
+  /** Returns the entries that are not being written to disk yet. */
   nextEntries(): readonly Entry[] {
     return this.#entries.slice(this.#offsetInProgress - this.#offset)
   }
@@ -98,8 +98,8 @@ export class Unstable {
   }
 
   /**
-   * Returns the snapshot that must still be written to disk. Returns undefined if there is none, or
-   * if it is already being written.
+   * Returns the snapshot to write to disk, or undefined if there is none or it is already being
+   * written.
    */
   nextSnapshot(): Snapshot | undefined {
     return this.#snapshotInProgress ? undefined : this.#snapshot
