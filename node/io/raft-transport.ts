@@ -118,28 +118,25 @@ export class RaftTransport {
   /** The address of each member in the Raft group's configuration, by Raft id. */
   #addrs = new Map<number, string>()
   /**
-   * Members that were found at a new address. `insteadOf` is the member's address in the Raft
-   * group's configuration, and `addr` is the address that is used now.
+   * Address overrides for members that have moved. `insteadOf` is the member's address in the Raft
+   * configuration, and `addr` is the one now in use.
    */
   #elsewhere = new Map<number, { readonly insteadOf: string; readonly addr: string }>()
-  /**
-   * Raft ids of members that were removed since this process started. A Raft id is never used
-   * again.
-   */
+  /** The Raft ids of members removed since this process started. Raft ids are never reused. */
   #removed = new Set<number>()
   /**
-   * The deny list of removed or demoted nodes. It maps a node id to a time in milliseconds, and the
-   * node's certificates that expire before this time are refused.
+   * The deny list of removed or demoted nodes. It maps a node id to a cutoff time in milliseconds.
+   * That node's certificates are refused if they expire before the cutoff.
    */
   #barred = new Map<string, number>()
-  /** Connections that other managers have opened to this one. The oldest comes first. */
+  /** Incoming connections from other managers, oldest first. */
   #incoming = new Map<TLSSocket, Incoming>()
   #farewells = new Set<NodeJS.Timeout>()
-  /** Connections on which this manager sends a snapshot. */
+  /** The connections used to send snapshots. */
   #snapshots = new Set<TLSSocket>()
   /**
-   * For each member, by Raft id, the latest connection that the member has opened. If this manager
-   * does not know the member's address yet, it sends its answers on that connection.
+   * The latest incoming connection from each member, keyed by Raft id. Replies use it if this
+   * manager does not know the member's address yet.
    */
   #callers = new Map<number, TLSSocket>()
   #pingTimer: NodeJS.Timeout | undefined
@@ -150,7 +147,7 @@ export class RaftTransport {
     this.#identity = config.identity
   }
 
-  /** Starts to listen for connections. Resolves with the port number. */
+  /** Starts listening and resolves with the port number. */
   async listen(): Promise<number> {
     const server = createServer({ ...this.#tlsOptions(), requestCert: true }, (socket) =>
       this.#accept(socket),
@@ -190,8 +187,8 @@ export class RaftTransport {
   }
 
   /**
-   * Updates the deny list of nodes that are no longer managers. For each node id, certificates that
-   * expire before the given time are refused. The time 0 removes the node from the list.
+   * Updates the deny list of former managers. A node's certificates are refused if they expire
+   * before the time given for it. A time of 0 removes the node from the list.
    */
   bar(untilMs: Iterable<readonly [nodeId: string, untilMs: number]>): void {
     for (const [nodeId, until] of untilMs)
@@ -202,9 +199,8 @@ export class RaftTransport {
   }
 
   /**
-   * Records that a node was found at `host`, although the Raft group's configuration contains
-   * another address for it, and connects to it there. The new address is used until the
-   * configuration changes.
+   * Records that a node has moved to `host`, and connects to it there. This overrides the node's
+   * address in the Raft configuration until the configuration changes.
    */
   found(nodeId: string, host: string): void {
     for (const peer of this.#peers.values()) {
@@ -229,9 +225,7 @@ export class RaftTransport {
     this.#server?.setSecureContext(this.#tlsOptions())
   }
 
-  /**
-   * Sends the messages. If a message has to be dropped, its receiver is reported as unreachable.
-   */
+  /** Sends the messages. If one has to be dropped, its recipient is reported as unreachable. */
   send(messages: readonly Message[]): void {
     const frames = new Map<number, Buffer[]>()
     for (const message of messages) {
@@ -246,8 +240,8 @@ export class RaftTransport {
     }
     for (const [to, list] of frames) {
       const peer = this.#peers.get(to)
-      // A new member knows no addresses of other managers until it has received its first snapshot.
-      // Until then, it answers on the connection that the other manager has opened.
+      // A new member does not know the other managers' addresses until it receives its first
+      // snapshot. Until then, it replies on the incoming connection.
       const socket = peer?.isReady ? peer.socket : this.#callers.get(to)
       if (socket === undefined || socket.writableLength > QUEUE_BYTES_MAX) {
         this.#config.onUnreachable(to)
@@ -267,8 +261,8 @@ export class RaftTransport {
   }
 
   /**
-   * Closes the connections to removed members after a delay, so that these members can still learn
-   * of their removal.
+   * Closes connections to removed members after a delay, so that they can learn of their removal
+   * first.
    */
   #endLater(): void {
     const timer = setTimeout(() => {
@@ -369,8 +363,8 @@ export class RaftTransport {
   }
 
   /**
-   * Returns the reason why the peer's certificate does not belong to the expected member, or
-   * undefined if it does.
+   * Returns why the peer's certificate does not match the expected member, or undefined if it
+   * matches.
    */
   #refusalOf(socket: TLSSocket, raftId: number | undefined): string | undefined {
     if (!socket.authorized) return `not authorized: ${String(socket.authorizationError)}`
@@ -392,8 +386,8 @@ export class RaftTransport {
   }
 
   /**
-   * Decides whether to accept a manager whose Raft id is not in the list of members. Returns
-   * undefined if it is accepted, and otherwise the reason for the refusal.
+   * Decides whether to accept a manager whose Raft id is not a known member. Returns the reason for
+   * refusing it, or undefined to accept it.
    */
   #unknownRefusal(raftId: number): string | undefined {
     if (this.#nodeOf.has(raftId) || this.#config.admits(raftId)) return undefined
@@ -416,17 +410,15 @@ export class RaftTransport {
   }
 
   /**
-   * Checks the epoch (the number) of the Raft group to which another manager belongs. If it is
-   * higher than the epoch of this manager's group, the other group has replaced this one, and this
-   * manager must stop.
+   * Checks a peer's Raft group epoch (generation number). If it is higher than this manager's, the
+   * peer's group has replaced this one, and this manager must stop.
    */
   #noteEpoch(epoch: number): void {
     if (epoch > this.#config.epoch && !this.#isClosed) this.#config.onShutOut(epoch)
   }
 
   #accept(socket: TLSSocket): void {
-    // The transport may have been closed during the TLS handshake. The new connection must then be
-    // closed too.
+    // If the transport was closed during the TLS handshake, close the new connection too.
     if (this.#isClosed) {
       socket.destroy()
       return
@@ -446,10 +438,9 @@ export class RaftTransport {
     socket.setNoDelay(true)
     socket.setTimeout(SILENCE_MS * 5, () => socket.destroy())
     socket.on('error', () => socket.destroy())
-    // The connection is closed when the peer's certificate expires, and the peer connects again
-    // with its renewed certificate. If the certificate already looks expired here although TLS has
-    // accepted it, this host's clock is wrong. The connection then stays open, because reconnecting
-    // would not help.
+    // Close the connection when the peer's certificate expires, so that the peer reconnects with a
+    // renewed one. If TLS accepted the certificate but it already looks expired here, this host's
+    // clock is wrong. In that case leave the connection open, because reconnecting would not help.
     const leftMs = claims.notAfterMs - Date.now()
     const expiry =
       leftMs > 0 ? setTimeout(() => socket.destroy(), Math.min(leftMs, 2 ** 31 - 1)) : undefined
@@ -479,8 +470,8 @@ export class RaftTransport {
     const from = incoming.raftId
     if (from === 0) {
       const said = kind === KIND.hello ? this.#greet(socket, body) : undefined
-      // Close a refused connection with `destroySoon`, so that the explanation of the refusal is
-      // flushed to the peer first.
+      // Use `destroySoon`, so that the reason for the refusal is flushed to the peer before the
+      // connection closes.
       if (said === undefined) socket.destroySoon()
       else incoming.raftId = said
       return
@@ -490,15 +481,15 @@ export class RaftTransport {
     if (kind !== KIND.snapshot) this.#callers.set(from, socket)
     if (kind === KIND.ping) socket.write(frameOf(KIND.pong, NO_BODY))
     if (kind !== KIND.message && kind !== KIND.snapshot) return
-    // Check the sender again for each message, because a sender that is not a member may have been
-    // accepted only temporarily.
+    // Recheck the sender for every message, because a non-member may have been accepted only
+    // temporarily.
     if (this.#unknownRefusal(from) === undefined) this.#deliver(socket, from, body)
     else socket.destroy()
   }
 
   /**
-   * Checks the first frame on a connection. Returns the Raft id of the manager that has opened the
-   * connection, or undefined if the connection is refused.
+   * Validates the first frame on an incoming connection. Returns the peer's Raft id, or undefined
+   * if the connection is refused.
    */
   #greet(socket: TLSSocket, body: Buffer): number | undefined {
     const hello = parseHello(body)
@@ -523,9 +514,9 @@ export class RaftTransport {
   }
 
   /**
-   * Refuses a manager whose Raft group has another epoch, and returns the reason. Returns undefined
-   * if the epochs are equal. The epoch increases when a new Raft group replaces the old one. A
-   * manager of an older group is sent the new epoch before it is refused.
+   * Returns a refusal reason if the peer's epoch differs from this manager's, or undefined if they
+   * match. The epoch increases whenever a new Raft group replaces the old one. A peer with an older
+   * epoch is sent the new one before being refused.
    */
   #compareEpochs(socket: TLSSocket, epoch: number): string | undefined {
     this.#noteEpoch(epoch)
@@ -544,7 +535,7 @@ export class RaftTransport {
       socket.destroy()
       return
     }
-    // Errors in Raft are not caught here, because a failed assertion must stop the node.
+    // Do not catch errors from Raft here, because a failed assertion must stop the node.
     this.#config.onMessage(message)
   }
 
@@ -611,10 +602,7 @@ function frameOf(kind: number, body: Uint8Array): Buffer {
   return frame
 }
 
-/**
- * Calls `onFrame` for each complete frame that arrives. A frame that is too long ends the
- * connection.
- */
+/** Calls `onFrame` for each complete frame received. An oversized frame closes the connection. */
 function readFrames(
   socket: TLSSocket,
   bytesMax: () => number,

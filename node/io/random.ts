@@ -1,14 +1,13 @@
 /**
- * Implements the interface `Random` with the kernel's secure random numbers, through node:crypto.
- * They are used for ids, tokens, keys and random delays. Only the simulator uses random numbers
- * that depend on a seed.
+ * Implements `Random` with the kernel's secure random numbers, through node:crypto. They are used
+ * for ids, tokens, keys and jitter. Only the simulator uses seeded random numbers.
  */
 import { randomBytes, randomFillSync, randomInt } from 'node:crypto'
 import type { Random } from '../../lib/random.ts'
 
 /**
- * The size of the pool of random bytes. A request to the kernel is slow, so the pool is filled in
- * one request and then serves many ids. Cryptographic keys never come from this pool.
+ * The size of the random byte pool. Asking the kernel is slow, so one request fills the pool, which
+ * then serves many ids. Cryptographic keys never come from this pool.
  */
 const POOL_BYTES = 4_096
 const POOLED_MAX = 20
@@ -22,7 +21,7 @@ export const systemRandom: Random = {
   integer: (below) => randomInt(below),
 }
 
-/** Returns random bytes from the pool and erases them there, so that no byte is returned twice. */
+/** Takes random bytes from the pool and erases them from it, so that no byte is returned twice. */
 function take(length: number): Uint8Array {
   if (given + length > POOL_BYTES) {
     randomFillSync(pool)

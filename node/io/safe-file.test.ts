@@ -1,6 +1,6 @@
 /**
- * Tests atomic file writes: the contents and mode of the file, replacing an existing file, and
- * temporary files that a crash has left behind.
+ * Tests atomic file writes: file contents and mode, replacing an existing file, and temporary files
+ * left behind by a crash.
  */
 import {
   existsSync,

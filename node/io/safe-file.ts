@@ -1,6 +1,6 @@
 /**
- * Writes small files so that they survive a power cut. The contents are written to a temporary
- * file, which is synced and renamed. Then the directory is synced. Files have mode 0600.
+ * Writes small files so that they survive a power failure. It writes a temporary file, syncs and
+ * renames it, and then syncs the directory. Files have mode 0600.
  */
 import { closeSync, existsSync, fsyncSync, openSync, renameSync, rmSync, writeSync } from 'node:fs'
 import { dirname } from 'node:path'

@@ -113,8 +113,8 @@ describe('refusals', () => {
 })
 
 /**
- * Lets a worker with a certificate connect to a manager over TLS. Returns the role that the manager
- * reads from the certificate.
+ * Connects a worker to a manager over TLS. Returns the role that the manager reads from the
+ * worker's certificate.
  */
 async function speak({
   cert,

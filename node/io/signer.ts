@@ -1,9 +1,9 @@
 /**
- * Creates and signs certificates. It implements the interface `Signer` with @peculiar/x509 and the
- * platform's WebCrypto. Names and lifetimes are the same as in Docker Swarm. The root certificate
- * has the common name (CN) swarm-ca and is valid for 20 years. A node's certificate has CN = node
- * id, OU = role and O = cluster id. These are also its DNS alternative names, so that TLS clients
- * can check the role. `newApiSigner` creates the separate certificates of the API.
+ * Implements `Signer`, which creates and signs certificates, using @peculiar/x509 and the
+ * platform's WebCrypto. Names and lifetimes match Docker Swarm's. The root certificate has the
+ * common name (CN) swarm-ca and is valid for 20 years. A node certificate has CN = node id, OU =
+ * role and O = cluster id. These also appear as DNS subject alternative names, so that TLS clients
+ * can check the role. `newApiSigner` creates the API's separate certificates.
  */
 import {
   createPrivateKey,
@@ -92,8 +92,8 @@ async function readRoot(
 }
 
 /**
- * Whether the certificate's authority key identifier equals its own subject key identifier, or one
- * of them is missing. Otherwise OpenSSL does not accept the certificate as a root.
+ * Whether the certificate's authority key identifier matches its subject key identifier, or either
+ * is missing. OpenSSL requires this of a root certificate.
  */
 function isOwnIssuer(root: x509.X509Certificate): boolean {
   const named = root.getExtension(x509.AuthorityKeyIdentifierExtension)?.keyId
@@ -102,9 +102,9 @@ function isOwnIssuer(root: x509.X509Certificate): boolean {
 }
 
 /**
- * Signs a root certificate again, without its authority key identifier. In certificates from
- * `openssl req -x509 -addext subjectKeyIdentifier=…`, that identifier differs from the subject key
- * identifier, so OpenSSL would not accept them as roots.
+ * Re-signs a root certificate without its authority key identifier. In certificates from `openssl
+ * req -x509 -addext subjectKeyIdentifier=…`, that identifier differs from the subject key
+ * identifier, so OpenSSL would reject them as roots.
  */
 async function signAnew({ certificatePem, keyPem }: KeyAndCertificate): Promise<KeyAndCertificate> {
   if (keyPem === '')
@@ -128,8 +128,8 @@ function toPkcs8(keyPem: string): string {
 }
 
 /**
- * Checks that a key is strong enough by Docker Swarm's rule: RSA with at least 2,048 bits, or a
- * NIST elliptic curve.
+ * Enforces Docker Swarm's key strength rule: RSA with at least 2,048 bits, or a NIST elliptic
+ * curve.
  */
 function checkStrength({ asymmetricKeyType, asymmetricKeyDetails }: KeyObject): void {
   const isStrongRsa =
@@ -276,7 +276,7 @@ async function exportKey(key: webcrypto.CryptoKey): Promise<string> {
   return `-----BEGIN PRIVATE KEY-----\n${lines.join('\n')}\n-----END PRIVATE KEY-----\n`
 }
 
-/** Returns the parameters for signing with the issuer's key. They depend on the type of the key. */
+/** Returns the signing parameters for the issuer's key type. */
 async function signingBy(
   issuer: x509.X509Certificate,
   keyPem: string,

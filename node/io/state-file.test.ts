@@ -1,6 +1,6 @@
 /**
- * Tests the file with the agent's state. Loading returns the last saved state, and other users
- * cannot read the file.
+ * Tests the agent's state file. Loading must return the last saved state, and other users must not
+ * be able to read the file.
  */
 import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

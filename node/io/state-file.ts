@@ -1,7 +1,7 @@
 /**
- * StateFile stores the agent's state in one encrypted file. Each save replaces the whole file. The
- * simulated agents of the benchmarks (`bench/load/agents.ts`) do not use it, because real agents
- * would write to their own disks and not to the measured one.
+ * StateFile stores the agent's state in one encrypted file, which every save rewrites. The
+ * simulated agents in the benchmarks (`bench/load/agents.ts`) do not use it, because real agents
+ * would write to their own disks, not the one being measured.
  */
 import { existsSync, mkdirSync, readFileSync, renameSync } from 'node:fs'
 import { dirname } from 'node:path'
@@ -12,8 +12,8 @@ import type { StateSeal } from './state-seal.ts'
 export type StateFile = {
   readonly path: string
   /**
-   * Returns the saved state, or undefined if nothing was saved. A damaged file is renamed and
-   * reported in the log, and the agent then gets its state from the managers.
+   * Returns the saved state, or undefined if there is none. A damaged file is renamed and logged,
+   * and the agent recovers its state from the managers.
    */
   load(): Uint8Array | undefined
   /**

@@ -1,7 +1,7 @@
 /**
  * Ensures that only one daemon uses a state directory. The daemon listens on a unix socket in that
- * directory, and another daemon that can connect to it refuses to start. After a crash, the
- * socket's file remains but nobody answers. The next daemon then removes the file.
+ * directory, and a second daemon refuses to start if it can connect to it. A crash leaves a stale
+ * socket file with no listener, which the next daemon removes.
  */
 
 import { rmSync } from 'node:fs'
@@ -9,7 +9,7 @@ import { createConnection, createServer } from 'node:net'
 import { join } from 'node:path'
 import { SwarmError } from '../../lib/errors.ts'
 
-/** Resolves when this process has locked the directory. Throws if another daemon uses it. */
+/** Locks the state directory for this process. Throws if another daemon is using it. */
 export async function holdStateDirectory(directory: string): Promise<void> {
   const path = join(directory, 'daemon.lock')
   if (await isAnswered(path))
@@ -20,9 +20,8 @@ export async function holdStateDirectory(directory: string): Promise<void> {
     server.once('error', reject)
     server.listen(path, resolve)
   })
-  // The listening socket is the lock on the state directory. It reports an error when it cannot
-  // accept a connection because the process has too many open files. The lock is still held, so the
-  // error is ignored.
+  // The listening socket is the state directory lock. It emits an error if it runs out of file
+  // descriptors while accepting a connection. The lock is still held, so ignore the error.
   server.on('error', () => undefined)
   server.unref()
 }

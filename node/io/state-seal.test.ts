@@ -1,6 +1,6 @@
 /**
- * Tests the encryption of the agent's state. Decryption must return the original bytes, and must
- * fail for altered ones.
+ * Tests encryption of the agent's state. Decryption must return the original bytes, and must fail
+ * if the ciphertext was altered.
  */
 import { expect, test } from 'vitest'
 import { newStateSeal } from './state-seal.ts'

@@ -1,6 +1,5 @@
 /**
- * Tests the answers of a TLS port to clients that speak another protocol, such as health checkers,
- * proxies and browsers.
+ * Tests how a TLS port responds to non-TLS clients, such as health checkers, proxies and browsers.
  */
 import { once } from 'node:events'
 import { connect } from 'node:net'
@@ -16,8 +15,8 @@ afterEach(async () => {
 })
 
 /**
- * Opens a TlsGate, sends `text` to its port, and returns everything that the gate answers until it
- * closes the connection.
+ * Opens a TlsGate, sends `text` to its port, and returns everything the gate sends back before
+ * closing the connection.
  */
 async function say(text: string): Promise<string> {
   const gate = new TlsGate({

@@ -1,9 +1,9 @@
 /**
- * TlsGate protects a TLS server from too many connections. It listens on the TCP port, waits for a
+ * TlsGate protects a TLS server from connection floods. It listens on the TCP port, waits for a
  * client's complete ClientHello, and then queues the connection for the TLS server. A client that
- * sends nothing only occupies a socket for five seconds. Connections whose TLS handshake fails or
- * times out are closed. `arrivals.ts` decides which connection is served next, and which ones are
- * dropped under overload.
+ * sends nothing ties up a socket for only five seconds. Connections whose handshake fails or times
+ * out are closed. `arrivals.ts` decides which connection goes next, and which are dropped under
+ * overload.
  */
 import { createServer, type Server as NetServer, type Socket } from 'node:net'
 import type { TLSSocket, Server as TlsServer } from 'node:tls'
@@ -13,10 +13,7 @@ import { type Arrival, Arrivals } from './arrivals.ts'
 import { explainListenError } from './ports.ts'
 
 const SWEEP_MS = 50
-/**
- * The number of connections that the kernel queues until this process accepts them. The kernel's
- * own setting may limit this number further.
- */
+/** The listen backlog. The kernel's own limit may lower it. */
 const BACKLOG = 4_096
 const RECORD_HEADER_BYTES = 5
 const RECORD_BYTES_MAX = 16 * 1024
@@ -52,19 +49,19 @@ export class TlsGate {
   readonly #listener: NetServer
   readonly #arrivals: Arrivals<Socket>
   /**
-   * The connections that are queued or in their TLS handshake, keyed by the client's address and
-   * port. The socket cannot be the key, because the TLS server wraps it in a new object.
+   * The connections that are queued or handshaking, keyed by client address and port. The socket
+   * cannot be the key, because the TLS server wraps it in a new object.
    */
   readonly #byEnd: Map<string, Waiting> = new Map()
   /**
-   * For each connection, a function that stops reading from it and puts back the bytes that were
-   * already read. The TLS server can then read the connection from its start.
+   * For each connection, a function that stops reading and pushes back the bytes read so far, so
+   * that the TLS server sees the stream from the beginning.
    */
   readonly #hearings: WeakMap<Socket, () => void> = new WeakMap()
   #sweepTimer: NodeJS.Timeout | undefined
   /**
-   * For each client address, the number of connections that were dropped because too many TLS
-   * handshakes were pending. The counts are reset each time they are logged.
+   * The number of connections dropped per client address because too many TLS handshakes were
+   * pending. The counts reset each time they are logged.
    */
   #dropped: Map<string, number> = new Map()
   #reportedMs: number = Number.NEGATIVE_INFINITY
@@ -83,7 +80,7 @@ export class TlsGate {
     })
   }
 
-  /** Starts to listen for connections. Resolves with the port number. */
+  /** Starts listening and resolves with the port number. */
   async listen({ host, port }: Address): Promise<number> {
     const listener = this.#listener
     await new Promise<void>((resolve, reject) => {

@@ -1,6 +1,6 @@
 /**
- * Tests the socket that containers can mount to reach the daemon's API. It must still work after a
- * restart of the daemon.
+ * Tests the socket that containers can mount to reach the daemon's API. It must keep working across
+ * daemon restarts.
  */
 import { mkdtempSync, rmSync, statSync } from 'node:fs'
 import { createServer, request } from 'node:http'

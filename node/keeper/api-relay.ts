@@ -1,9 +1,9 @@
 /**
- * Relays the daemon's API to containers that mount Docker's socket. A restarted daemon creates a
- * new socket file, but a container's bind mount would still point to the old one. Containers
- * therefore mount a socket of the keeper, which outlives the daemon. The keeper forwards each
- * connection to the daemon's current socket. While no daemon runs, new connections wait for the
- * next daemon.
+ * Relays the daemon's API to containers that mount the Docker socket. A restarted daemon creates a
+ * new socket file, but a container's bind mount would still point to the old one. So containers
+ * mount a socket owned by the keeper, which outlives the daemon. The keeper forwards each
+ * connection to the daemon's current socket. While the daemon is down, new connections wait for it
+ * to come back.
  */
 import {
   chmodSync,
@@ -41,8 +41,8 @@ export class ApiRelay {
   }
 
   /**
-   * Opens the socket again after a restart of the keeper. This creates a new socket file.
-   * Containers that have mounted the old file must be restarted before they can connect again.
+   * Reopens the socket after a keeper restart. This creates a new socket file, so containers that
+   * mounted the old one must be restarted before they can connect again.
    */
   async reopen(): Promise<void> {
     if (existsSync(this.#targetFile)) await this.open(readFileSync(this.#targetFile, 'utf8'))

@@ -7,9 +7,7 @@ import { existsSync, mkdirSync, rmdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 
 const MOUNT = '/sys/fs/cgroup'
-/**
- * The cgroup v1 hierarchies through which the system accounts for or kills a group of processes.
- */
+/** The cgroup v1 hierarchies that the system uses to account for or kill a group of processes. */
 const HIERARCHIES = ['memory', 'pids', 'freezer', 'systemd']
 
 export function hasSystemd(): boolean {
@@ -22,8 +20,8 @@ export function isUnified(): boolean {
 }
 
 /**
- * Moves the process to the control group (cgroup) with the path `name`, in each hierarchy. Returns
- * false if the host has no cgroups or this user may not change them.
+ * Moves the process into the cgroup `name` in each hierarchy. Returns false if the host has no
+ * cgroups or this user is not allowed to change them.
  */
 export function enterCgroup(name: string, pid: number): boolean {
   if (hasSystemd()) return false
@@ -39,15 +37,12 @@ export function enterCgroup(name: string, pid: number): boolean {
   }
 }
 
-/** Moves the process back to the root control group (cgroup) of each hierarchy. */
+/** Moves the process back to the root cgroup of each hierarchy. */
 export function leaveCgroup(pid: number): void {
   enterCgroup('', pid)
 }
 
-/**
- * Removes the control group (cgroup) from each hierarchy. Parent groups are removed too if they are
- * empty.
- */
+/** Removes the cgroup from each hierarchy, along with any parents that become empty. */
 export function removeCgroup(name: string): void {
   for (const root of listHierarchies()) {
     for (let path = name; path !== '.'; path = dirname(path)) {

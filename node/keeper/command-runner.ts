@@ -1,8 +1,8 @@
 /**
- * Runs commands on the host (`ip`, `nft`, `conntrack`, …) on behalf of the daemon, whose large
- * memory makes forking slow. At most 16 commands run at the same time. Commands with the same `key`
- * run one after another, in the order of their arrival. A command fails if its output is too long,
- * or if too many commands are queued.
+ * Runs host commands (`ip`, `nft`, `conntrack`, …) on behalf of the daemon, which is slow to fork
+ * because it uses a lot of memory. At most 16 commands run concurrently. Commands with the same
+ * `key` run one at a time, in arrival order. A command fails if its output is too long or too many
+ * commands are queued.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { CommandRequest, CommandResult } from './protocol.ts'
@@ -30,7 +30,7 @@ export class CommandRunner {
    * Runs the command and returns its result. Throws a SwarmError:
    * - `not-found` if the program does not exist
    * - `deadline-exceeded` if the command was killed after `timeoutMs`
-   * - `resource-exhausted` if more than 10,000 commands wait or the output exceeds 4 MiB
+   * - `resource-exhausted` if more than 10,000 commands are queued or the output exceeds 4 MiB
    */
   run(request: CommandRequest): Promise<CommandResult> {
     if (this.#waiting.length >= WAITING_MAX) {

@@ -1,8 +1,8 @@
 /**
- * Supervises the node's private containerd: starts it unless it is already running, and restarts it
- * after a crash. containerd outlives the keeper, and containers outlive containerd. If containerd
- * runs but does not answer yet, the keeper waits for it, because a second instance would hang
- * silently on the locked database. An external containerd that the user manages is never touched.
+ * Supervises the node's private containerd: starts it if needed and restarts it after a crash.
+ * containerd outlives the keeper, and containers outlive containerd. If containerd is running but
+ * not responding yet, the keeper waits, because a second instance would hang silently on the locked
+ * database. A user-managed external containerd is never touched.
  */
 import { spawn } from 'node:child_process'
 import {
@@ -31,15 +31,14 @@ const ATTEMPT_MS = 50
 const RETRY_MS = 1_000
 const STOP_TIMEOUT_MS = 10_000
 const LOG_BYTES_MAX: number = 10 * 1024 * 1024
-/** The interval at which the size of containerd's log file is checked. */
+/** How often to check the size of containerd's log file. */
 const LOG_LOOK_MS = 10_000
 
 export class Containerd {
   readonly #paths: HostPaths
   readonly #log: Log
   /**
-   * A connection that the keeper holds open to detect a crash of containerd. Undefined until
-   * containerd has answered.
+   * A connection held open to detect containerd crashes. Undefined until containerd has responded.
    */
   #watch: Socket | undefined
   #starting: Promise<void> | undefined
@@ -49,21 +48,21 @@ export class Containerd {
   constructor(paths: HostPaths, log: Log) {
     this.#paths = paths
     this.#log = log
-    // To rotate containerd's log, the keeper suspends containerd for a moment. If the previous
-    // keeper crashed in that moment, containerd is still suspended and must be resumed.
+    // The keeper briefly suspends containerd to rotate its log. If the previous keeper crashed at
+    // that point, containerd is still suspended and must be resumed.
     const identity = this.#readIdentity()
     if (identity !== undefined) resume(identity)
     this.#logTimer = setInterval(() => this.#rotateLog(), LOG_LOOK_MS)
   }
 
-  /** Whether containerd was started for this host, possibly by an earlier process of the keeper. */
+  /** Whether containerd has been started on this host, possibly by a previous keeper. */
   isWanted(): boolean {
     return existsSync(this.#pidFile())
   }
 
   /**
-   * Starts containerd if it is not running, and resolves when it answers on its socket. Throws a
-   * SwarmError `unavailable` with the reason if it does not answer.
+   * Starts containerd if it is not running, and resolves once it responds on its socket. Otherwise
+   * throws SwarmError `unavailable` with the reason.
    */
   ensure(): Promise<void> {
     if (this.#watch !== undefined) return Promise.resolve()
@@ -73,9 +72,7 @@ export class Containerd {
     return this.#starting
   }
 
-  /**
-   * Starts containerd in the background. If this fails, it tries again until containerd answers.
-   */
+  /** Starts containerd in the background, retrying until it responds. */
   keep(): void {
     if (this.#hasEnded) return
     void this.ensure().catch((error: unknown) => {
@@ -84,7 +81,7 @@ export class Containerd {
     })
   }
 
-  /** Stops supervising containerd. containerd continues to run. */
+  /** Stops supervising containerd, but leaves it running. */
   end(): void {
     this.#hasEnded = true
     clearInterval(this.#logTimer)
@@ -110,8 +107,7 @@ export class Containerd {
     while (socket === undefined && performance.now() < deadline) {
       await rest()
       socket = await tryConnect(this.#paths.containerdSocket)
-      // Stops waiting for containerd's socket if containerd has crashed during startup. The reason
-      // for the crash is in containerd's log.
+      // Stop waiting for the socket if containerd crashed during startup. Its log has the reason.
       const identity = this.#readIdentity()
       if (socket === undefined && (identity === undefined || !isAlive(identity))) break
     }
@@ -120,8 +116,9 @@ export class Containerd {
   }
 
   /**
-   * Detects a crash of containerd by watching a connection to it. containerd also closes idle
-   * connections, so the keeper first tries to reconnect. If that fails, it restarts containerd.
+   * Detects containerd crashes by watching a connection to it. containerd also closes idle
+   * connections, so the keeper tries to reconnect first, and restarts containerd only if that
+   * fails.
    */
   #watchOver(socket: Socket): void {
     this.#watch = socket
@@ -205,8 +202,8 @@ function rest(): Promise<void> {
 }
 
 /**
- * Returns the contents of containerd's configuration file. It disables the plugins for Kubernetes.
- * It also disables the use of /opt, which several instances on a machine would share.
+ * Returns the contents of containerd's configuration file. It disables the Kubernetes plugins and
+ * the use of /opt, which multiple instances on one machine would share.
  */
 function formatConfig(paths: HostPaths): string {
   return `version = 2

@@ -7,8 +7,8 @@
 import { createSocket, type Socket } from 'node:dgram'
 
 /**
- * The maximum number of concurrent clients of a published UDP port. Datagrams from further clients
- * are dropped.
+ * The maximum number of concurrent clients per published UDP port. Datagrams from additional
+ * clients are dropped.
  */
 const CALLERS_MAX = 1_024
 /** The idle timeout of a UDP client. It matches the kernel's nf_conntrack_udp_timeout_stream. */
@@ -18,9 +18,9 @@ type Target = { readonly host: string; readonly port: number }
 type Caller = { readonly socket: Socket; readonly timer: NodeJS.Timeout; target: Target }
 
 /**
- * Forwards each datagram that arrives on the socket to the task that `choose` returns. The argument
- * of `choose` is the address of the task that got the client's previous datagram. Returns a
- * function that stops the forwarding.
+ * Forwards each datagram on the socket to the task that `choose` returns. `choose` receives the
+ * address of the task that got the client's previous datagram. Returns a function that stops
+ * forwarding.
  */
 export function passDatagrams(
   outside: Socket,

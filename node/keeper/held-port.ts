@@ -1,8 +1,8 @@
 /**
- * Reserves one published port on this host. The port is bound on all addresses of the host or on
- * certain ones, so that no other program can use it. This class also forwards the traffic that the
- * kernel's rules do not redirect: connections and datagrams to 127.0.0.1, to ::1 and over IPv6.
- * SCTP ports are neither reserved nor forwarded, because Node.js does not support SCTP.
+ * Reserves one published port by binding it on all or some of the host's addresses, so that no
+ * other program can use it. This class also proxies the traffic that the kernel's rules do not
+ * redirect: connections and datagrams to 127.0.0.1, to ::1 and over IPv6. SCTP ports are neither
+ * reserved nor proxied, because Node.js does not support SCTP.
  */
 import { createSocket, type Socket as UdpSocket } from 'node:dgram'
 import { connect, createServer, type Server, type Socket } from 'node:net'
@@ -11,14 +11,11 @@ import { passDatagrams } from './datagram-proxy.ts'
 import type { HostPort } from './protocol.ts'
 
 /**
- * The maximum number of concurrent forwarded connections of a published port, per listening
- * address. Further connections are closed immediately.
+ * The maximum number of concurrent proxied connections per published port and listen address.
+ * Additional connections are closed immediately.
  */
 const CONNECTIONS_MAX = 1_024
-/**
- * This IPv6 address stands for all addresses of the host. A socket on it also receives IPv4
- * traffic.
- */
+/** The IPv6 wildcard address. A socket bound to it also receives IPv4 traffic. */
 const EVERYWHERE = '::'
 
 type Listener = { readonly publishedPort: number; readonly close: () => void }
@@ -30,23 +27,23 @@ export class HeldPort {
   #count = 0
   readonly #listeners: Map<string, Listener> = new Map()
 
-  /** Creating the object does not open the port. The method `set` opens it. */
+  /** The constructor does not open the port. Call `set` to open it. */
   constructor(port: HostPort) {
     this.#port = port
   }
 
   /**
-   * The published port. If the user gave no port number, it contains the number that the kernel has
-   * chosen.
+   * The published port. If the user did not give a port number, this has the one that the kernel
+   * chose.
    */
   get port(): HostPort {
     return this.#port
   }
 
   /**
-   * Opens the port on the addresses in `port`, and forwards new connections to these backends.
-   * Existing connections stay open, except those to an address on which the port is no longer open.
-   * If an address is not available, throws a SwarmError and changes nothing.
+   * Opens the port on the addresses in `port`, and forwards new connections to `backends`. Existing
+   * connections stay open unless the port no longer listens on their address. If an address is
+   * unavailable, throws a SwarmError and changes nothing.
    */
   async set(port: HostPort, backends: readonly string[]): Promise<void> {
     const addresses = port.protocol === 'sctp' ? [] : (port.openOn ?? [EVERYWHERE])
@@ -89,9 +86,9 @@ export class HeldPort {
   }
 
   /**
-   * Picks the task to which a client's UDP datagram is forwarded. A client sticks to its previous
-   * task while that task exists. Otherwise tasks are picked round-robin. Returns undefined if the
-   * task must see the client's source address, which the proxy would hide.
+   * Picks the task that receives a client's UDP datagram. A client sticks to its previous task as
+   * long as that task exists. Otherwise tasks are picked round-robin. Returns undefined if the task
+   * must see the client's source address, which the proxy would hide.
    */
   #chooseFor(
     known: string | undefined,
@@ -103,15 +100,13 @@ export class HeldPort {
   }
 
   /**
-   * Opens a connection to one of the tasks behind the published port, to which the client's
-   * connection is forwarded. Returns undefined if there is no such task, or if the client's
-   * connection must not be forwarded.
+   * Opens the upstream connection for a client, to one of the tasks behind the published port.
+   * Returns undefined if there is no task, or if this client must not be proxied.
    */
   #passOn(socket: Socket): Socket | undefined {
     const { preserveSource, targetPort } = this.#port
     // With `preserveSource`, the task must see the client's source address, which the proxy would
-    // hide. So only connections from this host are proxied. Their local and remote addresses are
-    // equal.
+    // hide. So proxy only connections from this host, which have equal local and remote addresses.
     if (preserveSource && socket.remoteAddress !== socket.localAddress) return undefined
     const host = this.#backends[this.#count++ % this.#backends.length]
     if (host === undefined) return undefined
@@ -160,8 +155,8 @@ function joinSockets(left: Socket, right: Socket, sockets: Set<Socket>): void {
 }
 
 /**
- * Starts to listen and returns the port number. If the kernel has no IPv6, the wildcard address
- * `::` falls back to 0.0.0.0.
+ * Starts listening and returns the port number. If the kernel lacks IPv6, the wildcard address `::`
+ * falls back to 0.0.0.0.
  */
 async function listenOn(server: Server, port: HostPort, address: string): Promise<number> {
   try {
@@ -226,8 +221,8 @@ function bindUdp(port: HostPort, address: string): Promise<UdpSocket> {
 }
 
 /**
- * Ignores the error of a single connection or datagram, such as too many open files. The published
- * port stays open.
+ * Ignores an error on a single connection or datagram, such as running out of file descriptors. The
+ * published port stays open.
  */
 function ignore(): void {}
 

@@ -1,9 +1,9 @@
 /**
- * Defines the paths outside the state directory that the daemon and the keeper (its helper process)
- * share. It also computes a short hash of the state directory's path. The hash is part of every
- * host-wide name: the run directory, network namespaces, links, the nftables table and cgroups. So
- * several daemons with different state directories can share a machine, and each name shows its
- * owner.
+ * Defines the paths outside the state directory that are shared by the daemon and the keeper (its
+ * helper process). It also computes a short hash of the state directory's path, which appears in
+ * every host-wide name: the run directory, network namespaces, interfaces, the nftables table and
+ * cgroups. This lets several daemons with different state directories share a machine, and shows
+ * who owns each name.
  */
 import { mkdirSync, realpathSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -18,13 +18,13 @@ const LONGEST_SOCKET_NAME = 'containerd.sock.ttrpc'
 const HASH_LENGTH = 7
 
 export type HostPaths = {
-  /** A hash of the state directory's real path, with seven letters and digits. */
+  /** A seven-character alphanumeric hash of the state directory's real path. */
   readonly hash: string
-  /** The path of the state directory, without symbolic links. */
+  /** The state directory's path, with symlinks resolved. */
   readonly stateDirectory: string
   /**
-   * The folder for sockets, pipes, locks and the data that a new keeper needs. If it is in /run, a
-   * reboot removes it.
+   * The folder for sockets, pipes, locks and the state that a restarted keeper needs. If it is
+   * under /run, it does not survive a reboot.
    */
   readonly runDirectory: string
   readonly keeperSocket: string
@@ -36,20 +36,18 @@ export type HostPaths = {
   readonly containerdSocket: string
   readonly containerdRoot: string
   readonly runtimeRoot: string
-  /** The folder with log files. It has a subfolder for each task. */
+  /** The log folder, with one subfolder per task. */
   readonly logDirectory: string
-  /**
-   * The folder with named pipes (FIFOs) for the output of tasks. It has a subfolder for each task.
-   */
+  /** The folder for the tasks' output pipes (FIFOs), with one subfolder per task. */
   readonly pipeDirectory: string
   /** The folder for tasks that run as plain processes. It has a subfolder for each task. */
   readonly processDirectory: string
 }
 
 /**
- * Returns the paths of the host that has this state directory. Creates the state directory and the
- * run directory, which other users cannot open. Only tests pass `runDirectory`. Throws a SwarmError
- * `invalid-argument` if the run directory's path is too long for sockets.
+ * Returns the host paths for this state directory. Creates the state and run directories,
+ * accessible only to their owner. Only tests pass `runDirectory`. Throws SwarmError
+ * `invalid-argument` if the run directory's path is too long for unix sockets.
  */
 export function openHostPaths(stateDirectory: string, runDirectory?: string): HostPaths {
   mkdirSync(stateDirectory, { recursive: true, mode: 0o700 })

@@ -1,4 +1,7 @@
-/** Tests that a keeper ends by itself when it is not needed, but never while a container runs. */
+/**
+ * Tests that the keeper exits on its own when it is not needed, but never while a container is
+ * running.
+ */
 import { mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

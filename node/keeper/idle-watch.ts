@@ -1,9 +1,10 @@
 /**
- * IdleWatch decides when a keeper is no longer needed, so that the caller can end it. The keeper is
- * always needed while a task's container or process runs. Otherwise it may end in two cases:
+ * IdleWatch decides when the keeper is no longer needed, so that the caller can shut it down. The
+ * keeper is always needed while a task's container or process is running. Otherwise it may exit in
+ * two cases:
  * - The state directory was deleted.
- * - No daemon has been connected for a minute, and the keeper holds nothing for the next daemon: no
- *   unread exit code, no published port, and no output pipe of a container in an external
+ * - No daemon has been connected for a minute, and the keeper holds nothing for the next one: no
+ *   unread exit code, no published port, and no output pipe for a container in an external
  *   containerd.
  */
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
@@ -12,8 +13,8 @@ import type { HostPaths } from './host-paths.ts'
 
 const LOOK_MS = 5_000
 /**
- * How long the keeper must be without a connected daemon before it may exit. This is longer than a
- * restart or upgrade of the daemon.
+ * How long the keeper waits without a connected daemon before it may exit. This is longer than a
+ * daemon restart or upgrade takes.
  */
 const IDLE_MS = 60_000
 
@@ -26,10 +27,10 @@ export type Uselessness = 'idle' | 'abandoned'
 export type IdleWatchOptions = {
   readonly paths: HostPaths
   readonly isConnected: () => boolean
-  /** Returns whether a task runs as a plain process of this keeper. */
+  /** Returns whether any task is running as a plain process under this keeper. */
   readonly hasProcess: () => boolean
   readonly hasPort: () => boolean
-  /** Returns whether this keeper manages a containerd of its own, and not an external one. */
+  /** Returns whether this keeper manages its own containerd rather than using an external one. */
   readonly hasContainerd: () => boolean
   /** Called once, when the keeper is no longer needed. */
   readonly onUseless: (why: Uselessness) => void
@@ -61,8 +62,8 @@ export class IdleWatch {
   }
 
   /**
-   * Returns the reason why the keeper is no longer needed, or undefined if it is needed. `nowMs` is
-   * the time of the monotonic clock.
+   * Returns why the keeper is no longer needed, or undefined if it still is. `nowMs` is monotonic
+   * time.
    */
   look(nowMs: number): Uselessness | undefined {
     const { paths, isConnected, hasProcess, hasPort, hasContainerd } = this.#options
@@ -92,7 +93,7 @@ function listBundles({ runDirectory }: HostPaths): readonly string[] {
 }
 
 /**
- * Whether the container runs. A container that is being started and has no process yet counts as
+ * Whether the container is running. One that is still starting and has no process yet counts as
  * running.
  */
 function isLiving(bundle: string): boolean {

@@ -1,8 +1,8 @@
 /**
- * Writes the keeper's own log as JSON lines to `keeper.log` in the state directory. The format is
- * that of the logging library pino, which would take too much memory in the keeper. A large log is
- * rotated by copying it to `keeper.log.1` and truncating it. Renaming would not work, because the
- * keeper's standard error is redirected to the same file.
+ * Writes the keeper's own log as JSON lines to `keeper.log` in the state directory. It uses pino's
+ * format but not pino itself, which would take too much memory. A large log is rotated by copying
+ * it to `keeper.log.1` and truncating it. Renaming would not work, because the keeper's stderr is
+ * redirected to the same file.
  */
 import { appendFileSync, writeSync } from 'node:fs'
 import type { Log, LogFields } from '../../lib/log.ts'

@@ -1,6 +1,6 @@
 /**
  * Tests the shell script that supervises the keeper. It must restart the keeper immediately, but
- * wait longer if it fails repeatedly.
+ * back off after repeated failures.
  */
 import { spawnSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'

@@ -21,14 +21,14 @@ export const LOCKED_STATUS = 75
  * The shell script that supervises the keeper. It restarts a crash-looping keeper at most once a
  * second.
  *
- * `flock -F` locks the state directory and then execs the keeper, which thus holds the lock.
- * Node.js does not pass the descriptor on to child processes. Without flock, only the first keeper
- * to open the socket keeps running.
+ * `flock -F` locks the state directory and then execs the keeper, so the keeper holds the lock.
+ * Node.js does not pass the descriptor on to child processes. If flock is unavailable, the first
+ * keeper to open the socket wins.
  *
- * Under root, the keeper's main thread gets a real-time priority, which helper threads and child
- * processes do not inherit. Reading a container's output pipe wakes the blocked writer, which must
- * not preempt the keeper before the output is saved. A nice value is not enough, because it has no
- * effect across sessions or cgroups (`docs/keeper.md`).
+ * When run as root, the keeper's main thread gets real-time priority, which helper threads and
+ * child processes do not inherit. Reading a container's output pipe wakes the blocked writer, which
+ * must not preempt the keeper before the output is saved. A nice value is not enough, because it
+ * has no effect across sessions or cgroups (`docs/keeper.md`).
  */
 export const SUPERVISOR: string = `
 ulimit -n "$(ulimit -Hn)" 2>/dev/null
@@ -55,15 +55,15 @@ done
 `
 
 /**
- * Flags that reduce the memory of the keeper: a small heap, so that garbage is collected early, and
- * one helper thread of V8 instead of four.
+ * Flags that reduce the keeper's memory use: a small heap, so that garbage is collected early, and
+ * one V8 helper thread instead of four.
  */
 const NODE_FLAGS = ['--max-semi-space-size=1', '--max-old-space-size=96', '--v8-pool-size=1']
 
 /**
- * Node.js flags that turn off the JIT compiler and the startup snapshot. The keeper then needs less
- * memory, but more CPU time for logs (`docs/keeper.md`). They are used only for the JavaScript
- * files of a release, because running TypeScript needs the JIT compiler.
+ * Node.js flags that turn off the JIT compiler and the startup snapshot. This saves memory in the
+ * keeper but costs more CPU time for logs (`docs/keeper.md`). They apply only to release builds,
+ * because running TypeScript directly needs the JIT compiler.
  */
 const STRIPPED_FLAGS = ['--jitless', '--no-node-snapshot']
 
@@ -80,8 +80,8 @@ export const KEEPER_ENVIRONMENT: Readonly<Record<string, string>> = {
  * (`unit/main.ts`) use it.
  */
 export function keeperCommand(paths: HostPaths): readonly string[] {
-  // The keeper's file `main` is in the same folder as this file and has the same extension: `.ts`
-  // in a checkout, `.js` in a release.
+  // The keeper's `main` file is next to this one and has the same extension: `.ts` in a checkout,
+  // `.js` in a release.
   const here = fileURLToPath(import.meta.url)
   const ending = extname(here)
   return [

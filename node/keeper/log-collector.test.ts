@@ -1,6 +1,6 @@
 /**
- * Tests how the output of tasks is collected, with real pipes and log files: complete and
- * incomplete lines, the rotation of files, and the start of a new keeper.
+ * Tests task output collection with real pipes and log files: complete and partial lines, file
+ * rotation, and keeper restarts.
  */
 import {
   closeSync,
@@ -217,7 +217,7 @@ test('a log that cannot be opened stops neither the next keeper nor its task', a
     await vi.waitFor(() => expect(logged('t2')).toHaveLength(count * LOG_PIECE_BYTES))
   }
 
-  // Removes the regular file that blocks the path of the task's log folder. The collector must then
+  // Remove the regular file that is in the way of the task's log folder. The collector must then
   // recreate the folder and resume logging.
   rmSync(join(folder, 'logs', 't1'))
   writers[0]?.write('back')

@@ -45,10 +45,10 @@ import { LogJournal, type LogPlace, type LogStream, readJournal, stampOf } from 
 import { type CommandResult, readLogLimits } from './protocol.ts'
 
 /**
- * The pause between two reads of a container's output pipe. It batches small writes: 50 reads a
+ * The pause between reads of a container's output pipe. It batches small writes, giving 50 reads a
  * second instead of 10,000. The pause shrinks for a busy container, so that its pipe does not fill
- * up and block it. But it is never shorter than the preceding read took, so that the keeper, which
- * has real-time priority (`launch.ts`), uses at most half a CPU.
+ * up and block it. It is never shorter than the previous read took, which limits the real-time
+ * keeper process (`launch.ts`) to half a CPU.
  */
 const REST_MS = 20
 const BUSY_REST_MS = 1
@@ -59,16 +59,16 @@ const BUSY_REST_MS = 1
 const LATE_BYTES: number = LOG_PIECE_BYTES / 2
 const EARLY_BYTES: number = LOG_PIECE_BYTES / 16
 /**
- * The maximum number of reads from one pipe before the next pipe has its turn. Between these reads,
- * the collector waits `REFILL_MS`, so that the container can fill its pipe again.
+ * The maximum number of consecutive reads from one pipe before moving on to the next. The collector
+ * waits `REFILL_MS` between them, so that the container can refill the pipe.
  */
 const READS_MAX = 8
 const REFILL_MS = 0.2
 const COMMAND_TIMEOUT_MS = 10_000
 /**
- * A Perl script that enlarges a pipe from 64 KiB to 1 MiB, for as long as the pipe is open. Node.js
- * cannot do this itself. 1031 is the operation F_SETPIPE_SZ. If Perl is not installed, the pipe
- * keeps its size.
+ * A Perl script that grows a pipe's buffer from 64 KiB to 1 MiB, which Node.js cannot do itself.
+ * The size lasts as long as the pipe is open. 1031 is F_SETPIPE_SZ. Without Perl, the pipe keeps
+ * its default size.
  */
 const WIDEN = 'open F, "+<", shift and fcntl F, 1031, 1 << 20'
 const STREAMS = ['stdout', 'stderr'] as const
@@ -85,7 +85,7 @@ export type LogCollectorOptions = {
   readonly logDirectory: string
   readonly pipeDirectory: string
   readonly journalPath: string
-  /** Returns the wall-clock time in milliseconds, with a fraction. */
+  /** Returns the wall-clock time in fractional milliseconds. */
   readonly now: () => number
   readonly log: Log
 }
@@ -95,16 +95,13 @@ type TaskLog = {
   readonly pipes: readonly Pipe[]
   readonly limits: LogLimits
   /**
-   * The number of the current log file, its file descriptor, and the length of the complete records
-   * in it.
+   * The current log file's number, its file descriptor, and the total length of its complete
+   * records.
    */
   fileIndex: number
   file: number
   offset: number
-  /**
-   * Whether the last write to the log file failed. While writes fail, the error is logged only
-   * once.
-   */
+  /** Whether the last write to the log file failed. Consecutive failures are logged only once. */
   isFailing: boolean
   /**
    * Whether the task's log file could not be opened, so that `file` points to `/dev/null`.
@@ -119,14 +116,14 @@ type Pipe = {
   readonly file: number
   readonly socket: Socket
   /**
-   * How long the keeper waits between two reads of this pipe, and how much of the current waiting
-   * time is left, in milliseconds.
+   * The pause between reads of this pipe, and how much of the current pause remains, in
+   * milliseconds.
    */
   restMs: number
   leftMs: number
   /**
-   * Whether the pipe's kernel buffer has been enlarged, which happens when the pipe is first found
-   * full.
+   * Whether the pipe's kernel buffer has been enlarged. This happens the first time the pipe is
+   * found full.
    */
   isWide: boolean
 }
@@ -135,7 +132,7 @@ export class LogCollector {
   readonly #options: LogCollectorOptions
   readonly #tasks: Map<string, TaskLog> = new Map()
   readonly #journal: LogJournal
-  /** The pipes that are pausing between two reads. Each is read again after its `leftMs`. */
+  /** The pipes that are paused between reads. Each is read again after its `leftMs`. */
   #resting: { readonly task: TaskLog; readonly pipe: Pipe }[] = []
   #hasEnded = false
 
@@ -154,15 +151,15 @@ export class LogCollector {
     this.#warmUp()
     for (const taskId of readdirSync(options.pipeDirectory)) {
       const isWhole = STREAMS.every((stream) => existsSync(this.#fifo(taskId, stream)))
-      // A task with an incomplete set of pipes is skipped. The previous keeper crashed while
-      // creating them, so the daemon got no answer and will retry.
+      // Skip a task with an incomplete set of pipes. The previous keeper crashed while creating
+      // them, so the daemon got no reply and will retry.
       if (isWhole) this.#adopt(taskId)
     }
   }
 
   /**
-   * Creates the task's pipes if they do not exist, and starts to read them. Returns their paths. If
-   * the task's pipes are already open, `limits` is ignored.
+   * Creates the task's pipes if needed, starts reading them, and returns their paths. If the pipes
+   * are already open, `limits` is ignored.
    */
   async open(taskId: string, limits: LogLimits): Promise<Readonly<Record<LogStream, string>>> {
     const paths = { stdout: this.#fifo(taskId, 'stdout'), stderr: this.#fifo(taskId, 'stderr') }
@@ -170,13 +167,13 @@ export class LogCollector {
     mkdirSync(join(this.#options.pipeDirectory, taskId), { recursive: true, mode: 0o700 })
     const missing = Object.values(paths).filter((path) => !existsSync(path))
     if (missing.length > 0) {
-      // The task's log limits are saved before its pipes are created, so that a keeper that finds
-      // the pipes after a crash also finds the limits.
+      // Save the task's log limits before creating its pipes, so that a keeper that finds the pipes
+      // after a crash also finds the limits.
       writeFileSync(this.#limitsPath(taskId), JSON.stringify(limits), { mode: 0o600 })
       const argv = ['mkfifo', '-m', '0600', ...missing]
       const { stderr } = await this.#run(argv)
-      // `mkfifo` also fails if another call for the same task has created the pipes in the
-      // meantime. This is not an error.
+      // `mkfifo` also fails if a concurrent call for the same task created the pipes first, which
+      // is harmless.
       if (!missing.every((path) => existsSync(path))) {
         throw new SwarmError('internal', `pipes of task "${taskId}" cannot be made: ${stderr}`, {
           retriable: true,
@@ -205,8 +202,8 @@ export class LogCollector {
   }
 
   /**
-   * Stops reading. The pipes and their contents are kept for the next keeper. Repeated calls have
-   * no effect.
+   * Stops reading, and leaves the pipes and their contents for the next keeper. Safe to call more
+   * than once.
    */
   end(): void {
     if (this.#hasEnded) return
@@ -244,8 +241,7 @@ export class LogCollector {
   }
 
   /**
-   * Returns the size limits of the task's log files, which `open` has saved on disk. If they cannot
-   * be read, the default limits are used.
+   * Returns the task's log size limits as saved by `open`, or the defaults if they cannot be read.
    */
   #readLimits(taskId: string): LogLimits {
     try {
@@ -270,8 +266,8 @@ export class LogCollector {
   }
 
   /**
-   * Opens a task's pipes and its log file. `nowhere` is a file descriptor of /dev/null. The caller
-   * passes it in place of a log file that could not be opened.
+   * Opens a task's pipes and log file. If the log file could not be opened, the caller passes
+   * `nowhere`, a descriptor for /dev/null, to use instead.
    */
   #open(taskId: string, nowhere?: number): void {
     const directory = join(this.#options.logDirectory, taskId)
@@ -284,8 +280,8 @@ export class LogCollector {
     const limits = this.#readLimits(taskId)
     const task: TaskLog = {
       ...{ taskId, pipes, limits, fileIndex, file, offset },
-      // A log that could not be opened starts as failing, so that the error is not logged a second
-      // time after `#adopt`.
+      // If the log could not be opened, start in the failing state, because `#adopt` has already
+      // logged the error.
       ...{ isFailing: isClosed, isClosed },
     }
     for (const stream of STREAMS) pipes.push(this.#openPipe(task, stream))
@@ -305,7 +301,7 @@ export class LogCollector {
       readable: true,
       writable: false,
       onread: {
-        // All pipes share one buffer, because the data of each read is saved before the next read.
+        // All pipes can share one buffer, because each read is saved before the next begins.
         buffer: this.#journal.buffer,
         callback: (sizeBytes) => {
           this.#write(task, this.#begin(task, stream), sizeBytes)
@@ -324,9 +320,9 @@ export class LogCollector {
 
   /**
    * Pauses reading from a container's output pipe. After the pause, the keeper reads the file
-   * descriptor directly. Reading through `net.Socket` takes four times longer to get the data into
-   * the journal, and a crash in that window loses it. The socket only wakes the keeper when an idle
-   * pipe has new output.
+   * descriptor directly. Going through `net.Socket` takes four times as long to get data into the
+   * journal, and a crash in that window loses it. The socket is used only to wake the keeper when
+   * an idle pipe has new output.
    */
   #rest(task: TaskLog, pipe: Pipe, sizeBytes: number): void {
     beginRest(pipe, sizeBytes)
@@ -357,8 +353,8 @@ export class LogCollector {
   }
 
   /**
-   * Enlarges the kernel buffer of a container's output pipe. This costs a process start and kernel
-   * memory, so it is done only for containers with much output.
+   * Enlarges the kernel buffer of a container's output pipe. This spawns a process and uses kernel
+   * memory, so it is done only for containers that log heavily.
    */
   #widen(task: TaskLog, pipe: Pipe): void {
     if (pipe.isWide) return
@@ -382,8 +378,8 @@ export class LogCollector {
       const sizeBytes = this.#read(task, pipe)
       sumBytes += sizeBytes
       if (sizeBytes < LOG_PIECE_BYTES) break
-      // Sleeps briefly, so that the container can refill its pipe. The sleep blocks the thread,
-      // because a timer takes at least 1 ms, which is too long for a container that writes 50 MB/s.
+      // Sleep briefly, so that the container can refill its pipe. This blocks the thread on
+      // purpose: a timer takes at least 1 ms, which is too long for a container writing 50 MB/s.
       Atomics.wait(NEVER, 0, 0, REFILL_MS)
     }
     return sumBytes
@@ -417,13 +413,12 @@ export class LogCollector {
       this.#journal.put(sizeBytes)
       if (task.isClosed) this.#rotate(task)
       task.offset += writeAll(task.file, task.offset, this.#journal.record(place, sizeBytes))
-      // A full log file is rotated after a write and not before the next one. A rotation between
-      // reading output and journaling it would widen the window in which a crash loses the output.
+      // Rotate a full log file right after a write, not just before the next one. Rotating between
+      // reading output and journaling it would widen the window in which a crash loses output.
       if (task.offset + RECORD_BYTES_MAX > task.limits.fileBytes) this.#rotate(task)
       task.isFailing = false
     } catch (error) {
-      // A full disk must not block containers. Their output is therefore dropped, and the error is
-      // logged.
+      // A full disk must not block containers, so drop their output and log the error.
       if (!task.isFailing) this.#options.log.error({ task: task.taskId, error }, 'log lines lost')
       task.isFailing = true
     }
@@ -445,9 +440,9 @@ export class LogCollector {
   }
 
   /**
-   * Replays the journal after a crash of the keeper: writes the container output that was read last
-   * to its recorded offset in the log file. The write is idempotent, so output that was already
-   * saved is not duplicated.
+   * Replays the journal after a keeper crash, by writing the last chunk of container output to its
+   * recorded offset in the log file. The write is idempotent, so output that was already saved is
+   * not duplicated.
    */
   #writeJournaledPiece(): void {
     const piece = readJournal(this.#options.journalPath)
@@ -470,8 +465,8 @@ function writeAll(file: number, offset: number, bytes: Uint8Array): number {
 }
 
 /**
- * Starts the pause before the next read. The pause becomes shorter if the read returned much data,
- * and longer if it returned little.
+ * Starts the pause before the next read. The pause shrinks after a large read and grows after a
+ * small one.
  */
 function beginRest(pipe: Pipe, sizeBytes: number): void {
   if (sizeBytes > LATE_BYTES) pipe.restMs = BUSY_REST_MS
@@ -488,8 +483,7 @@ function listLogFiles(directory: string): readonly number[] {
   const indexes = readdirSync(directory)
     .map(parseLogFileName)
     .filter((index) => index !== undefined)
-  // While a log file is being compressed, its compressed and its uncompressed form exist with the
-  // same number. Duplicate numbers are therefore removed.
+  // Remove duplicates. While a log file is being compressed, both forms exist with the same number.
   return [...new Set(indexes)].sort((a, b) => a - b)
 }
 
@@ -507,11 +501,12 @@ function openLogFile(directory: string, index: number): number {
 }
 
 /**
- * Reads the pipe without waiting for data. Returns the number of bytes, or 0 if the pipe is empty.
+ * Reads from the pipe without blocking. Returns the number of bytes read, or 0 if the pipe is
+ * empty.
  */
 function readAvailable(file: number, buffer: Uint8Array): number {
   try {
-    // All optional arguments of `readSync` are passed, because computing their defaults costs time.
+    // Pass all optional arguments to `readSync`, because computing their defaults takes time.
     return readSync(file, buffer, 0, buffer.length, -1)
   } catch (error) {
     if (error instanceof Error && 'code' in error && error.code === 'EAGAIN') return 0

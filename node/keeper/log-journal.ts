@@ -1,7 +1,7 @@
 /**
  * A journal that protects container output between its pipe and its log file. Reading a pipe
- * consumes the bytes, so they are at once written to this journal, a file in memory. If the keeper
- * is killed, the next keeper replays them to their recorded position in the log file. Each read is
+ * consumes the bytes, so they go straight into this journal, an in-memory file. If the keeper is
+ * killed, the next keeper replays them to their recorded position in the log file. Each read is
  * saved before the next one, so the journal holds only one block. A crash in the microseconds
  * between the read and the journal write still loses output, because Node.js cannot peek into a
  * pipe (`docs/keeper.md`). The layout of the block:
@@ -20,8 +20,8 @@ import {
 } from '../../agent/runtime/log-file.ts'
 
 /**
- * The size of the header of a journal block. The end of the header is left free, so that `record`
- * can put the header of a log file record directly in front of the data.
+ * The size of a journal block's header. Its tail is left unused, so that `record` can put a log
+ * record header directly in front of the data.
  */
 const HEAD_BYTES = 128
 const ID_OFFSET = 34
@@ -33,13 +33,10 @@ export type LogPlace = {
   /** The task's id: at most 64 ASCII characters. */
   readonly taskId: string
   readonly stream: LogStream
-  /** The number of the log file in which the data belongs, and the position in that file. */
+  /** The data's destination: a log file number and an offset in that file. */
   readonly fileIndex: number
   readonly offset: number
-  /**
-   * The wall-clock time at which the data was read from the container's pipe, in milliseconds with
-   * a fraction.
-   */
+  /** When the data was read from the container's pipe, in fractional wall-clock milliseconds. */
   readonly timestampMs: number
 }
 
@@ -48,7 +45,7 @@ const NANOSECONDS_PER_MS = 1_000_000
 export type JournaledPiece = { readonly place: LogPlace; readonly data: Buffer }
 
 export class LogJournal {
-  /** The buffer into which the data of a pipe must be read. */
+  /** The buffer that pipe data must be read into. */
   readonly buffer: Buffer
   readonly #file: number
   readonly #whole: Buffer
@@ -60,7 +57,7 @@ export class LogJournal {
    * `readJournal` first.
    */
   constructor(path: string, options: { readonly bufferBytes: number; readonly wallMs: number }) {
-    // The journal is opened without truncation, so that its old entry survives another crash before
+    // Open the journal without truncating it, so that the old entry survives another crash before
     // the first `put`.
     this.#file = openSync(path, constants.O_RDWR | constants.O_CREAT, 0o600)
     this.#number = options.wallMs
@@ -70,8 +67,8 @@ export class LogJournal {
   }
 
   /**
-   * Records the position in the log file for a container's next output. Call it before reading the
-   * container's pipe. Call `put` immediately after the read, because a crash between the two loses
+   * Records where in the log file a container's next output will go. Call it before reading the
+   * container's pipe, and call `put` immediately after the read, because a crash before `put` loses
    * the output.
    */
   begin(place: LogPlace): void {
@@ -115,8 +112,8 @@ export class LogJournal {
 }
 
 /**
- * Returns the stream and the timestamp of a piece of output as log files store them. The timestamp
- * is split into whole milliseconds and remaining nanoseconds.
+ * Returns the stream and timestamp of a chunk of output, in log file format. The timestamp is split
+ * into whole milliseconds and the remaining nanoseconds.
  */
 export function stampOf({ stream, timestampMs }: LogPlace): Omit<LogPiece, 'text'> {
   const wholeMs = Math.floor(timestampMs)
@@ -125,8 +122,8 @@ export function stampOf({ stream, timestampMs }: LogPlace): Omit<LogPiece, 'text
 }
 
 /**
- * Returns the data that the previous keeper stored last. Returns undefined if the journal contains
- * no complete block.
+ * Returns the last data that the previous keeper journaled, or undefined if there is no complete
+ * block.
  */
 export function readJournal(path: string): JournaledPiece | undefined {
   if (!existsSync(path)) return undefined

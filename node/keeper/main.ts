@@ -1,9 +1,9 @@
 /**
- * The keeper: one small helper process per host that keeps running while the daemon restarts, and
- * only acts on the daemon's requests. It supervises the node's containerd, collects the output of
- * containers, reserves published ports and answers DNS queries. It also starts tasks that are plain
- * processes, and runs host commands. It keeps its state in files, so that it can be restarted too
- * (`docs/keeper.md`). `launch.ts` or systemd starts it.
+ * The keeper is a small helper process, one per host, that stays up while the daemon restarts and
+ * acts only on the daemon's requests. It supervises the node's containerd, collects container
+ * output, reserves published ports and answers DNS queries. It also starts plain-process tasks and
+ * runs host commands. It keeps its state in files, so it can be restarted too (`docs/keeper.md`).
+ * `launch.ts` or systemd starts it.
  */
 import { rmdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -29,8 +29,8 @@ import { tryConnect } from './try-connect.ts'
 
 const OOM_SCORE_ADJ = -500
 /**
- * The exit status if another keeper has locked the state directory. This keeper is then not
- * restarted, neither by the shell script in `launch.ts` nor by systemd.
+ * The exit status used when another keeper has locked the state directory. Neither systemd nor the
+ * script in `launch.ts` restarts a keeper that exits with it.
  */
 const LOCKED_STATUS = 75
 
@@ -67,8 +67,8 @@ async function keep(paths: HostPaths): Promise<void> {
   const server = new KeeperServer(handle, log)
   const probes = new ProcessProbes()
   const processes = new ProcessTable(paths.processDirectory, (process) => {
-    // Flushes the output of an exited process to its log before the exit is reported, so that the
-    // daemon sees a complete log.
+    // Flush an exited process's output to its log before reporting the exit, so that the daemon
+    // sees a complete log.
     collector.close(process.taskId)
     probes.end(process.taskId)
     server.send({ kind: 'process-exited', process })
@@ -100,8 +100,8 @@ async function keep(paths: HostPaths): Promise<void> {
       case 'hello':
         return { protocol: PROTOCOL_VERSION, pid: process.pid }
       case 'probe':
-        // A new probe of the host's features waits for the previous one, because concurrent probes
-        // would interfere with each other.
+        // Wait for the previous host feature probe to finish, because concurrent probes would
+        // interfere with each other.
         if (request.isNew === true) probe = probe?.then(test, test)
         probe ??= test()
         return probe
@@ -156,7 +156,7 @@ async function keep(paths: HostPaths): Promise<void> {
     }
   }
 
-  /** Ends the keeper and its containerd, because nothing needs them any more. */
+  /** Shuts down the keeper and its containerd once nothing needs them. */
   async function endUseless(why: Uselessness): Promise<void> {
     log.info({ why }, 'the keeper is no longer needed and ends')
     server.close()
@@ -190,8 +190,8 @@ async function keep(paths: HostPaths): Promise<void> {
 }
 
 /**
- * Exits if another keeper answers on the keeper's socket. On systems without `flock`, this check is
- * what prevents a second keeper.
+ * Exits if another keeper is already listening on the socket. On systems without `flock`, only this
+ * check prevents a second keeper.
  */
 async function endWhereAnotherLives(paths: HostPaths): Promise<void> {
   const socket = await tryConnect(paths.keeperSocket)
@@ -229,6 +229,6 @@ function removeRunFiles(paths: HostPaths): void {
   try {
     rmdirSync(paths.runDirectory)
   } catch {
-    // If other programs have files in the keeper's directory, it cannot be removed and is kept.
+    // Leave the keeper's directory in place if other programs have files in it.
   }
 }

@@ -1,7 +1,7 @@
 /**
- * Probes whether other nodes are reachable. Only nodes that run tasks used by this node's tasks are
- * probed. A probe is a one-byte UDP datagram to a closed port. The kernel of a running host answers
- * with ICMP "port unreachable", even if the daemon there is stopped, busy or of another version.
+ * Probes whether other nodes are reachable. It probes only the nodes whose tasks are used by local
+ * tasks. A probe is a one-byte UDP datagram to a closed port. A running host's kernel replies with
+ * ICMP "port unreachable", even if its daemon is stopped, busy or a different version.
  * `agent/network/reachability.ts` decides which nodes to probe and when a node counts as
  * unreachable.
  */
@@ -11,7 +11,7 @@ import { type Peers, Reachability } from '../../agent/network/reachability.ts'
 import { systemRandom } from '../io/random.ts'
 
 /**
- * The UDP port to which reachability probes are sent. Raft uses the same port number over TCP, so
+ * The destination UDP port for reachability probes. Raft uses the same port number over TCP, so
  * firewall administrators already know it.
  */
 const PORT = 7_946
@@ -21,10 +21,7 @@ const PROBE = Buffer.from([0])
  * not wake up for each node.
  */
 const TICK_MS = 20
-/**
- * The error code for a UDP probe that the other host's kernel has refused. It proves that the host
- * is up.
- */
+/** The error code when the remote kernel refuses a UDP probe, which proves that the host is up. */
 const REFUSED = 'ECONNREFUSED'
 
 export class PeerProbe {
@@ -34,12 +31,12 @@ export class PeerProbe {
   #known: ReadonlySet<string> = this.#reachability.unreachable
   #timer: NodeJS.Timeout | undefined
 
-  /** `onChange` is called whenever the set `unreachable` has changed. */
+  /** `onChange` is called whenever the `unreachable` set changes. */
   constructor(onChange: () => void) {
     this.#onChange = onChange
   }
 
-  /** The IP addresses of tested nodes that no longer answer. */
+  /** The IP addresses of probed nodes that have stopped responding. */
   get unreachable(): ReadonlySet<string> {
     return this.#reachability.unreachable
   }
@@ -55,8 +52,8 @@ export class PeerProbe {
     for (const address of addresses)
       if (!this.#sockets.has(address)) this.#sockets.set(address, this.#open(address))
     this.#reachability.setPeers(peers, performance.now())
-    // New peers may change the set of unreachable nodes. This does not trigger `onChange`, because
-    // the caller of `setPeers` reads the set itself afterwards.
+    // New peers may change the set of unreachable nodes. Do not call `onChange` for that, because
+    // the caller of `setPeers` reads the set afterwards anyway.
     this.#known = this.#reachability.unreachable
     this.#wait()
   }
@@ -81,8 +78,8 @@ export class PeerProbe {
     const { dueMs } = this.#reachability
     if (dueMs === undefined) return
     const waitMs = Math.max(TICK_MS, dueMs - performance.now())
-    // After this process was suspended, replies to probes may still be unread. `setImmediate` lets
-    // Node.js read them first, so that their nodes are not declared unreachable.
+    // If this process was suspended, probe replies may be waiting unread. `setImmediate` lets
+    // Node.js read them first, so that those nodes are not declared unreachable.
     this.#timer = setTimeout(() => setImmediate(() => this.#probe()), waitMs).unref()
   }
 
@@ -96,8 +93,8 @@ export class PeerProbe {
     try {
       this.#sockets.get(address)?.send(PROBE, (error) => this.#noteError(address, error))
     } catch {
-      // `send` throws an error if the socket is not connected, because there was no route to the
-      // node when the socket was opened. A new socket then replaces the old one.
+      // `send` throws if the socket never connected because there was no route to the node. Replace
+      // it with a new socket.
       this.#sockets.get(address)?.close()
       this.#sockets.set(address, this.#open(address))
     }

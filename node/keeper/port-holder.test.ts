@@ -1,6 +1,6 @@
 /**
- * Tests published ports with real sockets on loopback: they are reserved, forwarded and released,
- * and a new keeper opens them again.
+ * Tests reserving, forwarding and releasing published ports with real sockets on loopback, and
+ * reopening them after a keeper restart.
  */
 import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
@@ -57,7 +57,7 @@ const of = (taskId: string, ...ports: readonly HostPort[]): TaskPorts => ({
   ports,
 })
 
-/** Connects to the port and returns its answer, or the code of the error. */
+/** Connects to the port and returns the response, or the error code on failure. */
 function ask(port: number, host: string, localAddress?: string): Promise<string> {
   return new Promise((resolve) => {
     let answer = ''

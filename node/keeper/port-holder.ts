@@ -1,7 +1,7 @@
 /**
- * Manages the published ports of all tasks on this host. A file for each task records its open
- * ports, so that a new keeper opens the same ports again. `held-port.ts` opens and forwards a
- * single port.
+ * Manages the published ports of all tasks on this host. Each task's open ports are recorded in a
+ * file, so that a restarted keeper can reopen them. `held-port.ts` opens and forwards a single
+ * port.
  */
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -17,8 +17,8 @@ export class PortHolder {
   readonly #log: Log
   readonly #tasks: Map<string, readonly HeldPort[]> = new Map()
   /**
-   * For each task, the promise of the last queued operation on its ports. Operations for the same
-   * task are chained on it, so that they run one at a time.
+   * The promise of each task's last queued port operation. New operations are chained onto it, so
+   * that they run one at a time per task.
    */
   readonly #turns: Map<string, Promise<unknown>> = new Map()
 
@@ -29,17 +29,17 @@ export class PortHolder {
   }
 
   /**
-   * Opens the ports that the previous keeper process had open. If another program has taken a port
-   * in the meantime, new attempts follow in the background until the port is free.
+   * Reopens the ports that the previous keeper process had open. If another program has taken a
+   * port in the meantime, retries in the background until it is free.
    */
   async reopen(): Promise<void> {
     for (const name of this.#names()) await this.#reopen(name)
   }
 
   /**
-   * Opens all ports of the task and returns them with their actual numbers. Ports that are already
-   * open keep their numbers and their forwarded connections. Throws a SwarmError `already-exists`
-   * that names the port if another program uses one of the ports.
+   * Opens all of a task's ports and returns them with their actual numbers. Ports that are already
+   * open keep their numbers and connections. If another program is using a port, throws SwarmError
+   * `already-exists`, naming the port.
    */
   open(request: TaskPorts): Promise<readonly HostPort[]> {
     return this.#inTurn(request.taskId, async () => {
@@ -59,7 +59,7 @@ export class PortHolder {
     })
   }
 
-  /** Returns all published ports, including those that wait until another program releases them. */
+  /** Returns all published ports, including those waiting for another program to release them. */
   list(): readonly TaskPorts[] {
     return this.#names().map((name) => this.#read(name))
   }

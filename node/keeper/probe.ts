@@ -1,8 +1,8 @@
 /**
- * Detects which features the host supports by trying each of them, because a kernel may announce a
- * feature that does not work. For example, it may mount overlayfs on overlayfs, but then refuse to
- * create files. The only lasting change on the host is a higher inotify limit. For each missing
- * feature, `node inspect` shows a warning that says how to get it.
+ * Detects the host's features by trying each one, because a kernel may advertise a feature that
+ * does not work. For example, it may mount overlayfs on top of overlayfs but then refuse to create
+ * files. The only lasting change to the host is a higher inotify limit. For each missing feature,
+ * `node inspect` shows a warning that explains how to get it.
  */
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -14,8 +14,8 @@ import { findSelinux } from './selinux.ts'
 
 const TIMEOUT_MS = 10_000
 /**
- * The value to which the host's limit of inotify instances is raised. With cgroup v2, each
- * container's shim needs one instance, so the kernel's default allows only about 128 containers.
+ * The host's inotify instance limit is raised to this value. With cgroup v2, each container's shim
+ * needs one instance, so the kernel's default allows only about 128 containers.
  */
 const INOTIFY_INSTANCES = 8_192
 const INOTIFY_PATH = '/proc/sys/fs/inotify/max_user_instances'
@@ -31,18 +31,15 @@ export type ProbeResult = {
 type Attempt = {
   readonly argv: readonly string[]
   readonly input?: string
-  /**
-   * The warning for the user if the host lacks the tested feature. It says what the user can do
-   * about it.
-   */
+  /** The warning shown if the host lacks the feature, including how to fix it. */
   readonly remedy: string
 }
 
 type Attempts = (attempt: Attempt) => Promise<CommandResult>
 
 /**
- * Tests which features for containers and networks the host supports. This takes about half a
- * second. A node without root rights needs none of these features, so nothing is tested there.
+ * Probes which container and network features the host supports. This takes about half a second. A
+ * non-root node needs none of these features, so it skips the probes.
  */
 export async function probeHost(paths: HostPaths, commands: CommandRunner): Promise<ProbeResult> {
   const attempt = newAttempts(commands)
@@ -77,8 +74,8 @@ function raiseInotifyLimit(): readonly string[] {
 }
 
 /**
- * Tests overlayfs, the file system of containers. It combines two layers in a separate mount
- * namespace, creates a file there, and removes a file of the lower layer.
+ * Tests overlayfs, which containers use as their file system. In a separate mount namespace, it
+ * stacks two layers, creates a file, and deletes a file from the lower layer.
  */
 async function tryOverlay(attempt: Attempts, paths: HostPaths): Promise<CommandResult> {
   const folder = join(paths.stateDirectory, 'probe-overlay')
@@ -96,9 +93,8 @@ async function tryOverlay(attempt: Attempts, paths: HostPaths): Promise<CommandR
 }
 
 /**
- * Tests WireGuard, which encrypted networks need. If it is missing, the node shows no warning,
- * because few clusters have encrypted networks. If a task needs WireGuard, the scheduler says which
- * nodes lack it.
+ * Tests WireGuard, which encrypted networks need. There is no warning if it is missing, because few
+ * clusters use encrypted networks. If a task needs it, the scheduler reports which nodes lack it.
  */
 async function tryWireGuard(attempt: Attempts, paths: HostPaths): Promise<boolean> {
   const tools = await attempt({ argv: ['wg', '--version'], remedy: '' })
@@ -168,10 +164,7 @@ table inet probe {
 }
 `
 
-/**
- * Returns a function that runs a test command. If its program does not exist, the test counts as
- * failed.
- */
+/** Returns a function that runs a probe command. A missing program counts as a failed probe. */
 function newAttempts(commands: CommandRunner): Attempts {
   return async ({ argv, input = '' }) => {
     try {

@@ -7,9 +7,7 @@ import { existsSync, readFileSync } from 'node:fs'
 
 export type ProcessIdentity = {
   readonly pid: number
-  /**
-   * The start time of the process in clock ticks since the host booted, as the kernel prints it.
-   */
+  /** The process's start time in clock ticks since boot, as the kernel prints it. */
   readonly startTime: string
   readonly bootId: string
 }
@@ -19,8 +17,7 @@ export function identityOf(pid: number): ProcessIdentity {
 }
 
 /**
- * Whether the process still runs. Returns false for a zombie, and if another process has reused the
- * PID.
+ * Whether the process is still running. Returns false for a zombie, or if the PID has been reused.
  */
 export function isAlive(identity: ProcessIdentity): boolean {
   if (identity.bootId !== readBootId()) return false

@@ -1,6 +1,6 @@
 /**
- * Tests health checks that run as real processes: their results and their recorded output. No
- * process may remain afterwards.
+ * Tests the results and recorded output of health checks that run as real processes. No process may
+ * be left behind.
  */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -26,10 +26,7 @@ function run(line: string, timeoutMs = 60_000): ReturnType<ProcessProbes['run']>
   return probes.run({ taskId: 't1', argv: ['/bin/sh', '-c', line], env, directory, timeoutMs })
 }
 
-/**
- * Returns whether the process of a health check still exists. The check has written its own process
- * id to `file`.
- */
+/** Returns whether a health check's process still exists. The check wrote its PID to `file`. */
 function isAlive(file: string): boolean {
   const pid = Number(readFileSync(join(directory, file), 'utf8'))
   try {

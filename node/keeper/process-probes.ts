@@ -1,8 +1,7 @@
 /**
- * Runs the health checks of tasks that are plain processes. Each check is a command with its own
- * process group. A task has at most one running check. The whole process group is killed when the
- * command exits or times out, or when the task ends. The daemon decides when to run a check, and
- * what its result means.
+ * Runs health checks for plain-process tasks. Each check is a command in its own process group, and
+ * a task runs at most one at a time. The whole group is killed when the command exits or times out,
+ * or when the task ends. The daemon decides when to run a check and what its result means.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { constants } from 'node:os'
@@ -12,7 +11,7 @@ import type { ProbeOutcome } from '../../agent/runtime/runtime.ts'
 import { SwarmError } from '../../lib/errors.ts'
 
 export class ProcessProbes {
-  /** The running health check of each task, by the task's id. */
+  /** Each task's running health check, keyed by task id. */
   readonly #running: Map<string, { readonly giveUp: () => void }> = new Map()
 
   /**
@@ -22,8 +21,8 @@ export class ProcessProbes {
   run(probe: ProcessProbe): Promise<ProbeOutcome> {
     const { taskId, argv, env, directory, timeoutMs } = probe
     const [program = '', ...words] = argv
-    // If a health check of this task is still running, it was started by a previous daemon. Nobody
-    // needs its result any more, so it is ended.
+    // Abort any health check still running for this task. A previous daemon started it, so nothing
+    // needs its result.
     this.end(taskId)
     return new Promise((resolve, reject) => {
       const child = spawn(program, words, {
@@ -52,8 +51,8 @@ export class ProcessProbes {
         const message = `the health check "${program}" cannot be started: ${cause.message}`
         reject(new SwarmError('failed-precondition', message, { cause }))
       })
-      // Child processes of the health check are killed too. Otherwise they could keep its output
-      // open, and the check would not end.
+      // Kill the health check's children too. Otherwise they could keep its output open, and the
+      // check would never finish.
       child.on('exit', () => killGroup(child))
       child.on('close', (code, signal) => {
         settle()
@@ -79,7 +78,7 @@ function killGroup({ pid }: ChildProcess): void {
   try {
     process.kill(-pid, 'SIGKILL')
   } catch {
-    // The processes of the health check have already ended, so they need not be killed.
+    // The health check's processes have already exited, so there is nothing to kill.
   }
 }
 

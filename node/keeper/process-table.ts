@@ -1,7 +1,7 @@
 /**
  * Manages the tasks that run as plain processes. A small shell starts each process, waits for it
- * and writes its exit code to a file. Therefore a crash of the daemon or the keeper neither ends a
- * process nor loses its exit code. A new keeper finds the processes by their folders. The output
+ * and writes its exit code to a file, so a daemon or keeper crash neither kills the process nor
+ * loses its exit code. A restarted keeper finds the processes through their folders. The output
  * goes to named pipes that the process itself keeps open (`log-collector.ts`). The daemon decides
  * when and how to stop a process.
  *
@@ -31,7 +31,10 @@ import { Fields } from '../../lib/json-fields.ts'
 import { identityOf, isAlive, type ProcessIdentity } from './process-identity.ts'
 import type { StartProcessRequest } from './protocol.ts'
 
-/** How often the keeper checks whether processes from an earlier keeper still run. */
+/**
+ * How often the keeper polls the processes inherited from a previous keeper to see if they have
+ * exited.
+ */
 const LOOK_MS = 250
 const KILLED_CODE = 137
 
@@ -67,8 +70,8 @@ export class ProcessTable {
   #timer: NodeJS.Timeout | undefined
 
   /**
-   * Finds the processes of an earlier keeper and continues to watch them. `onExit` is called once
-   * for each process that ends.
+   * Adopts the processes of a previous keeper and resumes watching them. `onExit` is called once
+   * for each process that exits.
    */
   constructor(directory: string, onExit: (status: ProcessStatus) => void) {
     this.#directory = directory
@@ -83,8 +86,8 @@ export class ProcessTable {
   }
 
   /**
-   * Starts the task's process and connects its output to the task's pipes. Does nothing if the
-   * process was started before.
+   * Starts the task's process with its output connected to the task's pipes. Does nothing if it was
+   * already started.
    */
   start(request: StartProcessRequest, output: Output): ProcessStatus {
     const { taskId } = request
@@ -156,7 +159,7 @@ export class ProcessTable {
     rmSync(this.#path(taskId), { recursive: true, force: true })
   }
 
-  /** Stops watching the processes. They continue to run. */
+  /** Stops watching the processes, but leaves them running. */
   end(): void {
     clearTimeout(this.#timer)
     this.#running.clear()
@@ -175,8 +178,8 @@ export class ProcessTable {
    */
   #spawn(request: StartProcessRequest, output: Output): number {
     const { taskId, argv, env, directory } = request
-    // The task's output pipes are opened read-write. A pipe without a reader rejects writes, so
-    // with write-only pipes the task could not write while the keeper is down.
+    // Open the task's output pipes read-write. A pipe with no reader rejects writes, so with
+    // write-only descriptors the task could not write while the keeper is down.
     const stdout = openSync(output.stdout, fileConstants.O_RDWR)
     const stderr = openSync(output.stderr, fileConstants.O_RDWR)
     try {
@@ -218,7 +221,7 @@ export class ProcessTable {
     if (this.#adopted.size > 0) this.#timer = setTimeout(() => this.#lookAtAdopted(), LOOK_MS)
   }
 
-  /** Writes the exit code of the task's process to a file of the task, and calls `onExit`. */
+  /** Saves the exit code of the task's process to disk, and calls `onExit`. */
   #noteExit(taskId: string, waiterCode: number | undefined): void {
     const record = this.#running.get(taskId)
     if (record === undefined) return
@@ -242,9 +245,9 @@ export class ProcessTable {
   }
 
   /**
-   * Returns the saved identity of a task's process. It is missing if a keeper crashed while
-   * starting the process. The result is then a placeholder that matches no process, so the task
-   * counts as ended.
+   * Returns the saved identity of a task's process. If a keeper crashed while starting the process,
+   * nothing was saved. In that case this returns a placeholder that matches no process, so the task
+   * counts as exited.
    */
   #readRecord(taskId: string): ProcessRecord {
     const path = this.#path(taskId, 'process.json')

@@ -1,6 +1,4 @@
-/**
- * Tests how requests, answers and errors between the daemon and the keeper are encoded.
- */
+/** Tests the encoding of requests, replies and errors between the daemon and the keeper. */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { SwarmError } from '../../lib/errors.ts'

@@ -1,9 +1,9 @@
 /**
- * The protocol between the daemon and the keeper, on the keeper's unix socket. A frame consists of
- * a length (u32, big endian) and JSON. The daemon sends requests, each with an id. The keeper
- * answers each request once, in any order, and also sends unsolicited events. Requests are
- * idempotent by task id, so the daemon may retry them after a broken connection. If the two sides
- * have different values of PROTOCOL_VERSION, the daemon replaces the keeper with its own.
+ * The protocol between the daemon and the keeper, over the keeper's unix socket. A frame is a
+ * length (u32, big endian) followed by JSON. The daemon sends requests, each with an id. The keeper
+ * replies to each request once, in any order, and also sends unsolicited events. Requests are
+ * idempotent per task id, so the daemon can retry them after a broken connection. If
+ * PROTOCOL_VERSION differs between the two sides, the daemon replaces the keeper with its own.
  */
 import type { PublishedPort } from '../../agent/network/published.ts'
 import type { ProcessCommand, ProcessProbe, ProcessStatus } from '../../agent/runtime/process.ts'
@@ -37,13 +37,13 @@ export type HostPort = Omit<PublishedPort, 'backends'>
 export type KeeperRequest =
   | { readonly kind: 'hello'; readonly protocol: number }
   /**
-   * Requests the list of features that the host supports. The keeper tests each feature once and
-   * remembers the results. If `isNew` is true, it tests the features again.
+   * Asks which features the host supports. The keeper probes each feature once and caches the
+   * result. Set `isNew` to probe again.
    */
   | { readonly kind: 'probe'; readonly isNew?: boolean }
   | { readonly kind: 'containerd' }
   | CommandRequest
-  /** Sets a kernel setting, which is a file below /proc/sys. */
+  /** Sets a sysctl (a file under /proc/sys). */
   | { readonly kind: 'sysctl'; readonly path: string; readonly value: string }
   | { readonly kind: 'open-logs'; readonly taskId: string; readonly logs: LogLimits }
   | { readonly kind: 'close-logs'; readonly taskId: string }
@@ -58,29 +58,26 @@ export type KeeperRequest =
   /** Opens the DNS resolver for tasks on this address of the node. */
   | { readonly kind: 'open-resolver'; readonly address: string }
   /**
-   * The table of names for the DNS resolver (a NameTable as JSON). The keeper's main thread does
-   * not parse it, because that would block the thread.
+   * Sets the DNS resolver's name table (a NameTable as JSON). It is sent as a string, because
+   * parsing it would block the keeper's main thread.
    */
   | { readonly kind: 'set-names'; readonly names: string }
   | StartProcessRequest
   | { readonly kind: 'signal-process'; readonly taskId: string; readonly signal: number }
   | { readonly kind: 'remove-process'; readonly taskId: string }
   | ProbeProcessRequest
-  /** Aborts the health check that runs for the task. */
+  /** Aborts the task's running health check. */
   | { readonly kind: 'end-probe'; readonly taskId: string }
   | { readonly kind: 'list-processes' }
   /**
-   * Ends the keeper. If `forget` is true, its containerd and the processes of tasks end too, and
-   * all its data is removed. Otherwise they continue to run.
+   * Shuts down the keeper. If `forget` is true, it also stops its containerd and all task
+   * processes, and removes all its data. Otherwise they keep running.
    */
   | { readonly kind: 'end'; readonly forget: boolean }
 
 export type CommandRequest = {
   readonly kind: 'run'
-  /**
-   * Serialises commands: those with the same value in this field run one after another, in the
-   * order of their arrival.
-   */
+  /** Commands with the same key run one at a time, in arrival order. */
   readonly key: string
   readonly argv: readonly string[]
   readonly input: string
@@ -92,8 +89,8 @@ export type OpenPortsRequest = TaskPorts & { readonly kind: 'open-ports' }
 export type TaskPorts = {
   readonly taskId: string
   /**
-   * The IP addresses to which connections to the published ports are forwarded. For a single task,
-   * this is the task's address on its link to the host.
+   * The destination IP addresses for connections to the published ports. For a single task, this is
+   * the task's address on its link to the host.
    */
   readonly backends: readonly string[]
   readonly ports: readonly HostPort[]
@@ -106,9 +103,7 @@ export type ProbeProcessRequest = ProcessProbe & { readonly kind: 'probe-process
 export type KeeperEvent = { readonly kind: 'process-exited'; readonly process: ProcessStatus }
 
 export type CommandResult = {
-  /**
-   * The exit code of the command. If a signal ended the command, it is 128 + the signal's number.
-   */
+  /** The command's exit code, or 128 plus the signal number if a signal killed it. */
   readonly exitCode: number
   readonly stdout: string
   readonly stderr: string
@@ -140,9 +135,8 @@ export class FrameReader {
   #sizeBytes = 0
 
   /**
-   * Adds received bytes, and returns the values of the frames that are now complete. If the bytes
-   * are not a valid frame, it throws the SwarmError `invalid-argument`, and the connection must be
-   * closed.
+   * Adds received bytes and returns the values of any completed frames. An invalid frame throws
+   * SwarmError `invalid-argument`, and the caller must close the connection.
    */
   push(bytes: Buffer): readonly Fields[] {
     this.#pieces.push(bytes)
@@ -183,8 +177,8 @@ export class FrameReader {
 }
 
 /**
- * Parses a request from the daemon. Throws a SwarmError `invalid-argument` for wrong fields, and
- * `unimplemented` for an unknown kind of request.
+ * Parses a request from the daemon. Throws SwarmError `invalid-argument` for invalid fields, or
+ * `unimplemented` for an unknown request kind.
  */
 export function decodeRequest(fields: Fields): KeeperRequest {
   const kind = fields.text('kind')
@@ -306,8 +300,7 @@ export function decodeError(fields: Fields): SwarmError {
 }
 
 /**
- * Returns the task's id. It becomes a part of paths, so it may only contain letters, digits, `_`
- * and `-`.
+ * Returns the task id. It is used in paths, so it may contain only letters, digits, `_` and `-`.
  */
 function taskId(fields: Fields): string {
   const id = fields.text('taskId')

@@ -1,15 +1,14 @@
 /**
- * Measures reachability and the path MTU to other nodes for `tsswarm doctor` (docs/doctor.md). It
- * runs in the network namespace of the doctor's test network. It sends UDP datagrams to a closed
- * port of each node, whose kernel refuses them, so no program has to run there. Usage: `node
- * reach-worker.ts MTU ADDRESS…`. For each address, it prints a line with the size of the largest
- * packet that was answered.
+ * Measures reachability and path MTU to other nodes for `tsswarm doctor` (docs/doctor.md). It runs
+ * in the test network's namespace and sends UDP datagrams to a closed port on each node. The remote
+ * kernel refuses them, so no program has to run there. Usage: `node reach-worker.ts MTU ADDRESS…`.
+ * For each address, it prints the size of the largest packet that got a response.
  */
 import { createSocket } from 'node:dgram'
 
 /**
- * The UDP port to which test packets are sent. It is closed on the other nodes, because no program
- * runs in their namespaces of the test network.
+ * The destination UDP port for test packets. It is closed on the other nodes, because nothing runs
+ * in their test network namespaces.
  */
 const PORT = 9
 const HEADERS_BYTES = 28
@@ -21,8 +20,8 @@ const ANSWER_MS = 400
  */
 const ATTEMPTS = 3
 /**
- * How many packet sizes are tried in parallel to find the path MTU, after full-size packets got no
- * answer.
+ * How many packet sizes are tried in parallel to find the path MTU when full-size packets get no
+ * response.
  */
 const STEPS = 16
 
@@ -31,8 +30,8 @@ const found = await Promise.all(addresses.map((address) => findLongest(address, 
 process.stdout.write(found.map((length) => `${length}\n`).join(''))
 
 /**
- * Returns the length of the longest packet that was answered, in bytes and with all headers.
- * Returns 0 if no packet was answered.
+ * Returns the size of the largest packet that got a response, in bytes including all headers, or 0
+ * if none did.
  */
 async function findLongest(address: string, longest: number): Promise<number> {
   if (await isAnswered(address, longest)) return longest

@@ -46,7 +46,7 @@ test('a process that writes continuously loses no line', async () => {
     await vi.waitFor(() => expect(rotateLog({ path, bytesMax: 1_000, writer })).toBe(true))
     text += readFileSync(`${path}.1`, 'utf8')
   }
-  // After the last rotation the file is empty. New lines show that the writing process was resumed.
+  // The last rotation left the file empty, so new lines prove that the writer process was resumed.
   await vi.waitFor(() => expect(statSync(path).size).toBeGreaterThan(0), { interval: 1 })
   child.kill('SIGKILL')
 

@@ -19,8 +19,8 @@ import {
 import { isAlive, type ProcessIdentity } from './process-identity.ts'
 
 /**
- * How many times the keeper polls for all threads of the log's writer to stop. SIGSTOP does not
- * take effect immediately.
+ * How many times the keeper checks whether all of the log writer's threads have stopped. SIGSTOP
+ * does not take effect immediately.
  */
 const CHECKS_MAX = 200
 const CHECK_MS = 0.1
@@ -39,10 +39,7 @@ export type Rotation = {
   readonly writer?: ProcessIdentity | undefined
 }
 
-/**
- * Rotates the file if it has more than `bytesMax` bytes. `PATH.1` then contains its former
- * contents. Returns whether the file was rotated.
- */
+/** Rotates the file to `PATH.1` if it exceeds `bytesMax` bytes. Returns whether it was rotated. */
 export function rotateLog({ path, bytesMax, writer }: Rotation): boolean {
   const size = statSync(path, { throwIfNoEntry: false })?.size ?? 0
   if (size <= bytesMax) return false
@@ -66,10 +63,7 @@ export function resume(writer: ProcessIdentity): void {
   if (isAlive(writer)) process.kill(writer.pid, 'SIGCONT')
 }
 
-/**
- * Suspends the process. Returns true if none of its threads runs any more. This is also true if the
- * process has ended.
- */
+/** Suspends the process. Returns true if all its threads have stopped or the process has exited. */
 function stop(writer: ProcessIdentity): boolean {
   if (!isAlive(writer)) return true
   process.kill(writer.pid, 'SIGSTOP')
@@ -96,8 +90,8 @@ function isStopped(pid: number): boolean {
 }
 
 /**
- * Appends to the copy of a log file the bytes that were written to the original after it was
- * copied.
+ * Brings the copy of a log file up to date, by appending whatever was written to the original since
+ * it was copied.
  */
 function appendRest(from: string, to: string): void {
   const [source, target] = [openSync(from, 'r'), openSync(to, 'a')]

@@ -1,6 +1,6 @@
 /**
  * Warns on hosts that enforce SELinux, because containers run without SELinux labels unless their
- * service sets them. Docker behaves the same without its option `selinux-enabled`.
+ * service sets them. Docker behaves the same way without its `selinux-enabled` option.
  */
 import { readFileSync } from 'node:fs'
 

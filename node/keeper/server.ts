@@ -1,8 +1,7 @@
 /**
- * The keeper's server for requests of the daemon. It listens on a unix socket that only the
- * keeper's user may open. It passes each request to a handler, returns the answer, and sends events
- * to all connections. If a request fails, its answer contains the error, and other requests are not
- * affected.
+ * The keeper's server for daemon requests. It listens on a unix socket that only the keeper's user
+ * can open. It passes each request to a handler, returns the reply, and broadcasts events to all
+ * connections. A failed request gets an error reply and does not affect other requests.
  */
 import { rmSync } from 'node:fs'
 import { createServer, type Server, type Socket } from 'node:net'
@@ -17,12 +16,12 @@ import {
 } from './protocol.ts'
 
 /**
- * The maximum number of connections to the keeper. A daemon has one, and an operator's tool another
- * one. More connections indicate a bug.
+ * The maximum number of connections to the keeper. The daemon uses one and an operator's tool may
+ * use another, so reaching this limit indicates a bug.
  */
 const CONNECTIONS_MAX = 16
 
-/** Carries out a request, and returns the object that is sent as the answer. */
+/** Handles a request and returns the reply. */
 export type Handler = (request: KeeperRequest) => Promise<object>
 
 export class KeeperServer {
@@ -39,8 +38,8 @@ export class KeeperServer {
   }
 
   /**
-   * Listens on the socket at `path`. An existing file is replaced, so the caller must ensure that
-   * no other keeper runs.
+   * Listens on the socket at `path`. Any existing file is replaced, so the caller must ensure that
+   * no other keeper is running.
    */
   listen(path: string): Promise<void> {
     rmSync(path, { force: true })

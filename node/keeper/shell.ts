@@ -27,13 +27,13 @@ type Command = Omit<CommandRequest, 'kind' | 'key'>
 type Output = {
   readonly pieces: Buffer[]
   /**
-   * The last bytes of a command's output, which are searched for the terminator line that the shell
-   * prints when the command has ended.
+   * The tail of a command's output, which is searched for the terminator line that the shell prints
+   * when the command exits.
    */
   tail: Buffer
   /**
-   * The match of the terminator line with which the shell marks the end of a command's output. Null
-   * until that line has arrived.
+   * The regex match for the terminator line that ends a command's output. Null until that line
+   * arrives.
    */
   end: RegExpExecArray | null
 }
@@ -67,8 +67,7 @@ export class Shell {
     const child = this.#child
     child.stdout.on('data', (piece: Buffer) => this.#collect('stdout', piece))
     child.stderr.on('data', (piece: Buffer) => this.#collect('stderr', piece))
-    // An error while writing to the shell is ignored, because the event `exit` reports why the
-    // shell has ended.
+    // Ignore errors writing to the shell, because the `exit` event reports why it died.
     child.stdin.on('error', () => undefined)
     child.on('error', (cause) => this.#lose(newLoss(cause)))
     child.on('exit', () => this.#lose(newLoss()))
@@ -84,8 +83,8 @@ export class Shell {
   }
 
   /**
-   * Runs one command. The caller must wait until it has ended before it starts the next one.
-   * `CommandRunner.run` describes the errors.
+   * Runs one command. The caller must wait for it to finish before starting the next. See
+   * `CommandRunner.run` for the errors.
    */
   async run({ argv, input, timeoutMs }: Command): Promise<CommandResult> {
     const text = this.#format(argv, input)
@@ -98,8 +97,8 @@ export class Shell {
   }
 
   /**
-   * Returns a line of shell script that runs the command. After the command, the script prints the
-   * exit code to standard output and standard error, which marks the end of both.
+   * Returns a line of shell script that runs the command and then prints its exit code to both
+   * stdout and stderr, marking the end of each.
    */
   #format([name = '', ...rest]: readonly string[], input: string): string {
     const command = [findProgram(name), ...rest].map(quote).join(' ')

@@ -1,6 +1,6 @@
 /**
- * Changes kernel settings below /proc/sys, like the command `sysctl -w`. It starts no process and
- * does not need the package procps, which may be missing.
+ * Changes kernel settings under /proc/sys, like `sysctl -w`. It spawns no process and does not need
+ * procps, which may not be installed.
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -1,7 +1,7 @@
 /**
- * Sends log lines to a server over a TCP, TLS or Unix socket connection. The first batch of lines
- * opens the connection. After a failure, the next batch opens a new one. If the server accepts no
- * data, the sender waits and keeps only one batch in memory.
+ * Sends log lines to a server over TCP, TLS or a Unix socket. It connects on the first batch, and
+ * reconnects on the next batch after a failure. If the server stops accepting data, the sender
+ * waits, keeping only one batch in memory.
  */
 import { connect, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
@@ -39,8 +39,8 @@ export class ConnectionSender implements LogSender {
   async send({ packets, acks }: Batch): Promise<void> {
     const { reconnectMs = Number.POSITIVE_INFINITY, writeMs, ackMs } = this.#target
     if (performance.now() - this.#openedMs > reconnectMs) this.close()
-    // The log server may have closed the connection without Node.js having noticed yet, and data
-    // written now would be lost. `setImmediate` lets Node.js handle the close event first.
+    // The log server may have closed the connection before Node.js noticed, and data written now
+    // would be lost. `setImmediate` lets Node.js handle the close event first.
     await new Promise((resolve) => setImmediate(resolve))
     const socket = this.#socket ?? (await this.#open())
     try {
@@ -68,8 +68,8 @@ export class ConnectionSender implements LogSender {
   async #open(): Promise<Socket> {
     const socket = this.#dial()
     const end = Promise.withResolvers<never>()
-    // Prevents an unhandled rejection, which would end the thread, if the connection closes while
-    // nobody awaits this promise.
+    // Prevent an unhandled rejection, which would kill the thread, if the connection closes while
+    // nothing is awaiting this promise.
     end.promise.catch(() => undefined)
     const fail = (error: Error): void => {
       if (this.#socket === socket) {

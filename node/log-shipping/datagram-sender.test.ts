@@ -1,4 +1,4 @@
-/** Tests what the sender of log lines over UDP reports if this node cannot reach the log server. */
+/** Tests what the UDP log sender reports when the log server is unreachable. */
 import { expect, test } from 'vitest'
 import { DatagramSender } from './datagram-sender.ts'
 

@@ -1,7 +1,7 @@
 /**
- * Sends log lines over UDP, which has no acknowledgements. If the server's host is up but no
- * program listens on the port, the host refuses the datagrams. This counts as an error, so the
- * lines are sent again later.
+ * Sends log lines over UDP, which has no acknowledgements. If the server's host is up but nothing
+ * is listening on the port, the host refuses the datagrams. That counts as an error, so the lines
+ * are resent later.
  */
 import { createSocket, type Socket } from 'node:dgram'
 import { lookup } from 'node:dns/promises'
@@ -10,7 +10,7 @@ import type { LogAddress } from '../../proto/log-target.ts'
 import type { Batch, LogSender } from './log-sender.ts'
 
 /**
- * How long the sender waits after a datagram for an ICMP "port unreachable" error from the log
+ * How long to wait after sending a datagram for an ICMP "port unreachable" error from the log
  * server's host.
  */
 const REFUSAL_MS = 20

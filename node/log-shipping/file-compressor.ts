@@ -1,8 +1,8 @@
 /**
- * Compresses the full log files of a container, for the option `compress` of the log drivers
- * json-file and local. The newest file stays uncompressed, because the keeper, the process that
- * stores the output of containers, appends to it. Readers find a file by its number, whether it is
- * compressed or not.
+ * Compresses a container's rotated log files, for the `compress` option of the json-file and local
+ * log drivers. The newest file stays uncompressed, because the keeper (the process that stores
+ * container output) is appending to it. Readers find files by number, whether or not they are
+ * compressed.
  */
 import { createReadStream, createWriteStream, existsSync, readdirSync, renameSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
@@ -12,8 +12,8 @@ import { createGzip } from 'node:zlib'
 import { COMPRESSED_END, logFileName, parseLogFileName } from '../../agent/runtime/log-file.ts'
 
 /**
- * Compresses all log files except the newest. If there are more than `fileCount` files, the oldest
- * ones are removed. Returns false if the folder does not exist any more.
+ * Compresses all log files except the newest, and removes the oldest if there are more than
+ * `fileCount`. Returns false if the folder no longer exists.
  */
 export async function compressFullFiles(folder: string, fileCount: number): Promise<boolean> {
   if (!existsSync(folder)) return false

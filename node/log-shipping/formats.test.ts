@@ -103,7 +103,7 @@ describe('fluentd', () => {
     const protocol = { kind: 'fluentd', hasNanoseconds: false, wantsAck: false } as const
     const [text] = textOf(newFluentdFormat(protocol, plain, random)(line))
 
-    // The bytes `69 57 35 a5` are the time 2026-01-02T03:04:05Z.
+    // The bytes `69 57 35 a5` encode the time 2026-01-02T03:04:05Z.
     expect(text).toBe(`\x94\xa3web\xce\x69\x57\x35\xa5${record}\x80`)
   })
 

@@ -1,7 +1,7 @@
 /**
- * Formats log lines as messages of the Graylog Extended Log Format (GELF) 1.1. Over UDP, messages
- * are compressed. They are split into chunks if they do not fit into a datagram. Over TCP, each
- * message ends with a zero byte.
+ * Formats log lines as Graylog Extended Log Format (GELF) 1.1 messages. Over UDP, messages are
+ * compressed, and split into chunks if they do not fit in a datagram. Over TCP, each message ends
+ * with a zero byte.
  */
 import { deflateSync, gzipSync } from 'node:zlib'
 import type { Random } from '../../lib/random.ts'
@@ -11,7 +11,7 @@ import { formatZonedTime, type LineFormat, type ShippedSource, severityOf } from
 const DATAGRAM_BYTES = 1_420
 const CHUNK_HEAD_BYTES = 12
 const CHUNK_BYTES: number = DATAGRAM_BYTES - CHUNK_HEAD_BYTES
-/** GELF allows at most this number of chunks for one message. */
+/** The maximum number of chunks that GELF allows per message. */
 const CHUNKS_MAX = 128
 const CHUNK_MAGIC = [0x1e, 0x0f]
 const CHUNK_ID_BYTES = 8
@@ -40,7 +40,7 @@ export function newGelfFormat(
     ),
   }
   return (line) => {
-    // An empty line is not sent, because GELF does not allow empty messages.
+    // Skip empty lines, because GELF does not allow empty messages.
     if (line.data.length === 0) return { packets: [], ack: '' }
     const message = {
       version: '1.1',

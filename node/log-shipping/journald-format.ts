@@ -1,7 +1,7 @@
 /**
- * Formats log lines as entries of systemd's journal, in its native protocol. An entry is a datagram
- * with fields of the form `NAME=value`. If a value contains a newline, its length is written before
- * it instead of `=`. The command `journalctl CONTAINER_NAME=…` finds the entries, as with Docker.
+ * Formats log lines as systemd journal entries, using the native protocol. An entry is a datagram
+ * of `NAME=value` fields. A value that contains a newline is length-prefixed instead. As with
+ * Docker, `journalctl CONTAINER_NAME=…` finds the entries.
  */
 
 import { shortId } from '../../proto/log-attributes.ts'
@@ -50,8 +50,8 @@ export function newJournaldFormat(source: ShippedSource, epoch: string): LineFor
 }
 
 /**
- * Converts a name to a valid field name: capital letters, digits and underscores, without an
- * underscore at the start. The journal drops fields with other names.
+ * Converts a name to a valid journal field name: upper-case letters, digits and underscores, with
+ * no leading underscore. The journal drops fields with invalid names.
  */
 function toFieldName(name: string): string {
   return name

@@ -1,7 +1,7 @@
 /**
- * LogSender: the interface of the classes that send the log lines of one container to a log server.
- * `send` returns when the server has accepted the lines, or when they were sent if the protocol has
- * no acknowledgements. If `send` throws, the caller sends the same lines again.
+ * LogSender is the interface for sending one container's log lines to a log server. `send` returns
+ * once the server has accepted the lines, or as soon as they are sent if the protocol has no
+ * acknowledgements. If `send` throws, the caller resends the same lines.
  */
 
 export type Batch = {
@@ -15,13 +15,11 @@ export type Batch = {
 
 export interface LogSender {
   /**
-   * Whether the last batch may be lost, because the log server has reset the connection. The next
-   * `send` sends that batch again.
+   * Whether the last batch may have been lost because the log server reset the connection. The next
+   * `send` resends it.
    */
   readonly hasLost: boolean
   send(batch: Batch): Promise<void>
-  /**
-   * Closes the connection. Repeated calls have no effect. A later `send` opens a new connection.
-   */
+  /** Closes the connection. Safe to call more than once. A later `send` reconnects. */
   close(): void
 }

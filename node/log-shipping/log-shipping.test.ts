@@ -55,7 +55,7 @@ function write(text: string, index = 1): void {
 }
 
 /**
- * Starts a log server on the port `wanted`, or on any free port. `end` closes the server and its
+ * Starts a log server on port `wanted`, or on any free port. `end` closes the server and its
  * connections.
  */
 async function listen(wanted = 0): Promise<{ readonly port: number; readonly end: () => void }> {

@@ -1,9 +1,9 @@
 /**
- * Sends the logs of containers to the servers that their log drivers name. It implements the
- * interface `LogShipping`. It writes a file that describes each container's log driver, and runs
- * the thread that sends and compresses the logs. The thread starts when the first container needs
- * it. The thread's reports are written to the node's log. Problems that need an operator also
- * appear in the node's warnings, which `tsswarm doctor` shows.
+ * Implements `LogShipping`, which sends container logs to the servers configured in their log
+ * drivers. It writes a file describing each container's log driver, and runs the thread that sends
+ * and compresses logs. The thread starts when the first container needs it, and its reports go to
+ * the node's log. Problems that need an operator also appear in the node's warnings, which `tsswarm
+ * doctor` shows.
  */
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -31,7 +31,7 @@ export type FromShipping =
 
 const RESTART_MS = 5_000
 const MEMORY_MB = 64
-/** The grace period in which the log shipping thread may finish sending when the daemon stops. */
+/** How long the log shipping thread gets to finish sending when the daemon stops. */
 const END_MS = 1_000
 
 export class NodeLogShipping implements LogShipping {
@@ -41,10 +41,7 @@ export class NodeLogShipping implements LogShipping {
   #thread: Worker | undefined
   #hasEnded = false
 
-  /**
-   * If containers of an earlier daemon process still have unsent logs, the thread that sends logs
-   * starts immediately.
-   */
+  /** Starts the log shipping thread immediately if a previous daemon left unsent container logs. */
   constructor(logDirectory: string, log: Log) {
     this.#logDirectory = logDirectory
     this.#log = log

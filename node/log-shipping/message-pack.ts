@@ -1,7 +1,7 @@
 /**
- * Encodes the types of the format MessagePack that Fluentd's forward protocol needs: strings,
- * unsigned integers, arrays, maps, and the protocol's own type for times with nanoseconds. Each
- * function returns the bytes of one value.
+ * Encodes the MessagePack types that Fluentd's forward protocol needs: strings, unsigned integers,
+ * arrays, maps, and Fluentd's own nanosecond time type. Each function returns the bytes of one
+ * value.
  */
 
 /**
@@ -40,9 +40,7 @@ export function packMap(entries: ReadonlyMap<string, string | Uint8Array>): Uint
   return Buffer.concat([packSize(MAP, entries.size), ...pairs])
 }
 
-/**
- * Encodes a time as Fluentd's EventTime, which is extension type 0 with two integers of 32 bits.
- */
+/** Encodes a time as Fluentd's EventTime, which is extension type 0 with two 32-bit integers. */
 export function packEventTime(seconds: number, nanoseconds: number): Uint8Array {
   const bytes = Buffer.from([0xd7, 0x00, 0, 0, 0, 0, 0, 0, 0, 0])
   bytes.writeUInt32BE(seconds, 2)

@@ -1,8 +1,8 @@
 /**
- * Shipment sends the log of one container to its log server. It reads the lines from the
- * container's log files. While the server is down, the lines stay in these files and the container
- * continues to write. Only the lines that are being sent are in memory. If the server is down for
- * so long that old log files are removed, the lines in them are lost, and are counted as dropped.
+ * Shipment sends one container's log to its log server, reading the lines from the container's log
+ * files. While the server is down, the lines wait in those files and the container keeps writing.
+ * Only the lines being sent are held in memory. If the outage lasts so long that old log files are
+ * removed, their lines are lost and counted as dropped.
  */
 import { existsSync, readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -22,9 +22,8 @@ const BATCH_BYTES: number = 128 * 1024
 const RETRY_FACTOR = 1.5
 const RETRY_MS_MAX = 10_000
 /**
- * How long the node tries to send the last lines of a container after the container's log files
- * were removed, in milliseconds. If the log server cannot be reached within this time, the lines
- * are dropped.
+ * How long the node keeps trying to send a container's last lines after its log files are removed,
+ * in milliseconds. After that, the lines are dropped.
  */
 const FAREWELL_MS = 10_000
 /**
@@ -39,7 +38,7 @@ const REPORT_MS = 2_000
 export const ENDED_FILE = 'ended'
 
 export type ShipmentNews = {
-  /** The reason why the server cannot be reached, or an empty string if it accepts lines. */
+  /** Why the log server is unreachable, or an empty string if it is accepting lines. */
   readonly error: string
   readonly dropped: number
 }
@@ -63,8 +62,8 @@ export class Shipment {
   #joiner = new LineJoiner()
   #state: ShippedState
   /**
-   * The number of lines that are skipped when sending begins, because the previous daemon has
-   * already sent or dropped them.
+   * The number of lines to skip at startup, because the previous daemon already sent or dropped
+   * them.
    */
   #skipLines: number
   /** The number of bytes that were read from the log files, but not sent or dropped yet. */
@@ -89,15 +88,15 @@ export class Shipment {
   }
 
   /**
-   * Sends the log. Returns when the container has ended and its last line was sent or dropped, or
-   * when the signal is aborted.
+   * Sends the log. Returns once the container has exited and its last line has been sent or
+   * dropped, or when the signal is aborted.
    */
   async run(): Promise<void> {
     const { signal, sender } = this.#options
     try {
       while (!signal.aborted) {
-        // Checks whether the container has ended before reading its log. In the opposite order, the
-        // container's last lines could be missed.
+        // Check whether the container has exited before reading its log. Doing it the other way
+        // around could miss the last lines.
         const isLast = this.#isOver()
         const read = await this.#read()
         if (read !== undefined) await this.#ship(read)
@@ -143,8 +142,8 @@ export class Shipment {
     const { folder, signal } = this.#options
     const start = await findStart(folder, { ...everything, stdout: true, stderr: true, signal })
     if (!(await this.#files.begin(start))) return false
-    // The log file with the saved position was removed, so reading restarts at the oldest remaining
-    // file. None of its lines were sent yet, so none are skipped.
+    // The log file that held the checkpoint was removed, so reading restarts at the oldest
+    // remaining file. None of its lines have been sent, so skip nothing.
     this.#skipLines = 0
     const first = this.#files.position.index
     this.#save({ index: first, offset: 0, lines: 0 })
@@ -171,8 +170,8 @@ export class Shipment {
   }
 
   /**
-   * Counts the lines of log files that were removed before they were read as dropped. Their number
-   * is estimated from the file size and the average length of the following lines.
+   * Adds to the dropped line count when log files were removed before being read. The number of
+   * lines is estimated from the file size and the average length of the lines that follow.
    */
   #noteGap(files: number, { pieces }: ReadPieces): void {
     let [bytes, lines] = [0, 0]
@@ -231,8 +230,8 @@ export class Shipment {
   }
 
   /**
-   * Sends these lines to the log server, and tries again after failures. Returns when the lines
-   * were sent or dropped, or when the signal is aborted.
+   * Sends these lines to the log server, retrying on failure. Returns once they are sent or
+   * dropped, or when the signal is aborted.
    */
   async #deliver(lines: readonly ShippedLine[]): Promise<void> {
     const { format, sender, signal, target } = this.#options

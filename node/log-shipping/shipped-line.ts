@@ -1,6 +1,6 @@
 /**
- * Defines the types that the formats of all log drivers use: a line from the log files, the
- * container that wrote it, and the formatted result.
+ * Defines the types shared by all log driver formats: a line from the log files, the container that
+ * wrote it, and the formatted result.
  */
 import type { LogOrigin } from '../../proto/log-attributes.ts'
 
@@ -41,14 +41,14 @@ export type Packets = {
 
 export type LineFormat = (line: ShippedLine) => Packets
 
-/** Returns the severity of a line as a number. GELF and journald use the same numbers as syslog. */
+/** Returns a line's numeric syslog severity. GELF and journald use the same numbers. */
 export function severityOf({ stream }: ShippedLine): number {
   return stream === 'stderr' ? 3 : 6
 }
 
 /**
- * Formats a time as in RFC 3339, with this number of digits after the second, in a time zone that
- * is `offsetMinutes` ahead of UTC.
+ * Formats a time as RFC 3339, with the given number of fractional digits, in a time zone
+ * `offsetMinutes` ahead of UTC.
  */
 export function formatZonedTime(
   { timestampMs, timestampNs }: Pick<ShippedLine, 'timestampMs' | 'timestampNs'>,

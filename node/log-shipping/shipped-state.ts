@@ -1,25 +1,22 @@
 /**
- * Records how much of a container's log was sent to its log server, in a small file next to the log
- * files. After a restart, the daemon continues with the next line. The file contains a position at
- * which a line ends, and the number of lines that were sent after that position.
+ * Records how much of a container's log has been sent to its log server, in a small file next to
+ * the log files, so that a restarted daemon can resume at the next line. The file holds the offset
+ * of a line boundary and the number of lines sent after it.
  */
 import { closeSync, constants, openSync, readFileSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 
 export type ShippedState = {
   /**
-   * The checkpoint of log shipping: `offset` is a line boundary in the log file with the number
-   * `index`. Everything before it was sent or dropped, and so were the `lines` lines after it.
+   * The log shipping checkpoint. `offset` is a line boundary in log file number `index`. Everything
+   * before it has been sent or dropped, and `lines` counts the lines after it that have been too.
    */
   readonly index: number
   readonly offset: number
   readonly lines: number
   /** The number of lines dropped since the container started. */
   readonly dropped: number
-  /**
-   * Whether the container has ended and each line of its log was either sent to the log server or
-   * dropped.
-   */
+  /** Whether the container has exited and every line of its log has been sent or dropped. */
   readonly isDone: boolean
 }
 
@@ -28,14 +25,14 @@ const NOTHING_SHIPPED: ShippedState = {
 }
 const NAME = 'shipped'
 /**
- * The fixed size of the checkpoint file in bytes. Each write therefore overwrites the previous
- * contents completely.
+ * The checkpoint file's size in bytes. It is fixed, so that each write completely overwrites the
+ * previous one.
  */
 const LENGTH = 200
 
 /**
- * Returns the recorded state. If the file is missing or damaged, the state says that no line was
- * sent yet.
+ * Returns the saved checkpoint. If the file is missing or damaged, returns a checkpoint at the
+ * start of the log.
  */
 export function readShipped(folder: string): ShippedState {
   try {

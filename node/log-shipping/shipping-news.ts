@@ -1,17 +1,13 @@
 /**
- * Turns the log shipping reports of individual containers into warnings of the node. There is one
- * warning for each log server that is unreachable, or for which lines were dropped within the last
- * hour.
+ * Turns per-container log shipping reports into node warnings. There is one warning for each log
+ * server that is unreachable or had lines dropped in the last hour.
  */
 
 export type TaskNews = {
   readonly server: string
-  /** The reason why the task's log server cannot be reached. Empty if the server accepts lines. */
+  /** Why the task's log server is unreachable. Empty if it is accepting lines. */
   readonly error: string
-  /**
-   * The number of log lines that were dropped and not sent to the server, since the container
-   * started.
-   */
+  /** The number of log lines dropped since the container started. */
   readonly dropped: number
 }
 
@@ -27,8 +23,8 @@ export class ShippingNews {
   readonly #tasks = new Map<string, Known>()
 
   /**
-   * Stores the newest report about the delivery of a task's log lines to its log server. Returns
-   * the previous report about the same task, or undefined if there is none.
+   * Stores a task's latest log shipping report. Returns its previous report, or undefined if there
+   * was none.
    */
   note(taskId: string, news: TaskNews, nowMs: number): TaskNews | undefined {
     const before = this.#tasks.get(taskId)
@@ -43,13 +39,13 @@ export class ShippingNews {
   }
 
   /**
-   * Called when no more lines of this task will be sent to its log server. The task then no longer
-   * causes a warning that the server cannot be reached.
+   * Called when a task has no more log lines to ship. The task stops contributing to the warning
+   * about an unreachable log server.
    */
   forget(taskId: string): void {
     const known = this.#tasks.get(taskId)
     if (known === undefined) return
-    // If lines of the task were dropped, the warning about them stays visible for a limited time.
+    // If the task had lines dropped, keep it so that the warning stays visible for a while.
     if (known.dropped === 0) this.#tasks.delete(taskId)
     else this.#tasks.set(taskId, { ...known, error: '' })
   }

@@ -107,8 +107,8 @@ function newSender(target: LogTarget): LogSender {
 }
 
 /**
- * Compresses the full log files of all containers, one container at a time. Compression is
- * CPU-bound, so running several at once would not be faster.
+ * Compresses rotated log files, one container at a time. Compression is CPU-bound, so running
+ * several at once would not be faster.
  */
 function compressAll(): void {
   const work = async (): Promise<void> => {

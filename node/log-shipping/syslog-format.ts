@@ -1,8 +1,8 @@
 /**
- * Formats log lines as syslog messages, in one of three formats: Docker's default, RFC 3164, or RFC
- * 5424 with seconds or microseconds. The log driver's tag also serves as the application name, by
- * which rsyslog can sort messages. Over TLS, RFC 5424 messages get a length prefix (RFC 5425). All
- * messages end with a newline.
+ * Formats log lines as syslog messages in one of three formats: Docker's default, RFC 3164, or RFC
+ * 5424 (with second or microsecond precision). The log driver's tag doubles as the application
+ * name, which rsyslog can use to sort messages. Over TLS, RFC 5424 messages get a length prefix
+ * (RFC 5425). All messages end with a newline.
  */
 import type { LogAddress, LogProtocol } from '../../proto/log-target.ts'
 import {

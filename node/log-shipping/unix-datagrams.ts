@@ -38,10 +38,7 @@ export class UnixDatagrams implements LogSender {
   #program: ChildProcessWithoutNullStreams | undefined
   #waiting: Waiting[] = []
 
-  /**
-   * `path` is the path of the socket that receives the datagrams. If it is empty, they go to the
-   * node's syslog.
-   */
+  /** `path` is the destination socket. If it is empty, datagrams go to the node's syslog. */
   constructor(path: string) {
     this.#path = path
   }

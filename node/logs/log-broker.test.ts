@@ -1,6 +1,6 @@
 /**
- * Tests how a manager receives logs from agents. It must accept lines only from the node that it
- * asked, and only about the tasks that it asked for.
+ * Tests how a manager receives logs from agents. It must accept lines only from the node it asked,
+ * and only for the tasks it requested.
  */
 import { expect, test } from 'vitest'
 import type { AgentCommand } from '../../proto/gen/dispatcher.ts'
@@ -15,8 +15,8 @@ const REQUEST = {
 }
 
 /**
- * Starts to read the logs of two tasks that run on two nodes. Returns the reader, and the ids of
- * the requests that the manager has sent to the nodes.
+ * Starts reading the logs of two tasks on two nodes. Returns the reader and the ids of the requests
+ * that the manager sent to the nodes.
  */
 function newWorld() {
   const store = storeWith({
@@ -46,10 +46,7 @@ function newWorld() {
   return { broker, asks, read }
 }
 
-/**
- * Returns the messages in which an agent sends the log of one task: the start, one line, and the
- * end.
- */
+/** Returns the messages that an agent sends for one task's log: a start, one line, and an end. */
 function messagesOf(ask: string, taskId: string, text: string): readonly LogMessage[] {
   const line = { ...LINE, text: Buffer.from(text) }
   return [

@@ -31,7 +31,7 @@ export class LogBroker implements LoopPart {
   #options: LogBrokerOptions
   #logs: Logs
   #readers = new Map<string, LogReader>()
-  /** The wall-clock time in milliseconds at which each reader started to read logs. */
+  /** When each reader started reading logs, in wall-clock milliseconds. */
   #startsMs = new Map<string, number>()
 
   constructor(options: LogBrokerOptions) {
@@ -53,17 +53,17 @@ export class LogBroker implements LoopPart {
   }
 
   /**
-   * Must be called after changes of the cluster's state, because a service may have new tasks whose
-   * logs are needed. If `changes` is undefined, everything may have changed.
+   * Checks whether a service has new tasks whose logs are needed. Call it whenever the cluster
+   * state changes. If `changes` is undefined, anything may have changed.
    */
   applied(changes: readonly Change[] | undefined, view: View): void {
     this.#step(changes === undefined ? { kind: 'reset', view } : { kind: 'applied', view, changes })
   }
 
   /**
-   * Receives a stream of log lines from an agent. Its first message contains the id of the
-   * manager's request. Lines are accepted only from the node that was asked, and only about the
-   * tasks that were requested.
+   * Receives a stream of log lines from an agent. The first message carries the id of the manager's
+   * request. Lines are accepted only from the node that was asked, and only for the requested
+   * tasks.
    */
   async publish(nodeId: string, messages: AsyncIterable<LogMessage>): Promise<void> {
     const stream = messages[Symbol.asyncIterator]()
@@ -72,9 +72,8 @@ export class LogBroker implements LoopPart {
     const ask = start?.kind === 'start' ? start.start.subscriptionId : ''
     const taskIds = this.#logs.findAsked(ask, nodeId)
     const reader = this.#readers.get(subscriptionOf(ask))
-    // An agent has opened a stream for an unknown log request: the client has disconnected, or the
-    // agent has made up the id. Both cases end the stream in the same way, so that agents cannot
-    // probe for valid ids.
+    // The log request id is unknown, because either the client disconnected or the agent made it
+    // up. End the stream the same way in both cases, so that agents cannot probe for valid ids.
     if (taskIds === undefined || reader === undefined) return
     this.#step({ kind: 'started', ask })
     try {
@@ -99,7 +98,7 @@ export class LogBroker implements LoopPart {
 
   /**
    * Yields the log lines of the requested tasks. With `follow`, it also yields new lines as they
-   * appear, including those of tasks that the service gets later.
+   * appear, including those of tasks added to the service later.
    */
   async *subscribe(request: LogsRequest): AsyncGenerator<LogEvent> {
     const id = newId(systemRandom)
@@ -123,7 +122,7 @@ export class LogBroker implements LoopPart {
     }
   }
 
-  /** Ends the log streams of all clients, because this node is no longer a manager. */
+  /** Ends all client log streams. Called when this node stops being a manager. */
   close(): void {
     for (const reader of this.#readers.values()) reader.end('this node is no longer a manager')
   }

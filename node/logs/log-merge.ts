@@ -5,10 +5,7 @@
  */
 
 export type Timed = {
-  /**
-   * The wall-clock time of the item in milliseconds. `timestampNs` contains the additional
-   * nanoseconds.
-   */
+  /** The item's wall-clock time in milliseconds. `timestampNs` holds the remaining nanoseconds. */
   readonly timestampMs: number
   readonly timestampNs: number
 }
@@ -21,10 +18,7 @@ const SOURCES_MAX = 64
 
 type Head<T> = { readonly source: AsyncIterator<T>; readonly item: T; readonly time: Timed }
 
-/**
- * Yields the items of all sources sorted by time. Items with the same time are in the order of
- * their sources.
- */
+/** Yields the items from all sources in time order. Ties are broken by source order. */
 export async function* mergeByTime<T>(
   sources: readonly AsyncIterable<T>[],
   timeOf: (item: T) => Timed,

@@ -1,8 +1,8 @@
 /**
- * LogPositions records for each task which log lines a client has already received. If the stream
- * from an agent breaks, the task's log is requested again from the timestamp of the last line, and
- * duplicates are dropped. This relies on lines with the same timestamp arriving together, as they
- * come from a single write of the container.
+ * LogPositions tracks which of each task's log lines a client has received. If the stream from an
+ * agent breaks, the log is requested again from the last line's timestamp, and duplicates are
+ * dropped. This relies on lines with the same timestamp arriving together, which holds because they
+ * come from a single write by the container.
  */
 import { NEWLINE } from '../../lib/lines.ts'
 import type { LogLine } from '../../proto/gen/logs.ts'
@@ -13,8 +13,8 @@ type Position = Partial<Record<LogLine['stream'], Timed>>
 export class LogPositions {
   readonly #tasks = new Map<string, Position>()
   /**
-   * Tasks whose logs are requested again after a broken stream, each with the time of the last line
-   * that the reader has received.
+   * Tasks whose logs are being re-requested after a broken stream, each with the timestamp of the
+   * last line that the client received.
    */
   readonly #known = new Map<string, Position>()
 
@@ -26,8 +26,7 @@ export class LogPositions {
   }
 
   /**
-   * Whether the reader had already received this line when the log stream from the node was
-   * interrupted.
+   * Whether the client had already received this line before the node's log stream was interrupted.
    */
   isKnown(taskId: string, line: LogLine): boolean {
     const last = this.#known.get(taskId)?.[line.stream]
@@ -40,8 +39,8 @@ export class LogPositions {
   }
 
   /**
-   * Returns the wall-clock time in milliseconds from which the task's log must be requested again.
-   * Returns undefined if the reader has received no line of the task.
+   * Returns where to resume the task's log, as a wall-clock time in milliseconds. Returns undefined
+   * if the client has not received any of its lines.
    */
   resume(taskId: string): number | undefined {
     const position = this.#tasks.get(taskId)
@@ -50,7 +49,7 @@ export class LogPositions {
     return Math.min(...Object.values(position).map(({ timestampMs }) => timestampMs))
   }
 
-  /** Forgets the task, because its log is complete. */
+  /** Forgets a task whose log is complete. */
   forget(taskId: string): void {
     this.#tasks.delete(taskId)
     this.#known.delete(taskId)

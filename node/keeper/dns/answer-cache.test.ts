@@ -1,5 +1,6 @@
 /**
- * Tests which answers of external name servers are cached, for how long, and how many.
+ * Tests which responses from external name servers are cached, how long they stay, and the cache's
+ * size limit.
  */
 import { decode, encode } from 'dns-packet'
 import { expect, test } from 'vitest'

@@ -1,17 +1,16 @@
 /**
- * Caches the answers of external name servers until their time to live (TTL) is over. The size of
- * the cache is limited, and the least recently used answer is removed first. An answer is reused
- * only for exactly the same query to the same name servers. A task therefore never gets an answer
- * from servers that only another task uses.
+ * A size-limited LRU cache for responses from external name servers. Each response is kept until
+ * its TTL expires. It is reused only for an identical query to the same name servers, so a task
+ * never gets a response from servers that only another task uses.
  */
 import { readLifetime } from './packet.ts'
 
 const SIZE_BYTES_MAX = 1024 * 1024
-/** The approximate memory that a cached answer needs in addition to its own bytes. */
+/** The approximate memory overhead per cached answer. */
 const ENTRY_BYTES = 400
 /**
- * The maximum time for which an answer is cached. It limits the damage if a domain has a TTL of
- * weeks by mistake.
+ * The longest time that an answer is cached. This limits the damage if a domain's TTL is mistakenly
+ * set to weeks.
  */
 const LIFETIME_S_MAX = 3_600
 const ID_BYTES = 2
@@ -53,8 +52,8 @@ export class AnswerCache {
     if (lifetime === undefined) return
     const before = this.#entries.get(key)
     if (before !== undefined) this.#delete(key, before)
-    // The DNS answer is copied before it is cached. It may be a slice of a much larger buffer,
-    // which the cache would otherwise keep in memory.
+    // Copy the DNS answer before caching it. It may be a slice of a much larger buffer, which the
+    // cache would otherwise keep alive.
     const message = Buffer.alloc(answer.length)
     answer.copy(message)
     this.#add(key, {

@@ -1,16 +1,16 @@
 /**
- * Sends a DNS query to several name servers, one after another, until one of them answers
- * successfully. The next server is asked as soon as the previous one fails or does not answer for a
- * while. Each request uses its own local port, which accepts packets only from that server.
- * Messages that do not match the query are ignored (`packet.ts`).
+ * Sends a DNS query to several name servers in turn until one answers successfully. The next server
+ * is tried as soon as the previous one fails or is slow to answer. Each request uses its own local
+ * port, which accepts packets only from that server. Messages that do not match the query are
+ * ignored (`packet.ts`).
  */
 import { createSocket } from 'node:dgram'
 import { connect } from 'node:net'
 import { isAnswerTo, isFailure, splitMessages, withLength } from './packet.ts'
 
 /**
- * The maximum number of attempts to get an answer for one DNS query. More attempts would exceed the
- * 5 s timeout of DNS clients.
+ * The maximum number of attempts per DNS query. More would exceed the 5 s timeout that DNS clients
+ * use.
  */
 const ATTEMPTS_MAX = 3
 const SILENCE_MS = 1_500
@@ -19,22 +19,22 @@ export type Transport = 'udp' | 'tcp'
 
 export type ExchangeOptions = {
   readonly transport: Transport
-  /** The port to which queries are sent on every name server. */
+  /** The destination port on every name server. */
   readonly port: number
-  /** Called with the address of a name server whose answer has timed out. */
+  /** Called with the address of a name server that timed out. */
   readonly onSilence: (server: string) => void
 }
 
 /**
- * Called once when the request to one name server has ended. The argument is the server's answer,
- * or undefined if there was none.
+ * Called once when a request to one name server ends, with the server's answer or undefined if
+ * there was none.
  */
 type OnEnd = (answer: Buffer | undefined) => void
 type Close = () => void
 
 /**
- * Returns the first successful answer. If there is none, it returns the answer of a server that
- * reported a failure, or undefined if no server answered. `servers` are IP addresses.
+ * Returns the first successful answer. Failing that, returns a server's error response, or
+ * undefined if no server answered. `servers` are IP addresses.
  */
 export function exchange(
   query: Buffer,
@@ -102,8 +102,8 @@ function askOverUdp(query: Buffer, { server, port }: Destination, onEnd: OnEnd):
   socket.on('connect', () => {
     if (isOpen) socket.send(query)
   })
-  // `connect` gets no callback, because Node.js would call it even on failure. If there is no route
-  // to the name server, the socket emits `error`.
+  // Pass no callback to `connect`, because Node.js would call it even on failure. If there is no
+  // route to the name server, the socket emits `error`.
   socket.connect(port, server)
   return close
 }

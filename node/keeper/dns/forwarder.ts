@@ -1,7 +1,7 @@
 /**
- * Resolves names outside the cluster by asking external name servers. It caches the answers. Equal
- * queries that run at the same time share one request. The number of running queries is limited, in
- * total and for each client. Queries above the limit fail immediately.
+ * Resolves names outside the cluster by querying external name servers, and caches the answers.
+ * Concurrent identical queries share one request. In-flight queries are limited, both in total and
+ * per client, and queries over the limit fail immediately.
  */
 import type { Random } from '../../../lib/random.ts'
 import { AnswerCache } from './answer-cache.ts'
@@ -9,23 +9,20 @@ import { exchange, type Transport } from './exchange.ts'
 
 const UNDER_WAY_MAX = 512
 const UNDER_WAY_MAX_ASKER = 64
-/**
- * How long a name server stays last in the order of servers after it has failed to answer, in
- * milliseconds.
- */
+/** How long a name server is tried last after it fails to answer, in milliseconds. */
 const SILENT_MS = 30_000
 
 export type ForwarderOptions = {
   readonly random: Random
   readonly nowMs: () => number
-  /** The port to which queries are sent on every name server, normally 53. */
+  /** The destination port on every name server, normally 53. */
   readonly port: number
 }
 
 export type Forwarding = {
   /** The IP address of the client that sent the query. */
   readonly asker: string
-  /** The IP addresses of the name servers, in the order in which they are asked. */
+  /** The name servers' IP addresses, in the order to try them. */
   readonly servers: readonly string[]
   readonly transport: Transport
 }
@@ -34,15 +31,13 @@ export class Forwarder {
   readonly #options: ForwarderOptions
   readonly #cache = new AnswerCache()
   /**
-   * The requests to name servers that have no answer yet. Equal queries to the same name servers
-   * share one request.
+   * The in-flight requests to name servers. Identical queries to the same servers share one
+   * request.
    */
   readonly #exchanges: Map<string, Promise<Buffer | undefined>> = new Map()
-  /** The number of unanswered queries of each client. */
+  /** The number of unanswered queries per client. */
   readonly #waiting: Map<string, number> = new Map()
-  /**
-   * Maps each name server that recently failed to answer to the time until which it is tried last.
-   */
+  /** Name servers that recently failed to answer. Each is tried last until the time stored here. */
   readonly #silent: Map<string, number> = new Map()
 
   constructor(options: ForwarderOptions) {
@@ -80,8 +75,8 @@ export class Forwarder {
   ): Promise<Buffer | undefined> | undefined {
     if (this.#exchanges.size >= UNDER_WAY_MAX) return undefined
     const { nowMs, port, random } = this.#options
-    // The query is sent to the name server with a new random id. The task that sent the query does
-    // not know this id, so it cannot forge an answer.
+    // Give the upstream query a new random id. The task that sent the query does not know this id,
+    // so it cannot forge an answer.
     const own = Buffer.from(query)
     own.writeUInt16BE(random.integer(0x1_00_00))
     const exchanged = exchange(own, this.#inOrder(servers), {
@@ -97,8 +92,8 @@ export class Forwarder {
   }
 
   /**
-   * Returns the name servers in the order in which to try them. Those that recently failed to
-   * answer come last.
+   * Returns the name servers in the order to try them. Those that recently failed to answer come
+   * last.
    */
   #inOrder(servers: readonly string[]): readonly string[] {
     const now = this.#options.nowMs()

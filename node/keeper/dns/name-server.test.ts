@@ -141,8 +141,8 @@ test('an answer that is too large for UDP is complete over TCP', async () => {
   const whole = await new Promise<readonly Buffer[]>((resolve) => {
     const socket = connect({ port, host: TASK, localAddress: TASK })
     let received = Buffer.alloc(0)
-    // Sends two DNS queries over one TCP connection, in two writes that are split in the middle of
-    // a query.
+    // Send two DNS queries over one TCP connection, using two writes that split one query in the
+    // middle.
     const bytes = Buffer.concat([newQuery('tasks.web', 1), newQuery('web', 2)].map(withLength))
     socket.write(bytes.subarray(0, 20), () => socket.write(bytes.subarray(20)))
     socket.on('data', (more) => {

@@ -1,8 +1,8 @@
 /**
- * The DNS resolver for the tasks of this node, over UDP and TCP on one address and port. The source
- * address of a query shows which task has sent it. Names in the task's networks are answered from a
- * table (`agent/network/name-answer.ts`). Other names are forwarded to external name servers, if
- * the task may reach external networks. Queries from unknown addresses get no answer.
+ * The DNS resolver for this node's tasks. It serves UDP and TCP on one address and port, and
+ * identifies a task by the query's source address. Names in the task's networks are answered from a
+ * table (`agent/network/name-answer.ts`). Other names are forwarded to external name servers if the
+ * task is allowed external access. Queries from unknown addresses are dropped.
  */
 import { createSocket, type Socket as UdpSocket } from 'node:dgram'
 import { createServer, type Server, type Socket } from 'node:net'
@@ -27,8 +27,8 @@ const CONNECTIONS_MAX = 512
 const CONNECTIONS_MAX_ASKER = 32
 const IDLE_MS = 10_000
 /**
- * The maximum number of queries without an answer on one TCP connection. A client that sends more
- * queries without reading the answers is disconnected.
+ * The maximum number of outstanding queries per TCP connection. A client that sends more without
+ * reading the answers is disconnected.
  */
 const UNANSWERED_MAX = 32
 const UNREAD_BYTES_MAX = 4 * TCP_BYTES_MAX
@@ -55,10 +55,7 @@ export class NameServer {
     this.#options = options
   }
 
-  /**
-   * Replaces the table from which the resolver answers names in the cluster. Later queries use the
-   * new table.
-   */
+  /** Replaces the table used to resolve cluster names. Subsequent queries use the new table. */
   setNames(names: Names): void {
     this.#names = names
   }
@@ -194,7 +191,5 @@ export class NameServer {
   }
 }
 
-/**
- * An error of a single packet or connection is ignored, because the client will repeat its query.
- */
+/** Ignores an error on a single packet or connection, because the client will retry its query. */
 function ignore(): void {}

@@ -1,6 +1,6 @@
 /**
- * Parses the table of names for the DNS resolver (NameTable) from JSON. The JSON comes from the
- * daemon, or from the file in which the keeper stores the table.
+ * Parses the DNS resolver's name table (NameTable) from JSON. The JSON comes from the daemon or
+ * from the keeper's saved copy.
  */
 import type {
   Asker,
@@ -12,10 +12,7 @@ import type {
 } from '../../../agent/network/name-table.ts'
 import type { Fields } from '../../../lib/json-fields.ts'
 
-/**
- * Returns the table of names. If a field is wrong, it throws the SwarmError `invalid-argument`,
- * which names the field.
- */
+/** Parses a name table. An invalid field throws SwarmError `invalid-argument`, naming the field. */
 export function readNameTable(fields: Fields): NameTable {
   return {
     networks: fields.objects('networks', readNetwork),

@@ -1,18 +1,18 @@
 /**
  * Parses and encodes DNS messages (RFC 1035, 6891) for the resolver. It also checks whether a
- * server's answer matches a query, and how long that answer may be cached. Forwarded messages are
- * not changed, because they may contain unknown records, and the question must be returned exactly
- * as it was sent. No input causes an exception.
+ * server's answer matches a query, and how long it may be cached. Forwarded messages are left
+ * unchanged, because they may contain unknown records and the question must be echoed exactly. No
+ * input causes an exception.
  *
- * The library dns-packet is too slow for the keeper, which runs without a JIT compiler. To fit as
- * many of 2,000 records as possible into a message, the library needs 56 ms and this code 1 ms. The
- * tests compare the results of the two.
+ * The dns-packet library is too slow for the keeper, which runs without a JIT compiler. Filling a
+ * message from a list of 2,000 records takes the library 56 ms and this code 1 ms. The tests
+ * compare the two implementations.
  */
 import type { NameRecord, Question } from '../../../agent/network/name-answer.ts'
 import { defined } from '../../../lib/assert.ts'
 import { findAddress } from '../../../lib/cidr.ts'
 
-/** The maximum length of a query. Longer ones are refused, because valid queries are shorter. */
+/** The maximum query length. No valid query is longer, so longer ones are refused. */
 export const QUERY_BYTES_MAX = 1_232
 /**
  * The maximum size of a DNS answer over UDP: `UDP_BYTES` for clients without EDNS, and
@@ -70,7 +70,7 @@ export type Query = {
   readonly question: Question
   readonly questionEnd: number
   readonly hasEdns: boolean
-  /** The maximum length of an answer over UDP that the client accepts. */
+  /** The largest UDP answer that the client accepts. */
   readonly udpBytes: number
 }
 
@@ -149,8 +149,8 @@ export function encodeAnswer(
 }
 
 /**
- * Whether the message is an answer to the query. It must have the same id and the same question.
- * Upper and lower case do not matter.
+ * Whether the message answers the query. It must have the same id and the same question, ignoring
+ * case.
  */
 export function isAnswerTo(query: Buffer, message: Buffer): boolean {
   if (message.length < HEADER_BYTES || (message.readUInt16BE(2) & IS_RESPONSE) === 0) return false
@@ -225,8 +225,8 @@ export function splitMessages(received: Buffer): {
 }
 
 /**
- * Returns the bytes of a record as a plain array of numbers. Without a JIT compiler, this is the
- * fastest way to write bytes.
+ * Returns a record's bytes as a plain array of numbers, which is the fastest way to write bytes
+ * without a JIT compiler.
  */
 function encodeRecord(record: NameRecord): readonly number[] {
   const data = encodeData(record)
@@ -285,8 +285,8 @@ function readCounts(message: Buffer): {
 }
 
 /**
- * The position of a record in a message. `at` is the position after the record's name, where the
- * type, class, TTL, length and data follow. `end` is the position after the record.
+ * A record's location in a message. `at` is the offset just past its name, where the type, class,
+ * TTL, length and data begin. `end` is the offset just past the record.
  */
 type RecordPlace = { readonly type: number; readonly at: number; readonly end: number }
 

@@ -1,7 +1,7 @@
 /**
  * The thread that runs the DNS resolver for tasks. It is separate from the keeper's main thread, so
- * that DNS queries from tasks are not served at that thread's real-time priority. It loads the
- * table of DNS names from a file, at startup and whenever the main thread asks.
+ * that DNS queries are not served at real-time priority. It loads the name table from a file at
+ * startup and whenever the main thread asks.
  */
 import { readFileSync } from 'node:fs'
 import { parentPort, workerData } from 'node:worker_threads'
@@ -46,8 +46,7 @@ const error = load()
 post({ kind: 'listening', port: await server.listen(start.address, start.port), error })
 
 /**
- * Reads the table of names from its file. If this fails, the previous table stays in use, and the
- * function returns the reason.
+ * Reads the name table from its file. On failure, keeps the previous table and returns the reason.
  */
 function load(): string | undefined {
   try {

@@ -1,6 +1,6 @@
 /**
- * Tests the keeper's DNS resolver with its thread and its files. It must continue to answer after
- * restarts of the daemon and the keeper.
+ * Tests the keeper's DNS resolver, including its thread and files. It must keep answering across
+ * daemon and keeper restarts.
  */
 import { createSocket } from 'node:dgram'
 import { mkdtempSync, rmSync } from 'node:fs'

@@ -1,8 +1,8 @@
 /**
- * Manages the thread of the DNS resolver for tasks. If the thread crashes, it is started again with
- * the same address and port. The table of names is stored in a file. A new thread or a new keeper
- * therefore gives the same answers, even while no daemon runs. The table is not parsed here,
- * because that would block the keeper's main thread.
+ * Manages the thread that runs the DNS resolver for tasks. If the thread crashes, it is restarted
+ * on the same address and port. The name table is stored in a file, so a new thread or keeper gives
+ * the same answers, even while the daemon is down. The table is not parsed here, because that would
+ * block the keeper's main thread.
  */
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -16,17 +16,14 @@ const NO_NAMES = '{"networks":[],"askers":[]}'
 
 export type ResolverStart = {
   readonly address: string
-  /**
-   * The port on which the DNS resolver listens, the same for UDP and TCP. If it is 0, the kernel
-   * chooses a free port.
-   */
+  /** The DNS resolver's port for both UDP and TCP. If it is 0, the kernel chooses a free port. */
   readonly port: number
   readonly namesPath: string
 }
 
 /**
- * The messages that the DNS resolver's thread sends to the main thread. `error` says why loading
- * the file of DNS names failed, and is undefined on success.
+ * Messages from the DNS resolver thread to the main thread. `error` says why the name table could
+ * not be loaded, and is undefined on success.
  */
 export type FromResolver =
   | { readonly kind: 'listening'; readonly port: number; readonly error: string | undefined }
@@ -35,17 +32,14 @@ export type FromResolver =
 export class Resolver {
   readonly #directory: string
   readonly #log: Log
-  /** The address and port on which the resolver should listen. Undefined if it is closed. */
+  /** The resolver's listen address and port. Undefined if it is closed. */
   #place: { readonly address: string; readonly port: Promise<number> } | undefined
   /**
-   * The running thread. Undefined if the resolver is closed, or for a moment after a crash of the
-   * thread.
+   * The running thread. Undefined while the resolver is closed, and briefly after the thread
+   * crashes.
    */
   #thread: Worker | undefined
-  /**
-   * The callbacks of callers that wait for the resolver's thread to load a new table of DNS names,
-   * oldest first.
-   */
+  /** Callbacks waiting for the resolver thread to load a new name table, oldest first. */
   #loads: ((error: string | undefined) => void)[] = []
 
   constructor(directory: string, log: Log) {
@@ -54,7 +48,7 @@ export class Resolver {
     mkdirSync(directory, { recursive: true, mode: 0o700 })
   }
 
-  /** After a restart of the keeper, opens the resolver on the same address and port as before. */
+  /** Reopens the resolver on its previous address and port after a keeper restart. */
   reopen(): void {
     const text = readText(this.#placePath)
     if (text === '') return
@@ -63,9 +57,9 @@ export class Resolver {
   }
 
   /**
-   * Opens the resolver on this address, over UDP and TCP, and returns its port. If the resolver's
-   * thread or the keeper restarts, the resolver uses the same port again if it is free. Throws a
-   * SwarmError `failed-precondition` if the node does not have the address.
+   * Opens the resolver on the given address, over UDP and TCP, and returns its port. After a thread
+   * or keeper restart, the resolver reuses that port if it is free. Throws SwarmError
+   * `failed-precondition` if the node does not have the address.
    */
   open(address: string): Promise<number> {
     if (this.#place?.address === address) return this.#place.port
@@ -74,8 +68,8 @@ export class Resolver {
   }
 
   /**
-   * Saves the table of DNS names (a NameTable as JSON) in a file, and waits until the resolver's
-   * thread has read it. If the thread is restarted later, it reads the file again.
+   * Saves the DNS name table (a NameTable as JSON) to a file, and waits for the resolver thread to
+   * load it. A restarted thread reloads the file.
    */
   async setNames(names: string): Promise<void> {
     this.#save(this.#namesPath, names)
@@ -89,8 +83,7 @@ export class Resolver {
   }
 
   /**
-   * Stops the DNS resolver. The files that contain its port and its table of names are kept, so
-   * that the next keeper process can continue with them.
+   * Stops the DNS resolver. Its saved port and name table stay on disk for the next keeper process.
    */
   end(): void {
     const thread = this.#thread
@@ -106,8 +99,8 @@ export class Resolver {
       workerData: start,
     })
     const listening = Promise.withResolvers<number>()
-    // Prevents an unhandled rejection, which would end the process. `open` awaits this promise at
-    // the first start of the resolver's thread, but nobody awaits it after a restart.
+    // Prevent an unhandled rejection, which would kill the process. `open` awaits this promise when
+    // the resolver thread first starts, but nothing awaits it after a restart.
     listening.promise.catch(() => undefined)
     const place = { address, port: listening.promise }
     this.#place = place
