@@ -1,10 +1,10 @@
 /**
- * Caches a checkout's sources as JavaScript, so that a start need not strip their types.
+ * Caches a checkout's sources as JavaScript, so that types need not be stripped on every start.
  *
- * Each version of the sources gets an immutable folder, a *generation*. It is renamed to the hash
- * of its content when it is complete. If concurrent starts create the same one, the first wins. The
- * file `current` names the generation to run. Its mtime is the time at which the sources were read,
- * so the launcher can detect newer sources. Generations are kept while a process uses them, because
+ * Each version of the sources gets an immutable folder, called a *generation*. Once complete, the
+ * folder is renamed to its content hash. If concurrent starts create the same one, the first wins.
+ * The `current` file names the generation to run. Its mtime records when the sources were read, so
+ * the launcher can detect newer sources. A generation is kept while any process uses it, because
  * daemons and keepers load files lazily and restart from the same folder.
  *
  * Usage: `node cli/start-cache.ts ROOT CACHE`.
@@ -26,8 +26,7 @@ import { dirname, join } from 'node:path'
 
 const FOLDERS = ['lib', 'proto', 'manager', 'agent', 'node', 'cli']
 /**
- * The version of the cache's format. Increase it whenever unchanged sources would produce different
- * output.
+ * The cache format version. Increment it whenever unchanged sources would produce different output.
  */
 const FORMAT = 1
 /**
@@ -36,20 +35,20 @@ const FORMAT = 1
  */
 const CLOCK_LAG_MS = 10
 /**
- * Folders of the cache that were used within this time are kept, because a process that is starting
- * may need them.
+ * Cache folders used within this time are kept, because a process that is starting up may need
+ * them.
  */
 const KEPT_MS = 3_600_000
 
 /**
- * A file of the start-up cache. The cache has a separate folder for each version of the source
- * files, and `path` is relative to this folder.
+ * A file in the start-up cache. The cache has one folder per version of the sources, and `path` is
+ * relative to that folder.
  */
 export type StrippedFile = { readonly path: string; readonly text: string }
 
 /**
- * Returns the files that are needed to run the program in `root`: a `.js` file for each `.ts` file
- * except tests, the files of the dashboard, and package.json.
+ * Returns the files needed to run the program in `root`: a `.js` file for each non-test `.ts` file,
+ * the dashboard's files, and package.json.
  */
 export function stripSources(root: string): readonly StrippedFile[] {
   const sources = FOLDERS.flatMap((folder) =>
@@ -80,8 +79,8 @@ function stripFile(root: string, path: string): string {
 }
 
 /**
- * Converts TypeScript to JavaScript by removing the types. Line numbers stay the same, and imports
- * name `.js` files.
+ * Converts TypeScript to JavaScript by stripping the types. Line numbers are preserved, and imports
+ * are rewritten to `.js`.
  */
 export function stripSource(text: string): string {
   return stripTypeScriptTypes(text).replace(
@@ -91,9 +90,9 @@ export function stripSource(text: string): string {
 }
 
 /**
- * Converts the sources in `root` to JavaScript and stores them in a folder below `cache`. The
- * folder's name is a hash of the sources, so an existing folder with this name is kept. At the end,
- * this name is written to the file `cache/current`.
+ * Converts the sources in `root` to JavaScript and stores them in a subfolder of `cache`. The
+ * subfolder is named after a hash of the sources, so an existing one is reused. Finally, its name
+ * is written to `cache/current`.
  */
 export function refreshStartCache(root: string, cache: string): void {
   const startedAt = new Date(Date.now() - CLOCK_LAG_MS)
@@ -110,14 +109,14 @@ export function refreshStartCache(root: string, cache: string): void {
   writeFileSync(pointer, `${name}\n`)
   utimesSync(pointer, startedAt, startedAt)
   renameSync(pointer, join(cache, 'current'))
-  // Old cache folders are removed, except the new one and the previous one. A process that is just
-  // starting may already have read the previous name from the file `current`.
+  // Remove old cache folders, but keep the new one and the previous one. A process that is just
+  // starting may have already read the previous name from the `current` file.
   removeUnused(cache, [name, before], startedAt.getTime())
 }
 
 /**
- * Gives the complete folder its final name, the hash of its content. If a folder with this name
- * exists, it is kept, because it has the same content.
+ * Renames the finished folder to its content hash. If that folder already exists, it is kept,
+ * because it has the same content.
  */
 function publish(scratch: string, generation: string): void {
   try {
@@ -125,8 +124,7 @@ function publish(scratch: string, generation: string): void {
   } catch (error) {
     rmSync(scratch, { recursive: true })
     if (!isTaken(error)) throw error
-    // Touches the cache folder, because the cleanup treats its modification time as the time of its
-    // last use.
+    // Touch the cache folder, because cleanup uses its mtime to tell when it was last used.
     const now = new Date()
     utimesSync(generation, now, now)
   }
@@ -171,7 +169,7 @@ function readCommand(pid: string): string {
   try {
     return readFileSync(`/proc/${pid}/cmdline`, 'utf8')
   } catch {
-    // Reading fails if the process has ended after /proc was listed.
+    // The read fails if the process exited after /proc was listed.
     return ''
   }
 }

@@ -1,4 +1,4 @@
-/** Tests how published ports are shown in lists of services and tasks. */
+/** Tests how published ports are shown in service and task lists. */
 import { expect, test } from 'vitest'
 import { formatPortRanges, formatPorts } from './task-table.ts'
 

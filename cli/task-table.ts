@@ -1,8 +1,7 @@
 /**
- * Prints the table of `service ps` and `node ps`. Tasks are sorted by name. Among successive tasks
- * with the same name, the newest comes first, and older ones are marked with ` \_ `. The names
- * (`web.1`, or `web.<node id>` for global services) are built here, because the API does not
- * provide them.
+ * Prints the task table for `service ps` and `node ps`. Tasks are sorted by name. Tasks with the
+ * same name are listed newest first, and the older ones are marked with ` \_ `. The names (`web.1`,
+ * or `web.<node id>` for global services) are built here, because the API does not provide them.
  */
 
 import { at, type Json, listAt, numberAt, objectAt, textAt, timeAt } from '../lib/json.ts'
@@ -59,8 +58,8 @@ export type Names = {
   readonly services: ReadonlyMap<string, string>
   readonly nodes: ReadonlyMap<string, string>
   /**
-   * Maps the ID of each service that waits for a dependency to a text such as `waits for shop_db to
-   * be healthy`.
+   * Maps the ID of each service that is waiting for a dependency to a message such as `waits for
+   * shop_db to be healthy`.
    */
   readonly waits: ReadonlyMap<string, string>
 }
@@ -81,8 +80,8 @@ export async function fetchNames(client: Client): Promise<Names> {
 }
 
 /**
- * Prints a line for each service that waits for other services, because the table of tasks does not
- * show this.
+ * Prints a line for each service that is waiting for other services, because the task table does
+ * not show dependencies.
  */
 export function warnOfWaits(world: World, tasks: readonly Json[], names: Names): void {
   const ids = new Set(tasks.map((task) => textAt(task, 'ServiceID')))
@@ -90,7 +89,7 @@ export function warnOfWaits(world: World, tasks: readonly Json[], names: Names):
     if (ids.has(id)) world.warn(`${names.services.get(id) ?? id} ${text}`)
 }
 
-/** Returns the node's name. If it has none, returns its host name. */
+/** Returns the node's name, falling back to its hostname. */
 export function nodeName(node: Json): string {
   return textAt(node, 'Spec', 'Name') || textAt(node, 'Description', 'Hostname')
 }
@@ -101,8 +100,8 @@ export function nodeName(node: Json): string {
 export function taskName(task: Json, services: ReadonlyMap<string, string>): string {
   const serviceId = textAt(task, 'ServiceID')
   const service = services.get(serviceId) ?? serviceId
-  // Tasks of global services have no slot number. The test is for undefined and not for 0, because
-  // the slots of a job start at 0.
+  // Tasks of global services have no slot number. Compare with undefined rather than 0, because job
+  // slots start at 0.
   const isNumbered = at(task, 'Slot') !== undefined
   return `${service}.${isNumbered ? numberAt(task, 'Slot') : textAt(task, 'NodeID')}`
 }
@@ -175,17 +174,15 @@ function rowOf(
   }
 }
 
-/**
- * Shortens the message about the progress of an image pull, for a task that waits for its image.
- */
+/** Shortens the progress message of a task that is pulling its image. */
 function formatPull(message: string): string {
   const pulled = /^preparing: (.+ pulled)$/.exec(message)?.[1]
   return pulled === undefined ? '' : ` (${pulled})`
 }
 
 /**
- * Returns the published ports of a task, such as `*:8080->80/tcp`, separated by commas. If a port
- * is open only at one address, the address replaces the star.
+ * Returns a task's published ports as a comma-separated list of entries such as `*:8080->80/tcp`.
+ * If a port is bound to one address, that address replaces the asterisk.
  */
 export function formatPorts(ports: readonly Json[]): string {
   return ports
@@ -247,8 +244,8 @@ function placeOf(port: Json): { readonly host: string; readonly protocol: string
 }
 
 /**
- * Removes the digest from an image's name such as `nginx:1.27@sha256:…`. A name that has only a
- * digest and no tag stays unchanged.
+ * Removes the digest from an image name such as `nginx:1.27@sha256:…`. A name with a digest but no
+ * tag is left unchanged.
  */
 export function withoutDigest(image: string): string {
   const at = image.indexOf('@sha256:')

@@ -1,6 +1,6 @@
 /**
- * Errors for invalid command lines. They are found before any request is sent, and the exit code is
- * 125, as in Docker. All other errors have the exit code 1.
+ * Errors for invalid command lines. They are detected before any request is sent and exit with code
+ * 125, as in Docker. All other errors exit with code 1.
  */
 import { SwarmError } from '../lib/errors.ts'
 

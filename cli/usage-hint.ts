@@ -1,8 +1,8 @@
 /**
- * Explains invalid command lines. The library commander already suggests similar words. This file
- * adds the reasons why some of Docker's flags and commands are not supported. If a user omits the
- * command group, as in `tsswarm scale`, it suggests the full commands. This file is loaded on demand,
- * because it may load all commands.
+ * Explains invalid command lines. The commander library already suggests corrections for typos.
+ * This file adds the reasons why some Docker flags and commands are not supported. If a user omits
+ * the command group, as in `tsswarm scale`, it suggests the full commands. It is loaded on demand,
+ * because it may load every command.
  */
 import type { CommandSpec, Loaded } from './command.ts'
 import { loadAll } from './command-list.ts'
@@ -40,15 +40,15 @@ async function explainCommand(message: string, path: string, name: string): Prom
   const refused = REFUSED_COMMANDS[`${path} ${name}`.replace(/^tsswarm /, '')]
   if (refused !== undefined)
     return `'${name}' is a command of Docker's that is not supported yet: ${refused}`
-  // No hint is added if the library commander has already made a suggestion, or if the unknown
-  // command is a subcommand of a group such as `tsswarm service`.
+  // Add no hint if commander already made a suggestion, or if the unknown command is inside a group
+  // such as `tsswarm service`.
   if (message.includes('\n') || path !== 'tsswarm') return message
   const hints = findElsewhere(await loadAll(), name)
   return hints.length === 0 ? message : `${message}\n(Did you mean ${hints.join(' or ')}?)`
 }
 
 /**
- * Finds the subcommands with this name in all command groups. Returns them in full and in quotes,
+ * Searches all command groups for subcommands with this name. Returns the full commands in quotes,
  * such as `tsswarm service ls` for `ls`.
  */
 function findElsewhere(tree: readonly Loaded[], name: string): readonly string[] {

@@ -4,10 +4,10 @@
 #   tar -xzf tsswarm-VERSION-linux-ARCH.tar.gz && sudo tsswarm-VERSION-linux-ARCH/deploy/install.sh
 #
 # It copies the release to /opt/tsswarm/VERSION and links the command in /usr/local/bin. On Debian it
-# installs missing packages, and never removes one. It also creates the group `tsswarm`, example
-# settings in /etc/tsswarm, settings that keep network managers away from the containers' links, man
-# pages, completion for shells, and the systemd units if systemd runs the host.
-# `--no-start` does not start the units. `--uninstall` ends tsswarm and removes everything that this
+# installs missing packages, but never removes any. It also adds the `tsswarm` group, example
+# settings in /etc/tsswarm, settings that make network managers ignore the containers' interfaces,
+# man pages, shell completions, and the systemd units if the host uses systemd.
+# `--no-start` skips starting the units. `--uninstall` stops tsswarm and removes everything that this
 # script created, except /etc/tsswarm and /var/lib/tsswarm (the node's identity and data).
 set -eu
 
@@ -18,8 +18,7 @@ share=/usr/local/share
 units='tsswarm-keeper.service tsswarm.service'
 start=yes
 uninstall=no
-# How many seconds a process may take to stop. A manager's daemon needs time to hand over its
-# duties.
+# How many seconds a process may take to stop. A manager's daemon needs time to hand off its duties.
 end_seconds=60
 
 fail() {
@@ -46,10 +45,11 @@ done
 
 has_systemd() { [ -d /run/systemd/system ]; }
 
-# Prints the command line of a process, or nothing if the process has ended.
+# Prints a process's command line, or nothing if the process has exited.
 read_command() { tr '\0' ' ' 2>/dev/null <"/proc/$1/cmdline" || true; }
 
-# Prints the ids of all processes of an installed release that have the role `daemon` or `keeper`.
+# Prints the PIDs of an installed release's processes that have the given role (`daemon` or
+# `keeper`).
 find_processes() {
   for folder in /proc/[0-9]*; do
     id=${folder#/proc/}
@@ -60,14 +60,14 @@ find_processes() {
   done
 }
 
-# Stops every containerd whose keeper (the helper process that owns it) has exited, as shown by the
-# keeper's free lock file. The others keep running, because they may be part of a quickstart
-# cluster.
+# Stops every containerd whose keeper (the helper process that owns it) has exited, which shows in
+# the keeper's lock file being unlocked. Other containerd instances keep running, because they may
+# belong to a quickstart cluster.
 end_containerd() {
   for folder in /run/tsswarm/*/; do
     [ -e "$folder/containerd.json" ] || continue
-    # The keeper holds this lock while it runs. The kernel releases the lock a moment after the
-    # keeper has ended, so this command waits for the lock.
+    # The keeper holds this lock while it runs. The kernel releases it shortly after the keeper
+    # exits, so wait briefly for the lock.
     flock --wait 2 "$folder/keeper.lock" true || continue
     id=$(sed 's/.*"pid": *\([0-9]*\).*/\1/' "$folder/containerd.json")
     case $(read_command "$id") in *containerd*"${folder%/}"*) end_processes "$id" ;; esac
@@ -80,8 +80,7 @@ end_processes() {
   kill "$@" 2>/dev/null || true
   waited=0
   for id in "$@"; do
-    # A zombie process still has a folder in /proc, but no link to its program. It therefore counts
-    # as ended.
+    # A zombie still has a folder in /proc but no `exe` link, so it counts as exited.
     while readlink "/proc/$id/exe" >/dev/null 2>&1; do
       [ $waited -lt $end_seconds ] || fail "process $id does not end: $(read_command "$id")"
       sleep 1
@@ -114,8 +113,8 @@ remove_help() {
     "$share/fish/vendor_completions.d/tsswarm.fish"
 }
 
-# Installs the man pages and shell completions. It first removes those of an older version, which
-# may have had other commands.
+# Installs the man pages and shell completions. The previous version's files are removed first,
+# because its commands may have been different.
 put_help() {
   remove_help
   mkdir -p "$share/man/man1" "$share/bash-completion/completions" "$share/zsh/site-functions" \
@@ -132,12 +131,11 @@ if [ "$uninstall" = yes ]; then
       systemctl disable --now "$unit" 2>/dev/null || true
       rm -f "/etc/systemd/system/$unit"
     done
-    # The unit tsswarm.slice is removed but not stopped, because that would end the containers.
+    # Remove tsswarm.slice without stopping it, because stopping it would kill the containers.
     rm -f /etc/systemd/system/tsswarm.slice
     systemctl daemon-reload
   fi
-  # The daemon must end before its helper process, the keeper. Otherwise the daemon would start a
-  # new keeper.
+  # Stop the daemon before its helper process, the keeper, or the daemon would start a new keeper.
   for kind in daemon keeper; do
     # The ids must be separate arguments, so they are not quoted.
     # shellcheck disable=SC2046
@@ -157,8 +155,8 @@ if [ "$uninstall" = yes ]; then
   exit 0
 fi
 
-# The bundled Node.js cannot run on a system with the C library musl. The shell would only report
-# `not found`, so this check gives a clear message.
+# The bundled Node.js cannot run on a musl-based system. The shell would only report `not found`, so
+# this check gives a clearer message.
 if ! "$here/bin/node" --version >/dev/null 2>&1 && ls /lib/ld-musl-* >/dev/null 2>&1; then
   fail 'this system has musl instead of glibc (Alpine Linux), which tsswarm does not support: use Debian, Ubuntu or Fedora'
 fi
@@ -185,7 +183,7 @@ if [ "$here" != "$target" ]; then
   mv "$target.new" "$target"
   rm -rf "$target.old"
 fi
-# Node.js caches compiled code in the folder `compiled`, for a faster start.
+# Node.js caches compiled code in the `compiled` folder to start faster.
 mkdir -p "$target/compiled" "${command%/*}"
 ln -sfn "$target/bin/tsswarm" "$command.new"
 mv -fT "$command.new" "$command"
@@ -229,7 +227,7 @@ if has_systemd && [ "$start" = yes ]; then
 elif [ -n "$running" ] && has_systemd; then
   say "The earlier version is still running. Restart it; containers continue meanwhile: systemctl restart $units"
 elif [ -n "$running" ]; then
-  # Reads the command line of the running daemon, so that the message can show the daemon's flags.
+  # Read the running daemon's command line, so that the message can show its flags.
   line=$(read_command "${running%% *}")
   say "The daemon of the earlier installation is still running (process ${running% }). Restart it as root;"
   say 'containers continue meanwhile:'

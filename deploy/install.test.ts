@@ -16,8 +16,8 @@ beforeEach(() => {
   cpSync(join(import.meta.dirname, 'install.sh'), join(folder, 'deploy', 'install.sh'))
   program('programs/id', 'echo 0')
   program('programs/uname', 'if [ $1 = -s ]; then echo Linux; else echo riscv64; fi')
-  // Simulates a release for another processor or another C library. Its copy of Node.js cannot be
-  // executed.
+  // Simulates a release built for a different CPU or C library, so that its Node.js binary cannot
+  // run.
   program('bin/node', 'exit 126')
 })
 

@@ -1,18 +1,15 @@
 /**
  * Builds `dist/`, the compiled JavaScript that the npm package runs. A package cannot run the
- * TypeScript sources, because Node.js does not support TypeScript in files below `node_modules`.
- * npm calls this file as the `prepare` script: before `npm pack`, and when the package is installed
- * from a git address. `cli/tsswarm` runs `dist/` only if there are no sources, so a checkout never
- * runs an old build.
+ * TypeScript sources, because Node.js does not support TypeScript under `node_modules`. npm runs
+ * this file as the `prepare` script, before `npm pack` and when the package is installed from a git
+ * URL. `cli/tsswarm` runs `dist/` only if there are no sources, so a checkout never runs an old
+ * build.
  */
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { stripSources } from '../cli/start-cache.ts'
 
-/**
- * Compiles the checkout at `root` and writes the result to `root/dist`. An earlier result is
- * replaced.
- */
+/** Compiles the checkout at `root` into `root/dist`, replacing any previous build. */
 function buildPackage(root: string): void {
   const dist = join(root, 'dist')
   rmSync(dist, { recursive: true, force: true })

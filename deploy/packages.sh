@@ -2,9 +2,10 @@
 # Usage: `packages.sh COMMAND:PACKAGE…`. Installs each Debian package whose command is missing. It
 # never removes a package: if apt would remove one, the script prints the apt command and lets the
 # user decide. For example, Docker's containerd.io conflicts with Debian's containerd. On other
-# distributions it only prints the command that installs their packages.
+# distributions, it only prints the equivalent install command.
 #
-# The exit code is 0 if all commands exist in the end. Otherwise it is 1, or 2 if there is no apt.
+# The exit code is 0 if all commands are available afterwards, 2 if some are missing and there is no
+# apt, and 1 otherwise.
 set -eu
 
 fail() {
@@ -19,16 +20,15 @@ has() {
     # The quickstart builds its image from busybox, so busybox must include httpd and be statically
     # linked.
     busybox) [ -x /bin/busybox ] && busybox --list | grep -qx httpd ;;
-    # Any small init program that can run as the first process of a container is enough, for example
-    # Debian's `tini`.
+    # Any small init program that can run as a container's PID 1 will do, such as Debian's `tini`.
     container-init)
       command -v docker-init || command -v tini-static || command -v catatonit ||
         [ -x /usr/libexec/docker/docker-init ] || [ -x /usr/libexec/podman/catatonit ]
       ;;
-    # This package contains no command, only a module for Debian's own Python. So the check imports
+    # This package provides a module for Debian's Python rather than a command, so the check imports
     # the module.
     python3-docker) /usr/bin/python3 -c 'import docker' ;;
-    # This package contains no command, only a module of rsyslog. So the check searches for the
+    # This package provides an rsyslog module rather than a command, so the check looks for the
     # module's file.
     rsyslog-gnutls) ls /usr/lib/*/rsyslog/lmnsd_gtls.so ;;
     *) command -v "$1" ;;
@@ -46,11 +46,11 @@ done
 missing=${missing# }
 [ -n "$missing" ] || exit 0
 
-# The names of the packages must be separate arguments, so the variable is not in quotes below.
+# The variable is left unquoted below, so that each package name becomes a separate argument.
 by_hand="apt-get install --no-install-recommends $missing"
 
-# Prints the missing Debian packages under the names of another distribution. Each argument
-# `DEBIAN=OTHER` translates one name, and all other names stay unchanged.
+# Prints another distribution's names for the missing Debian packages. Each `DEBIAN=OTHER` argument
+# translates one name, and all other names are left unchanged.
 translate() {
   names=
   for name in $missing; do

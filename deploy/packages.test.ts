@@ -37,7 +37,7 @@ function command(name: string, body: string): void {
 
 /**
  * Creates a fake `apt-get`. With `--simulate`, it prints `plan`. Otherwise it installs the given
- * packages: the package `p-NAME` contains the command `NAME`.
+ * packages, where package `p-NAME` provides the command `NAME`.
  */
 function apt(plan: string): void {
   command(

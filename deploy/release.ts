@@ -1,9 +1,9 @@
 /**
- * `npm run release` creates `release/tsswarm-VERSION-linux-ARCH.tar.gz`, a self-contained archive.
- * It contains the pinned version of Node.js, the sources without types, the libraries without
- * development files, the man pages and the installer. The build is reproducible: the order, owner
- * and times of the files are fixed. To get a release for another CPU architecture, run the command
- * on such a machine.
+ * `npm run release` creates the self-contained archive `release/tsswarm-VERSION-linux-ARCH.tar.gz`.
+ * It contains the pinned Node.js version, the sources with types stripped, the libraries without
+ * their development files, the man pages and the installer. The build is reproducible, because file
+ * order, ownership and timestamps are fixed. To build for another CPU architecture, run the command
+ * on a machine with that architecture.
  */
 import { spawnSync } from 'node:child_process'
 import {
@@ -37,20 +37,20 @@ const FILES = [
 ]
 const FOLDERS = ['deploy/systemd', 'deploy/host', 'deploy/monitoring']
 /**
- * Matches files of libraries that are left out of the release archive, because only developers,
- * editors and debuggers need them.
+ * Matches library files that are left out of the release archive, because only developers, editors
+ * and debuggers need them.
  */
 const LEFT_OUT =
   /^(?:tests?|benchmarks?|bench|examples?|\.github)\/|\.test\.[cm]?js$|\.(?:[cm]?ts|map|md|markdown|tsbuildinfo)$/
 /**
- * Matches packages that contain only types. They are left out, although a library lists them as
+ * Matches type-only packages. They are left out of the release even if a library lists them as
  * dependencies.
  */
 const TYPES_ONLY = /^node_modules\/(?:.*\/)?(?:@types\/|undici-types$)/
 
 /**
- * Creates the archive from this checkout, for the processor of this machine. Returns the archive's
- * path.
+ * Builds the release archive from this checkout for this machine's CPU architecture, and returns
+ * its path.
  */
 export function makeRelease(folder: string): string {
   const arch = process.arch
@@ -77,9 +77,7 @@ function writeManPages(tree: string): void {
   if (result.status !== 0) throw new Error('could not write the man pages')
 }
 
-/**
- * Returns the folders of all libraries that the running program needs, as listed in the lock file.
- */
+/** Returns the folders of all runtime dependencies in the lock file. */
 function listLibraries(): readonly string[] {
   const lock: unknown = JSON.parse(readFileSync(join(ROOT, 'package-lock.json'), 'utf8'))
   const packages = new Map(Object.entries(fieldOf(lock, 'packages') ?? {}))

@@ -1,4 +1,4 @@
-/** Tests the parsing and formatting of memory sizes, numbers of processors and durations. */
+/** Tests parsing and formatting of memory sizes, CPU counts and durations. */
 import { expect, test } from 'vitest'
 import {
   DURATION_UNITS,

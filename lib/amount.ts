@@ -1,7 +1,7 @@
 /**
- * Parses and formats amounts as users write them: memory with units of powers of 1024, processors
- * as decimal numbers, and durations in Go's notation. For invalid text the functions return
- * undefined, and the callers report the error.
+ * Parses and formats human-readable quantities: memory sizes in powers of 1024, CPU counts as
+ * decimals, and Go-style durations. The parsers return undefined for invalid text, and the caller
+ * reports the error.
  */
 
 const SIZE = /^(\d+(?:\.\d+)?)\s?([kmgtp]?)(?:i?b)?$/i
@@ -19,14 +19,14 @@ export function findBytes(text: string): number | undefined {
 }
 
 /**
- * Parses a number of processors such as `0.5` and returns billionths of a processor, not rounded.
- * Returns undefined if the string is not a number of processors.
+ * Parses a CPU count such as `0.5` and returns billionths of a CPU, without rounding. Returns
+ * undefined if the string is invalid.
  */
 export function findNanoCpus(text: string): number | undefined {
   return CPUS.test(text) ? Number(text) * 1e9 : undefined
 }
 
-/** The length in nanoseconds of each unit that Go's durations can have. */
+/** The length of each Go duration unit, in nanoseconds. */
 export const DURATION_UNITS: Readonly<Record<string, number>> = {
   ...{ ns: 1, us: 1e3, µs: 1e3, μs: 1e3, ms: 1e6 },
   ...{ s: 1e9, m: 60e9, h: 3600e9 },
@@ -36,15 +36,12 @@ export const DURATION_UNITS: Readonly<Record<string, number>> = {
  * have.
  */
 export const DAY_UNITS: typeof DURATION_UNITS = { ...DURATION_UNITS, d: 86_400e9 }
-/**
- * The number of digits is limited, because matching a very long string of digits could otherwise
- * take too much time.
- */
+/** The number of digits is capped, because matching a very long run of digits could be too slow. */
 const DURATION_PART = /(\d{1,20}(?:\.\d{0,20})?|\.\d{1,20})([a-zµμ]{1,2})/g
 
 /**
  * Parses a duration such as `1m30s` or `0` and returns it in nanoseconds. Returns undefined if the
- * string is not a duration, or if it contains a unit that is missing in `units`.
+ * string is invalid or uses a unit that is not in `units`.
  */
 export function findDuration(
   text: string,

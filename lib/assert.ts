@@ -1,7 +1,7 @@
 /**
- * Assertions, which stay enabled in production. A failed assertion is a bug, never a user's
- * mistake. In Raft, the log and the store, a failed assertion stops the node. In a control loop of
- * the leader, it only causes the affected object to be skipped.
+ * Assertions, which stay enabled in production. A failed assertion is a bug, never a user error. In
+ * Raft, the log and the store, it stops the node. In the leader's control loops, it only causes the
+ * affected object to be skipped.
  */
 
 export class AssertionError extends Error {

@@ -1,4 +1,4 @@
-/** Tests the delays between attempts. */
+/** Tests the exponential backoff delays. */
 import { expect, test } from 'vitest'
 import { backoffMs } from './backoff.ts'
 import { newSeededRandom } from './random.ts'

@@ -1,4 +1,4 @@
-/** Tests that joined byte arrays are in order and that the result is a copy. */
+/** Tests that concatenating byte arrays preserves their order and returns a copy. */
 import { expect, test } from 'vitest'
 import { joinBytes } from './bytes.ts'
 

@@ -1,4 +1,4 @@
-/** Joins byte arrays. */
+/** Concatenates byte arrays. */
 
 /** Returns a new array with the contents of all given arrays, in order. */
 export function joinBytes(pieces: readonly Uint8Array[]): Uint8Array {

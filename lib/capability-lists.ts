@@ -1,8 +1,8 @@
 /**
- * Computes a service's lists of added and dropped Linux capabilities with Docker's rules. Names are
- * normalised (`net_admin` is CAP_NET_ADMIN). `ALL` replaces all other names. A capability in both
- * lists counts as added. If an update drops a capability that was added before, it is only removed
- * from the list of added ones, and vice versa. `RESET` clears a list first.
+ * Computes a service's lists of added and dropped Linux capabilities, following Docker's rules.
+ * Names are normalised (`net_admin` becomes CAP_NET_ADMIN). `ALL` replaces all other names. A
+ * capability in both lists counts as added. If an update drops a previously added capability, the
+ * two just cancel out, and vice versa. `RESET` clears a list first.
  */
 import { SwarmError } from './errors.ts'
 

@@ -1,6 +1,6 @@
 /**
- * Tests that addresses and subnets are parsed and compared, and that formatted IPv6 addresses can
- * be parsed again.
+ * Tests parsing and comparing addresses and subnets, and that IPv6 addresses round-trip through
+ * formatting.
  */
 import { isIP } from 'node:net'
 import fc from 'fast-check'

@@ -12,7 +12,7 @@ export type Address = {
 }
 
 export type Subnet = {
-  /** The first address of the subnet. Its bits after the prefix are zero. */
+  /** The subnet's first address, with all host bits zero. */
   readonly address: Address
   readonly prefixLength: number
 }
@@ -72,7 +72,7 @@ export function findHostAddress(text: string): string | undefined {
   return address !== undefined && isUnicast(address) ? formatAddress(address) : undefined
 }
 
-/** Whether both addresses are the same, however they were written. */
+/** Whether the two addresses are equal, regardless of how they were written. */
 export function isSameAddress(left: Address, right: Address): boolean {
   return left.bits === right.bits && left.value === right.value
 }
@@ -86,12 +86,12 @@ export function overlaps(left: Subnet, right: Subnet): boolean {
   return isInSubnet(narrow.address, wide)
 }
 
-/** Returns the address at this position in the subnet. The first address has the position 0. */
+/** Returns the address at the given zero-based offset in the subnet. */
 export function addressAt({ address }: Subnet, index: number): Address {
   return { bits: address.bits, value: address.value + BigInt(index) }
 }
 
-/** Returns the text of an address. IPv6 addresses get the canonical form of RFC 5952. */
+/** Formats an address. IPv6 addresses use the canonical form from RFC 5952. */
 export function formatAddress({ bits, value }: Address): string {
   if (bits === 32) return [24n, 16n, 8n, 0n].map((shift) => (value >> shift) & 0xffn).join('.')
   const groups = Array.from({ length: 8 }, (_, at) => (value >> BigInt(112 - 16 * at)) & 0xffffn)

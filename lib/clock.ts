@@ -1,7 +1,7 @@
 /**
- * The interface Clock, and time constants. Only the main loop of a thread reads the clock, once per
- * iteration, and passes the time on as an argument. Code that changes the replicated store uses
- * cluster time instead, which the leader writes into each log entry (docs/design.md).
+ * The Clock interface and time constants. Only a thread's main loop reads the clock. It does so
+ * once per iteration and passes the time down as an argument. Code that changes the replicated
+ * store uses cluster time instead, which the leader writes into each log entry (docs/design.md).
  */
 
 export interface Clock {

@@ -1,8 +1,8 @@
 /**
- * The checksum CRC-32C (Castagnoli, RFC 3720 B.4). It processes eight bytes in each step, with
- * eight tables of 256 numbers ("slicing by eight"). The checksum detects accidental damage, but not
- * attacks. Data that must resist an attacker is also encrypted and authenticated (`lib/crypto.ts`).
- * The function `zlib.crc32` of Node.js uses another polynomial, which is weaker on long records.
+ * The CRC-32C checksum (Castagnoli, RFC 3720 B.4). It processes eight bytes per step using eight
+ * 256-entry tables ("slicing-by-8"). The checksum detects accidental corruption, but not tampering.
+ * Data that must resist an attacker is also encrypted and authenticated (`lib/crypto.ts`). Node's
+ * `zlib.crc32` uses a different polynomial, which is weaker on long records.
  */
 
 const POLYNOMIAL = 0x82f63b78

@@ -1,6 +1,6 @@
 /**
- * Compares the results with the test vectors of the RFCs and of NIST, and checks that tampered data
- * cannot be decrypted.
+ * Checks the results against the RFC and NIST test vectors, and checks that tampered data cannot be
+ * decrypted.
  */
 import { expect, test } from 'vitest'
 import { equalBytes, hkdfSha256, newSealKey, open, seal, sha256 } from './crypto.ts'

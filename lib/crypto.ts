@@ -1,7 +1,7 @@
 /**
- * Hash, HMAC, HKDF and authenticated encryption, all from `node:crypto`. In the folder `lib`, only
- * this file and `linear-regexp.ts` may import `node:*` modules. The functions are pure, because
- * callers supply keys, salts and nonces. Callers must never use a nonce twice with the same key.
+ * Hashing, HMAC, HKDF and authenticated encryption, all from `node:crypto`. Within `lib`, only this
+ * file and `linear-regexp.ts` may import `node:*` modules. The functions are pure, because callers
+ * supply keys, salts and nonces. Callers must never reuse a nonce with the same key.
  */
 import {
   createCipheriv,
@@ -17,8 +17,8 @@ import { assert } from './assert.ts'
 export const KEY_BYTES = 32
 export const NONCE_BYTES = 12
 /**
- * The number of bytes by which encrypted data is longer than its plaintext. These bytes are the
- * authentication tag of AES-GCM.
+ * The size of the AES-GCM authentication tag, which is the overhead that encryption adds to the
+ * plaintext.
  */
 export const TAG_BYTES = 16
 
@@ -55,15 +55,15 @@ export function newSealKey(key: Uint8Array): SealKey {
 }
 
 export type SealOptions = {
-  /** A nonce of 12 bytes. The same nonce must never be used twice with the same key. */
+  /** A 12-byte nonce. It must never be reused with the same key. */
   readonly nonce: Uint8Array
   /** Additional bytes that are authenticated but not encrypted. `open` needs the same bytes. */
   readonly associated?: Uint8Array
 }
 
 /**
- * Encrypts and authenticates the plaintext with AES-256-GCM. Returns the ciphertext, followed by
- * its tag of 16 bytes.
+ * Encrypts and authenticates the plaintext with AES-256-GCM. Returns the ciphertext followed by its
+ * 16-byte tag.
  */
 export function seal(
   key: Uint8Array | SealKey,
@@ -81,8 +81,8 @@ export function seal(
 }
 
 /**
- * Decrypts bytes that `seal` has encrypted. Returns undefined if the encrypted bytes were changed,
- * or if the key, the nonce or the associated bytes differ from those that were given to `seal`.
+ * Decrypts the output of `seal`. Returns undefined if the ciphertext was modified, or if the key,
+ * nonce or associated data differs from what `seal` was given.
  */
 export function open(
   key: Uint8Array | SealKey,
@@ -118,7 +118,7 @@ function assertSizes(key: Uint8Array | SealKey, nonce: Uint8Array): void {
   assert(nonce.length === NONCE_BYTES, 'a nonce has 12 bytes', { length: nonce.length })
 }
 
-/** Converts a Buffer of Node.js to a plain Uint8Array, so that callers always get the same type. */
+/** Converts a Node.js Buffer to a plain Uint8Array, so that callers always get the same type. */
 function plain(buffer: Buffer): Uint8Array {
   return new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length)
 }

@@ -1,7 +1,6 @@
 /**
- * A double-ended queue in a ring buffer with a fixed capacity. It refuses values when it is full,
- * and its owner decides whether to drop them, wait or fail. Adding and removing values takes
- * constant time.
+ * A bounded double-ended queue backed by a ring buffer. It rejects values when full, and the caller
+ * decides whether to drop them, wait or fail. Adding and removing values takes constant time.
  */
 import { assert, defined } from './assert.ts'
 
@@ -76,7 +75,7 @@ export class Deque<T extends NonNullable<unknown>> implements Iterable<T> {
     return this.#slots[this.#slot(position)]
   }
 
-  /** Removes all values and the references to them, so that their memory can be freed. */
+  /** Removes all values and drops the references to them, so that they can be garbage collected. */
   clear(): void {
     this.#slots.fill(undefined)
     this.#head = 0

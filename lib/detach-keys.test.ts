@@ -1,14 +1,14 @@
 /**
- * Tests that the detach key sequence of a terminal is recognised even if it arrives in several
- * chunks, and that no other input is lost.
+ * Tests that a terminal's detach key sequence is recognised even if it is split across chunks, and
+ * that no other input is lost.
  */
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { DetachKeys } from './detach-keys.ts'
 
 /**
- * Types the chunks of input one after another. Returns the input that was forwarded to the process,
- * and whether the detach sequence was recognised.
+ * Feeds in the input chunks one at a time. Returns the input that was forwarded to the process, and
+ * whether the detach sequence was recognised.
  */
 function typeAll(keys: string, pieces: readonly string[]): readonly [string, boolean] {
   const detach = new DetachKeys(keys)

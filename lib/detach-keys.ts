@@ -1,7 +1,7 @@
 /**
  * Recognises the key sequence that detaches a user from a container's terminal (normally
- * `ctrl-p,ctrl-q`). The sequence may arrive in several chunks, and is not forwarded to the
- * container. Input that could be its start is buffered until the next key decides the matter.
+ * `ctrl-p,ctrl-q`). The sequence may be split across chunks, and is not forwarded to the container.
+ * A partial match is buffered until the next key completes or breaks it.
  */
 import { SwarmError } from './errors.ts'
 

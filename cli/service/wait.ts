@@ -157,8 +157,8 @@ function newPlainDisplay(world: World): (lines: ReadonlyMap<string, string>) => 
   const shown = new Map<string, string>()
   return (lines) => {
     for (const [key, line] of lines) {
-      // Without a terminal, each change of a line is printed as a new line. Progress bars and
-      // countdowns are removed, because they would cause a new line each time.
+      // Without a terminal, every change to a line is printed as a new line. Progress bars and
+      // countdowns are stripped, because each of their updates would print another line.
       const text = line.replace(/ +\[=*> *\]$/, '').replace(/Waiting \d+ seconds/, 'Waiting')
       if (text.endsWith(':') || shown.get(key) === text) continue
       shown.set(key, text)
@@ -180,8 +180,7 @@ function newDrawnDisplay(world: World): (lines: ReadonlyMap<string, string>) => 
         return `\x1b[2K${paint(escapeLine(line).slice(0, lengthMax), colourOfState(state))}\n`
       })
       .join('')
-    // The escape sequence at the end clears the lines that are left if the previous output was
-    // longer.
+    // The final escape sequence clears any lines left over from longer previous output.
     world.write(`${up}${drawn}\x1b[J`)
     height = lines.size
   }

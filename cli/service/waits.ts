@@ -1,4 +1,4 @@
-/** Reads from the API's JSON which other services a service waits for. */
+/** Extracts the dependencies that a service is waiting for from its API JSON. */
 import { type Json, listAt, textAt } from '../../lib/json.ts'
 import { describeAwaited } from '../../proto/dependency-goal.ts'
 
@@ -7,8 +7,8 @@ export function listAwaitedNames(service: Json): readonly string[] {
 }
 
 /**
- * Returns a string such as `waits for shop_db to be healthy`. The string is empty if the service
- * does not wait.
+ * Returns a string such as `waits for shop_db to be healthy`, or an empty string if the service is
+ * not waiting.
  */
 export function describeWaits(service: Json): string {
   return describeAwaited(

@@ -34,7 +34,7 @@ beforeEach(async () => {
   swarm.backend.build = async (request, report) => {
     requests.push(request)
     const { context } = request
-    // The reply must not end before the client has sent the whole archive.
+    // The response must not end until the client has sent the whole archive.
     if (context !== undefined && Symbol.asyncIterator in context) await buffer(context)
     await report({ kind: 'text', text: 'compiling\n' })
     if (result === '') throw new SwarmError('unknown', 'syntax error')

@@ -1,8 +1,8 @@
 /**
- * Builds the images of a stack on the connected node. Other nodes fetch an image from this node, or
- * from a registry if the image's name includes one. Each service has a label with a hash of the
- * files and settings from which its image was built. The image is rebuilt only if this hash
- * changes, so deploying from a fresh checkout or through another manager restarts nothing.
+ * Builds a stack's images on the connected node. Other nodes fetch each image from this node, or
+ * from a registry if the image name includes one. Each service has a label with a hash of its
+ * image's build inputs (files and settings). The image is rebuilt only if this hash changes, so
+ * deploying from a fresh checkout or through another manager restarts nothing.
  */
 import { createHash } from 'node:crypto'
 import { statSync } from 'node:fs'
@@ -33,15 +33,15 @@ export const PLANNED_DIGEST: string = `sha256:${'0'.repeat(64)}`
 
 export type BuiltImages = {
   /**
-   * Maps the full name of each image to the parts of a service's spec that describe it: the image
-   * with its digest, its platforms, and the label with its fingerprint.
+   * Maps each full image name to the service spec fields that pin it: the image with its digest,
+   * its platforms, and the label with the hash of its build inputs.
    */
   readonly pins: ReadonlyMap<string, Json>
   /** The builds that were run, or that a plan would run. */
   readonly changed: readonly ServiceBuild[]
 }
 
-/** Builds the images whose files or settings have changed. With `isPlan`, it only finds them. */
+/** Builds the images whose files or settings have changed. With `isPlan`, it only lists them. */
 export async function buildImages(
   given: Given,
   builds: readonly ServiceBuild[],
@@ -108,8 +108,8 @@ function withDigest(image: string, digest: string): string {
 }
 
 /**
- * Returns a placeholder for an image that `stack plan` does not really build. It assumes the
- * platform of the image that is currently deployed.
+ * Returns a placeholder for an image that `stack plan` does not actually build. It assumes the same
+ * platform as the currently deployed image.
  */
 function planImage({ image }: ServiceBuild, deployed: readonly Json[]): Json {
   const former = deployed.find((spec) => readLabel(spec).image.startsWith(withDigest(image, '')))
@@ -141,7 +141,7 @@ async function buildImage(given: Given, build: ServiceBuild, files: ContextFiles
   return pinBuilt(given, build, digests.get(build.image))
 }
 
-/** Pushes an image, and returns its digest in the registry. */
+/** Pushes an image and returns its registry digest. */
 async function push({ world, client }: Given, name: string): Promise<string> {
   const { registry, repository, tag } = parseReference(name)
   let digest = ''
@@ -154,8 +154,8 @@ async function push({ world, client }: Given, name: string): Promise<string> {
 }
 
 /**
- * Pins a newly built image to its digest. With only the unchanged tag, the service's spec would
- * stay the same, and no task would be restarted.
+ * Pins a newly built image to its digest. The tag alone does not change, so without the digest the
+ * service's spec would stay the same and no task would restart.
  */
 async function pinBuilt(
   given: Given,

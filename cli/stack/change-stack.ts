@@ -1,4 +1,6 @@
-/** Sends a change of a stack, prints its result, and waits until all services run as desired. */
+/**
+ * Sends a stack change to the daemon, prints the result, and waits for all services to converge.
+ */
 import { at, type Json, listAt, textAt } from '../../lib/json.ts'
 import type { Invocation } from '../command.ts'
 import { parseDuration } from '../text/units.ts'

@@ -1,6 +1,6 @@
 /**
- * `tsswarm stack deploy --atomic`: if a service of the deployment fails, all services return to their
- * former state. A new stack is removed again.
+ * `tsswarm stack deploy --atomic`: if any service fails, the whole deployment is rolled back. A
+ * newly created stack is removed.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { type Json, numberAt } from '../../lib/json.ts'
@@ -11,8 +11,8 @@ import { changeStack } from './change-stack.ts'
 type Given = Pick<Invocation, 'flags' | 'world' | 'client'>
 
 /**
- * Deploys the stack and waits for its services. After a failure it restores the former state, waits
- * for that, and throws an error with the reason.
+ * Deploys the stack and waits for its services. On failure, it rolls back, waits for the rollback
+ * to finish, and throws an error with the reason.
  */
 export async function deployAtomically(
   given: Given,
@@ -31,7 +31,7 @@ export async function deployAtomically(
   } catch (error) {
     const former = numberAt(reply, 'FormerRevision')
     const reached = numberAt(reply, 'Revision')
-    // If nothing was deployed or no service has changed, there is nothing to restore.
+    // If nothing was deployed or no service changed, there is nothing to roll back.
     if (reached === former) throw error
     const reason = messageOf(error)
     try {

@@ -1,6 +1,5 @@
 /**
- * Tests the commands for stacks with the production API and request handlers, but without
- * containers.
+ * Tests the stack commands against the production API and request handlers, but without containers.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,7 +1,7 @@
 /**
- * `tsswarm stack deploy`: converts the Compose project to networks, secrets, configs and services,
- * builds its images, pins them to their digests, and sends everything in one request. Then it
- * waits until all services run as desired.
+ * `tsswarm stack deploy` converts the Compose project to networks, secrets, configs and services,
+ * builds its images, pins them to their digests, and sends everything in one request. Then it waits
+ * for all services to converge.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import {
@@ -83,8 +83,8 @@ export async function deployStack(
 }
 
 /**
- * Adds the list of images that a deployment would build to the plan, and shows their placeholder
- * digests as `(new build)`.
+ * Adds the images that a deployment would build to the plan, and shows their placeholder digests as
+ * `(new build)`.
  */
 function withBuilds(plan: Json, { changed }: BuiltImages): Json {
   const changes = listAt(plan, 'Changes').map((change) => {
@@ -105,7 +105,7 @@ function expectedRevision(text: string | undefined): number | undefined {
   return text === undefined ? undefined : parseCount(text, 'expect')
 }
 
-/** Adds the digests of the images to the services' specs. Each image is looked up only once. */
+/** Adds image digests to the service specs. Each image is looked up only once. */
 async function pinServices(
   { Services }: StackObjects,
   built: BuiltImages['pins'],
@@ -142,8 +142,8 @@ async function pinServices(
 }
 
 /**
- * Returns the spec with the image's digest, platforms and label. If the Compose file names a
- * platform, it is kept.
+ * Returns the spec with the image's digest, platforms and label. A platform set in the Compose file
+ * takes precedence.
  */
 function withPin(spec: Json, pinned: Json): Json {
   const labels = { ...objectAt(spec, 'Labels'), ...objectAt(pinned, 'Labels') }
@@ -153,8 +153,8 @@ function withPin(spec: Json, pinned: Json): Json {
 }
 
 /**
- * Returns the image of each service in the cluster, by the service's name. The image is written as
- * in the Compose file, without a digest.
+ * Returns each deployed service's image, keyed by service name. Images have no digest, as in the
+ * Compose file.
  */
 async function listImages(client: Client): Promise<ReadonlyMap<string, string>> {
   const services = listAt(await client.get('/services'))

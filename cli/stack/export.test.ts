@@ -59,7 +59,7 @@ test('deploying an exported stack changes nothing', async () => {
     expect(exported.out).toContain('PRICE: 5$$')
     expect(again.out).toBe('stack shop: nothing has changed, revision 1\n')
 
-    // Compose has no key for the setting `--rebalance`, so the export prints a note about it.
+    // Compose has no equivalent of `--rebalance`, so the export prints a note about it.
     await swarm.run('service', 'update', '--detach', '--rebalance', 'shop_plain')
     const { err } = await swarm.run('stack', 'export', 'shop')
     expect(err).toMatch(/service shop_plain completely: .*Placement\.Rebalance/)

@@ -1,4 +1,7 @@
-/** Tests that a large stack is planned and deployed quickly, and that nothing restarts without need. */
+/**
+ * Tests that a large stack is planned and deployed quickly, and that nothing restarts
+ * unnecessarily.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -30,8 +33,8 @@ test('a stack of 100 services, 20 networks and 50 configs takes less than a seco
   }
   writeFileSync(join(folder, 'compose.yaml'), stringify(file))
   const options = ['--resolve-image', 'never', '--file', join(folder, 'compose.yaml'), 'shop']
-  // The command line and the manager run in this process. The test limits their CPU time and not
-  // the elapsed time, because the test machine may be busy.
+  // The CLI and the manager run in this process. The test limits their CPU time rather than elapsed
+  // time, because the test machine may be busy.
   const measure = async (...command: readonly string[]): Promise<string> => {
     const start = process.cpuUsage()
     const { out } = await swarm.run('stack', ...command, ...options)

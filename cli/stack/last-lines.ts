@@ -1,4 +1,4 @@
-/** Reads the end of the log of a service's failed task, to explain a failed deployment. */
+/** Reads the last log lines of a service's failed task, to help explain a failed deployment. */
 import { SwarmError } from '../../lib/errors.ts'
 import { flagAt, listAt, textAt } from '../../lib/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
@@ -11,8 +11,8 @@ const LINE_LENGTH_MAX = 500
 const WAIT_MS = 5_000
 
 /**
- * Returns the last lines that the most recently failed task has written. The result is empty if no
- * task has failed, or if its log cannot be read.
+ * Returns the last log lines of the most recently failed task. The result is empty if no task has
+ * failed or its log cannot be read.
  */
 export async function readLastLines(client: Client, serviceId: string): Promise<readonly string[]> {
   const lines: string[] = []

@@ -1,4 +1,4 @@
-/** Tests `stack logs`: the order of lines, their prefixes, and the choice of services. */
+/** Tests `stack logs`: line order, prefixes and service selection. */
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { LogEvent } from '../../manager/api/backend.ts'
 import { emptyLogLine } from '../../proto/gen/logs.ts'

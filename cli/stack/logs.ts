@@ -1,6 +1,6 @@
 /**
- * `tsswarm stack logs`: prints the logs of all services of a stack together. Existing lines are
- * sorted by time. With `--follow`, lines are printed as they arrive.
+ * `tsswarm stack logs` prints the combined logs of a stack's services. Existing lines are sorted by
+ * time. With `--follow`, lines are printed as they arrive.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { flagAt, type Json, listAt, textAt } from '../../lib/json.ts'
@@ -22,8 +22,8 @@ const TASK_KEY = 'com.docker.swarm.task.id'
 type Line = {
   readonly stream: number
   /**
-   * The time of the line as text in RFC 3339 with nine decimals. Sorting these strings also sorts
-   * the lines by time.
+   * The line's timestamp in RFC 3339 format with nanosecond precision. These strings sort
+   * chronologically.
    */
   readonly time: string
   readonly service: string
@@ -33,8 +33,8 @@ type Line = {
 }
 
 /**
- * Prints the lines. Without `--follow` it returns after the last existing line. The exit code is 1 if
- * the log of a service could not be read.
+ * Prints the stack's logs. Without `--follow`, it returns after the last existing line. The exit
+ * code is 1 if any service's log could not be read.
  */
 export async function printStackLogs({ args, flags, world, client }: Invocation): Promise<void> {
   const [stack = '', ...names] = args
@@ -58,7 +58,7 @@ export async function printStackLogs({ args, flags, world, client }: Invocation)
     }
     const time = flags.has('timestamps') ? `${line.time} ` : ''
     const text = `${time}${escapeLine(await prefixOf(line))} | ${line.text}\n`
-    // Control characters are not escaped, because this is the output of a container.
+    // Container output is passed through without escaping control characters.
     await world.writeBytes(line.stream === STDERR ? 'stderr' : 'stdout', Buffer.from(text))
   }
   let hasFailed = false
@@ -85,8 +85,8 @@ export async function printStackLogs({ args, flags, world, client }: Invocation)
 }
 
 /**
- * Returns the services that the user has chosen, or all services of the stack. In the names of
- * services, the stack's name can be left out.
+ * Returns the services that the user named, or else all of the stack's services. The user may omit
+ * the stack prefix from service names.
  */
 async function findServices(
   client: Client,
@@ -109,8 +109,8 @@ async function findServices(
 }
 
 /**
- * Returns the lines of one service. If its log cannot be read, prints a warning, so that the other
- * services are still shown.
+ * Yields one service's log lines. A read error only prints a warning, so that the other services
+ * are still shown.
  */
 async function* readService(
   client: Client,
@@ -119,7 +119,7 @@ async function* readService(
     readonly query: Readonly<Record<string, string | undefined>>
     readonly signal: AbortSignal
     readonly warn: (line: string) => void
-    /** A callback that is called if the service's log cannot be read. */
+    /** Called if the service's log cannot be read. */
     readonly fail: () => void
   },
 ): AsyncGenerator<Line> {
@@ -146,8 +146,8 @@ async function* readService(
 }
 
 /**
- * Returns a function that builds the prefix of a log line, such as `shop_web.1@h2`. That function
- * reloads its cache of names when it sees an unknown task.
+ * Returns a function that builds a log line's prefix, such as `shop_web.1@h2`. The function
+ * refreshes its name cache when it sees an unknown task.
  */
 function newPrefixes(client: Client, stack: string): (line: Line) => Promise<string> {
   const prefixes = new Map<string, string>()
@@ -164,8 +164,8 @@ function newPrefixes(client: Client, stack: string): (line: Line) => Promise<str
         const host = names.nodes.get(nodeId) ?? nodeId
         prefixes.set(textAt(each, 'ID'), `${taskName(each, names.services)}@${host}`)
       }
-      // A task that the managers have already removed cannot be looked up. A fallback prefix with
-      // its service and node is cached, so that its further lines do not each cause a request.
+      // A task that the managers have removed cannot be looked up. Cache a fallback prefix with its
+      // service and node, so that its remaining lines do not each trigger a request.
       if (!prefixes.has(task)) prefixes.set(task, `${service}@${names.nodes.get(node) ?? node}`)
       for (const { length } of prefixes.values()) width = Math.max(width, length)
     }

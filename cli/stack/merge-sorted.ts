@@ -1,8 +1,8 @@
 /** Merges several sorted streams into one. */
 
 /**
- * Returns the items of all streams in ascending order of their keys. Each stream must be sorted
- * itself. Items with the same key keep the order of the streams.
+ * Yields the items of all streams in ascending key order. Each stream must already be sorted. Ties
+ * are broken by stream order.
  */
 export async function* mergeSorted<T>(
   streams: readonly AsyncIterable<T>[],

@@ -1,7 +1,4 @@
-/**
- * The flags that select the files of a Compose project, and a function that loads the project from
- * them.
- */
+/** The flags that select a Compose project's files, and a function that loads the project. */
 import { loadProject, type Project } from '../../lib/compose/project.ts'
 import type { FileReader } from '../../lib/compose/read-file.ts'
 import type { FlagSpec, Invocation } from '../command.ts'

@@ -1,6 +1,6 @@
 /**
- * Reads the files of a Compose project for `lib/compose`. Each file is read only once. A file that
- * exceeds the size limit is refused without being read to its end.
+ * Reads a Compose project's files for `lib/compose`. Each file is read only once. A file that
+ * exceeds the size limit is refused without being read in full.
  */
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
 import { FILE_BYTES_MAX } from '../../lib/compose/budget.ts'

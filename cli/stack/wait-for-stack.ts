@@ -1,7 +1,7 @@
 /**
- * Waits until all services of a stack run as desired, and shows a line for each. If one service
- * fails, the others are still watched until they run or fail. The error then names all failed
- * services.
+ * Waits for all of a stack's services to converge, and shows a line for each. If one service fails,
+ * the command keeps watching the others until they converge or fail. The final error lists every
+ * failed service.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { at, type Json, listAt, numberAt, textAt } from '../../lib/json.ts'
@@ -16,15 +16,15 @@ type Options = {
   readonly isQuiet: boolean
   readonly timeoutMs: number
   /**
-   * Whether the command returns the stack to an earlier revision. Jobs do not run again in this
-   * case, so the command does not wait for them.
+   * Whether the command is rolling the stack back to an earlier revision. A rollback does not rerun
+   * jobs, so the command does not wait for them.
    */
   readonly isRollback: boolean
 }
 
 /**
- * Returns when all services run as desired, or when the user interrupts the wait. Throws an error
- * with the reasons for all services that failed.
+ * Returns when all services converge or the user interrupts the wait. If any services fail, throws
+ * an error with each one's reason.
  */
 export async function waitForStack(
   { world, client }: { readonly world: World; readonly client: Client },
@@ -79,8 +79,8 @@ export async function waitForStack(
 }
 
 /**
- * Returns the names of the unchanged services whose tasks all run. One request checks all of these
- * services together, which saves time with large stacks.
+ * Returns the names of unchanged services whose tasks are all running. A single request checks all
+ * of them, which saves time on large stacks.
  */
 async function findSettled(client: Client, changes: readonly Json[]): Promise<ReadonlySet<string>> {
   const unchanged = new Set(
@@ -95,8 +95,8 @@ async function findSettled(client: Client, changes: readonly Json[]): Promise<Re
       at(service, 'JobStatus') === undefined &&
       listAwaitedNames(service).length === 0 &&
       (state === '' || state.endsWith('completed')) &&
-      // Zero running tasks count as converged only for a replicated service, because a global
-      // service may not have got its tasks yet.
+      // Only a replicated service can be converged with zero running tasks. A global service may
+      // simply not have its tasks yet.
       (running > 0 || at(service, 'Spec', 'Mode', 'Replicated') !== undefined) &&
       running === numberAt(service, 'ServiceStatus', 'DesiredTasks')
     )
@@ -106,7 +106,7 @@ async function findSettled(client: Client, changes: readonly Json[]): Promise<Re
 
 /**
  * Returns the initial state for watching a service. If the deployment did not change the service,
- * the wait ends as soon as all its tasks run.
+ * the wait ends as soon as all of its tasks are running.
  */
 function firstWatch(change: Json): Watch {
   if (textAt(change, 'Action') !== 'none') return newWatch
@@ -114,8 +114,8 @@ function firstWatch(change: Json): Watch {
 }
 
 /**
- * Combines the progress of a service into one line. It contains the number of running or
- * completed tasks, and messages that explain the state of the service.
+ * Summarizes a service's progress in one line: the number of running or completed tasks, plus any
+ * messages that explain the service's state.
  */
 function summaryOf(progress: ReadonlyMap<string, string>): string {
   const overall = (progress.get('overall') ?? progress.get('job') ?? '')

@@ -9,8 +9,8 @@ import { exitWith } from '../usage-error.ts'
 import { findContainer, forwardSignals, resizeAt, visit } from './visit.ts'
 
 /**
- * The maximum time to wait for the exit code after the end of the output. The exit code comes from
- * a separate request.
+ * How long to wait for the exit code after the output ends. The exit code comes from a separate
+ * request.
  */
 const EXIT_MS = 2_000
 
@@ -34,8 +34,8 @@ export async function attach({ args, flags, world, client }: Invocation): Promis
     hasLeft = true
     connection.socket.destroy()
   }
-  // Whether signals are passed on to the process. With a terminal this is not necessary, because
-  // Ctrl-C is sent as a normal key.
+  // Whether signals are forwarded to the process. This is unnecessary with a terminal, where Ctrl-C
+  // is sent as an ordinary keystroke.
   const isPassedOn = !isTerminal && flags.choice('sig-proxy') !== false
   const release = isPassedOn
     ? forwardSignals({ world, client }, path, leave)

@@ -1,9 +1,9 @@
 /**
- * `task cp` copies files between this machine and the container of a task. As in Docker, if the
- * target is an existing folder, the copy is placed inside it. Otherwise the copy takes the target's
- * name. By default, copied files are owned by root in the container and by the user on this
- * machine. Archives from a container are untrusted: their links are not followed, and devices are
- * not created.
+ * `task cp` copies files between this machine and a task's container. As in Docker, if the target
+ * is an existing folder, the copy is placed inside it. Otherwise the copy takes the target's name.
+ * By default, files copied into the container are owned by root, and files copied out are owned by
+ * the local user. Archives from a container are untrusted: their links are not followed, and
+ * devices are not created.
  */
 import { constants, existsSync } from 'node:fs'
 import {
@@ -77,7 +77,7 @@ function parseEnd(text: string): CopyEnd {
   return { task, path }
 }
 
-/** Whether the path means the contents of a folder rather than the folder itself. */
+/** Whether the path refers to a folder's contents rather than the folder itself. */
 function isContents(path: string): boolean {
   return /(^|\/)\.$/.test(path)
 }
@@ -90,9 +90,8 @@ type Target = {
 }
 
 /**
- * Finds the folder in the container into which the data is copied. This is the given path if it is
- * an existing folder. Otherwise it is the parent folder, and the copy gets the last part of the
- * path as its name.
+ * Finds the destination folder in the container. If `path` is an existing folder, that is the
+ * destination. Otherwise its parent is, and the copy is named after the last path component.
  */
 async function findTarget(client: Client, target: string, path: string): Promise<Target> {
   const folder = path.endsWith('/') ? path : `${path}/`
@@ -100,7 +99,7 @@ async function findTarget(client: Client, target: string, path: string): Promise
     if (await client.exists(target, { path: `${folder}.` }))
       return { folder, name: undefined, isFolderWanted: false }
   } catch (error) {
-    // The daemon answers with this error code if the path is a file and not a folder.
+    // The daemon returns this error code if the path is a file rather than a folder.
     if (!(error instanceof SwarmError) || error.code !== 'invalid-argument') throw error
   }
   return {
@@ -160,9 +159,8 @@ async function* readFileHere(path: string, sizeBytes: number): AsyncGenerator<Ui
 }
 
 /**
- * Unpacks an archive on this machine. The archive contains one file or folder. If `path` is an
- * existing folder, the file or folder is placed into it. Otherwise, it is stored under the name
- * `path`.
+ * Extracts an archive of one file or folder on this machine. If `path` is an existing folder, the
+ * item is placed inside it. Otherwise it is saved as `path`.
  */
 async function unpackHere(
   chunks: AsyncIterable<Uint8Array>,
@@ -187,8 +185,8 @@ async function unpackHere(
   for await (const { entry, data } of readTar(chunks)) {
     const names = place(entry.name)
     const made = join(base, ...names)
-    // If the user wants to keep the owners from the archive, they are applied to new files and
-    // folders. Folders that already existed keep their present owner.
+    // If the user asked to preserve ownership, apply the archive's owners to new files and folders.
+    // Existing folders keep their current owner.
     const isGiven = isOwnerKept && !(entry.kind === 'folder' && existsSync(made))
     const file = await makeHere(base, names, entry)
     if (isGiven) await giveTo(made, entry)
@@ -211,8 +209,8 @@ async function giveTo(path: string, { uid, gid }: TarEntry): Promise<void> {
 }
 
 /**
- * Creates a file, folder or link from the archive below `base` on this machine. A file is returned
- * open, so that its data can be written.
+ * Creates an archive entry (a file, folder or link) under the local folder `base`. For a file, it
+ * returns an open handle for writing the data.
  */
 async function makeHere(
   base: string,
@@ -220,8 +218,8 @@ async function makeHere(
   { kind, mode, target, name }: TarEntry,
 ): Promise<FileHandle | undefined> {
   const path = join(base, ...names)
-  // Refuses paths that lead through a symbolic link below `base`, because the untrusted archive may
-  // have created the link to point anywhere.
+  // Refuse paths that go through a symlink under `base`, because the untrusted archive may have
+  // created a link that points anywhere.
   for (let depth = 1; depth < names.length; depth++) {
     const parent = join(base, ...names.slice(0, depth))
     if (!(await lstat(parent)).isDirectory())

@@ -1,4 +1,6 @@
-/** `task stats` and `task top` show the usage and processes of containers with Docker's columns. */
+/**
+ * `task stats` and `task top` show containers' resource usage and processes, with Docker's columns.
+ */
 
 import { formatBytes } from '../../lib/amount.ts'
 import { type Json, listAt, numberAt, objectAt, textAt } from '../../lib/json.ts'
@@ -39,8 +41,8 @@ export async function showUsage({ args, flags, world, client }: Invocation): Pro
 }
 
 /**
- * Fetches the resource usage of a container. This takes a second, because the CPU usage is a
- * difference between two samples.
+ * Fetches a container's resource usage. This takes a second, because CPU usage is computed from two
+ * samples.
  */
 function measure(client: Client, id: string): Promise<Json> {
   return client.get(`/containers/${encodeURIComponent(id)}/stats`, { stream: 'false' })
@@ -68,7 +70,7 @@ export function formatUsage(stats: Json): string {
   ].join('\t')
 }
 
-/** Returns the CPU usage in percent of one CPU: 200 % means two fully used CPUs. */
+/** Returns the CPU usage as a percentage of one CPU, so 200% means two fully used CPUs. */
 function cpuPercent(stats: Json): number {
   const between = (...path: readonly string[]): number =>
     numberAt(stats, 'cpu_stats', ...path) - numberAt(stats, 'precpu_stats', ...path)

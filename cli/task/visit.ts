@@ -1,6 +1,6 @@
 /**
  * Connects the local streams and terminal to a process in a container. The process's output goes to
- * stdout and stderr, and its terminal gets the size of the local one.
+ * stdout and stderr, and its terminal is resized to match the local one.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { listAt, textAt } from '../../lib/json.ts'
@@ -16,19 +16,19 @@ export type Visit = {
    */
   readonly isTerminal: boolean
   readonly resize: (size: { readonly width: number; readonly height: number }) => Promise<void>
-  /** Called with each piece of the user's input before it is sent. */
+  /** Called with each chunk of user input before it is sent. */
   readonly onInput?: (data: Uint8Array) => void
 }
 
 /**
- * After this number of SIGINT or SIGTERM signals, the client detaches from the process. Earlier
- * signals are passed on to the process, as in Docker.
+ * The client detaches from the process after this many SIGINT or SIGTERM signals. Earlier signals
+ * are forwarded to the process, as in Docker.
  */
 const ENDINGS_MAX = 3
 
 /**
- * Returns the ID of a task's container. The task is given by ID or name. `web.1` means the current
- * task in that slot, or the last one if none runs.
+ * Returns the container ID for a task ID or name. `web.1` means the current task in that slot, or
+ * the most recent one if none is running.
  */
 export async function findContainer(client: Client, ref: string): Promise<string> {
   if (!/^[^.]+\.\d+$/.test(ref)) return ref
@@ -53,8 +53,8 @@ export async function findContainer(client: Client, ref: string): Promise<string
 }
 
 /**
- * Transfers the input and output of a process in a container. Resolves when the daemon has closed
- * the output.
+ * Relays the input and output of a process in a container. Resolves when the daemon closes the
+ * output.
  */
 export async function visit(
   world: World,
@@ -65,15 +65,15 @@ export async function visit(
   const undo: (() => void)[] = []
   if (terminal !== undefined) {
     // Sends the terminal's new size to the container. Errors are ignored, because the process may
-    // have just ended.
+    // have just exited.
     const tell = (): void => void resize(terminal.size()).catch(() => undefined)
     undo.push(terminal.onResize(tell))
     if (hasInput) undo.push(terminal.makeRaw())
   }
   try {
     socket.on('error', () => undefined)
-    // Sending the input is not awaited, so that the command exits with the container's process even
-    // if stdin is still open.
+    // Do not await the input, so that the command exits when the container's process does, even if
+    // stdin is still open.
     if (hasInput) sendInput(world, socket, onInput).catch(() => undefined)
     if (isTerminal) for await (const data of received) await world.writeBytes('stdout', data)
     else
@@ -84,7 +84,7 @@ export async function visit(
   }
 }
 
-/** Returns a function that changes the size of the terminal of a container or an exec. */
+/** Returns a function that resizes the terminal of a container or exec session. */
 export function resizeAt(client: Client, path: string): Visit['resize'] {
   return async ({ width, height }) => {
     await client.post(`${path}/resize`, { query: { h: String(height), w: String(width) } })
@@ -92,8 +92,8 @@ export function resizeAt(client: Client, path: string): Visit['resize'] {
 }
 
 /**
- * Passes the signals of this process on to the container. Calls `leave` if that fails, or if the
- * user keeps interrupting. Returns a function that ends the forwarding.
+ * Forwards this process's signals to the container. Calls `leave` if forwarding fails or the user
+ * keeps interrupting. Returns a function that stops forwarding.
  */
 export function forwardSignals(
   { world, client }: Pick<Invocation, 'world' | 'client'>,

@@ -1,7 +1,4 @@
-/**
- * Tests the descriptions of time periods, such as `About a minute`, at the boundaries between
- * units.
- */
+/** Tests human-readable durations, such as `About a minute`, at the boundaries between units. */
 import { expect, test } from 'vitest'
 import { formatAgo, formatElapsed } from './ago.ts'
 

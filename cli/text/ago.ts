@@ -1,12 +1,12 @@
 /**
- * Formats time periods in Docker's words (`About a minute`, `3 weeks`), as in `docker service ps`.
+ * Formats durations with Docker's wording (`About a minute`, `3 weeks`), as in `docker service ps`.
  */
 
 const MINUTE_S = 60
 const DAY_HOURS = 24
 
 /**
- * Returns the period as a string, such as `Less than a second`, `5 seconds`, `About an hour` or `3
+ * Formats a duration as a string such as `Less than a second`, `5 seconds`, `About an hour` or `3
  * weeks`.
  */
 export function formatElapsed(elapsedMs: number): string {

@@ -1,7 +1,7 @@
 /**
- * Colours text for the terminal. There are no colours if the output is piped, if `NO_COLOR` is set,
- * or if `TERM` is `dumb`. Coloured text is printed raw, because escaping would destroy the colour
- * codes. The functions here therefore escape the text's own control characters first.
+ * Colours text for the terminal. Colour is disabled if the output is piped, `NO_COLOR` is set, or
+ * `TERM` is `dumb`. Coloured text is printed raw, because escaping would destroy the colour codes.
+ * The functions here therefore escape the text's own control characters first.
  */
 import type { World } from '../command.ts'
 import { escapeLine } from './control-characters.ts'
@@ -13,7 +13,9 @@ export type Paint = (text: string, colour?: Colour) => string
 
 const CODES = { red: 31, green: 32, yellow: 33 }
 
-/** Whether stdout is a terminal that can move its cursor, so that printed lines can be redrawn. */
+/**
+ * Whether stdout is a terminal that supports cursor movement, so that printed lines can be redrawn.
+ */
 export function canRedraw({ columns, env }: Pick<World, 'columns' | 'env'>): boolean {
   return columns !== undefined && (env['TERM'] ?? 'dumb') !== 'dumb'
 }

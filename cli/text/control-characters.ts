@@ -18,14 +18,14 @@ export function escapeControls(text: string): string {
 }
 
 /**
- * Escapes all control characters including newlines and tabs, so that the text stays in one line or
- * table cell.
+ * Escapes all control characters, including newlines and tabs, so that the text stays on one line
+ * or in one table cell.
  */
 export function escapeLine(text: string): string {
   return escapeControls(text.trimEnd()).replaceAll(LINES, encode)
 }
 
-/** Applies `escapeLine` to all strings and member names in a JSON value. */
+/** Applies `escapeLine` to all strings and keys in a JSON value. */
 export function escapeTexts(json: Json): Json {
   if (typeof json === 'string') return escapeLine(json)
   if (Array.isArray(json)) return json.map(escapeTexts)

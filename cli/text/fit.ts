@@ -1,7 +1,6 @@
 /**
- * Fits a table into the width of a terminal. First, cells with long text are shortened, and then
- * cells with names. If that is not enough, columns are dropped: first the empty ones, then those
- * with a low weight.
+ * Fits a table to the terminal's width. It truncates long text cells first, and then name cells. If
+ * that is not enough, it drops columns: empty ones first, then the least important.
  */
 import { widthOf } from './table.ts'
 
@@ -12,14 +11,14 @@ export type FitColumn = {
    */
   readonly weight: number
   /**
-   * The minimum width to which cells can be shortened. If undefined, cells are never shortened, and
-   * only the whole column can be dropped.
+   * The minimum width of a truncated cell. If undefined, cells are never truncated, though the
+   * whole column may be dropped.
    */
   readonly widthMin?: number
   /**
-   * How a long cell is shortened: `end` omits the end of the text, and `middle` the middle of a
-   * name. `id` cuts an ID to the minimum width without an ellipsis, because the beginning of an ID
-   * is enough to refer to the object.
+   * How a long cell is truncated: `end` cuts off the end, and `middle` cuts out the middle of a
+   * name. `id` cuts an ID to the minimum width without an ellipsis, because an ID prefix is enough
+   * to refer to the object.
    */
   readonly cut?: 'end' | 'middle' | 'id'
 }
@@ -70,8 +69,7 @@ function shorten(cell: string, width: number, cut: 'end' | 'middle' | 'id'): str
   const letters = [...cell]
   if (letters.length <= width) return cell
   if (cut === 'id') {
-    // A star at the end of a cell marks the connected node, so it is kept when the cell is
-    // shortened.
+    // A trailing asterisk marks the connected node, so keep it when truncating the cell.
     const mark = / \*$/.exec(cell)?.[0] ?? ''
     return letters.slice(0, width - mark.length).join('') + mark
   }

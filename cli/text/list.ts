@@ -20,7 +20,7 @@ export const FORMAT_FLAG: FlagSpec = {
   help: "table, 'table TEMPLATE', json, raw or a Go template",
 }
 
-/** The flag `--no-trunc` for lists that are truncated only to fit a narrow terminal. */
+/** The `--no-trunc` flag for lists that are truncated only to fit a narrow terminal. */
 export const NO_TRUNC_FLAG: FlagSpec = {
   flags: '--no-trunc',
   help: 'Show all columns in full, also on a narrow terminal',
@@ -34,8 +34,8 @@ export type ListColumn = TableColumn & {
 export type Listing = {
   readonly rows: readonly TemplateObject[]
   /**
-   * The same rows as `rows`, but with untruncated cells. On a terminal they are used instead, and
-   * are shortened only as far as its width requires.
+   * The same rows as `rows`, but with untruncated cells. A terminal uses these instead, truncating
+   * them only as much as its width requires.
    */
   readonly longRows?: readonly TemplateObject[]
   /** The heading of each field that can be shown in a table. */
@@ -44,15 +44,13 @@ export type Listing = {
   /** The template for each line of the output with `--quiet`. */
   readonly quiet: string
   /**
-   * The fields of `--format raw`, by the names under which they are printed. With `--quiet` only
-   * the first field is printed.
+   * The fields for `--format raw`, keyed by their printed names. With `--quiet`, only the first
+   * field is printed.
    */
   readonly raw: Readonly<Record<string, string>>
-  /**
-   * The key in Docker's config.json under which the user can set a default format for this list.
-   */
+  /** The key in Docker's config.json that sets the default format for this list. */
   readonly configKey: string
-  /** The listed objects in the API's JSON format. The flag `--json` prints them. */
+  /** The listed objects in the API's JSON format, as printed by `--json`. */
   readonly objects: readonly Json[]
 }
 
@@ -90,8 +88,8 @@ export function printListing(world: World, flags: Flags, listing: Listing): void
 }
 
 /**
- * Returns the format from `--format`. If it was not given, returns the user's default, except with
- * `--quiet`.
+ * Returns the `--format` value. Without that flag, it returns the user's default format unless
+ * `--quiet` is set.
  */
 function formatOf(world: World, flags: Flags, { configKey }: Listing): string | undefined {
   const given = flags.text('format')
@@ -107,10 +105,7 @@ function printRaw(world: World, flags: Flags, { rows, raw }: Listing): void {
   }
 }
 
-/**
- * Returns the template for the rows of a table. Returns undefined if the user has chosen another
- * format.
- */
+/** Returns the table's row template, or undefined if the user chose a format other than a table. */
 function tableOf(format: string, { columns }: Listing): string | undefined {
   if (format === 'table') return columns.map(({ cell }) => cell).join('\t')
   return format.startsWith('table ') ? format.slice('table '.length).trimStart() : undefined
@@ -131,7 +126,7 @@ function printTemplateTable(world: World, listing: Listing, source: string): voi
   world.print(alignColumns(lines))
 }
 
-/** Escapes line breaks and tabs in the row, so that each text fits in one table cell. */
+/** Escapes the row's line breaks and tabs, so that each value stays in one table cell. */
 function inOneLine(row: TemplateObject): TemplateObject {
   return Object.fromEntries(Object.entries(row).map(([name, value]) => [name, cellOf(value)]))
 }

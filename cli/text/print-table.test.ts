@@ -1,5 +1,5 @@
 /**
- * Tests tables on terminals: shortened cells and dropped columns on narrow terminals, colours, and
+ * Tests tables on a terminal: truncated cells and dropped columns at narrow widths, colours, and
  * escaped control characters.
  */
 import { stripVTControlCharacters } from 'node:util'
@@ -130,7 +130,7 @@ test('piped output and --format do not depend on the terminal', async () => {
 })
 
 test.each([
-  // On a narrow terminal, the column IMAGE is shortened. On an even narrower one, it is left out.
+  // On a narrow terminal, the IMAGE column is truncated. On an even narrower one, it is dropped.
   [20, ['NAME  IMAGE', 'web   nginx:1.27']],
   [14, ['NAME  IMAGE', 'web   ngin….27']],
   [9, ['NAME', 'web']],

@@ -1,6 +1,6 @@
 /**
- * Prints a table. On a terminal, the table is fitted into the width and states are coloured.
- * Otherwise it has Docker's layout, because scripts may read it.
+ * Prints a table. On a terminal, the table is fitted to the width and states are coloured. Other
+ * output keeps Docker's layout, because scripts may parse it.
  */
 import type { World } from '../command.ts'
 import { type Colour, newPaint } from './colour.ts'
@@ -9,7 +9,7 @@ import { type FitColumn, fitRows, GAP } from './fit.ts'
 import { alignCells, DOCKERS_LAYOUT, widthOf } from './table.ts'
 
 export type TableColumn = FitColumn & {
-  /** Returns the colour of a cell, or undefined. The heading of the column has no colour. */
+  /** Returns a cell's colour, or undefined. The column heading is never coloured. */
   readonly colourOf?: (cell: string) => Colour | undefined
 }
 

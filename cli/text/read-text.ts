@@ -1,7 +1,6 @@
 /**
- * Reads the text files that the user names on the command line. If a file cannot be read or
- * decoded, this is a usage error. `name` describes the file in error messages, for example
- * `--env-file app.env`.
+ * Reads text files named on the command line. A file that cannot be read or decoded causes a usage
+ * error. `name` describes the file in error messages, for example `--env-file app.env`.
  */
 import { readFileSync } from 'node:fs'
 import { parseJsonText } from '../../lib/json-text.ts'

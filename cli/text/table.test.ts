@@ -1,6 +1,5 @@
 /**
- * Tests the alignment of columns, which is the same as in Docker, and the sorting of strings with
- * numbers.
+ * Tests Docker-compatible column alignment, and natural sorting of strings that contain numbers.
  */
 import { expect, test } from 'vitest'
 import { alignColumns, compareNatural, ellipsis } from './table.ts'

@@ -9,7 +9,7 @@ export type Layout = { readonly padding: number; readonly widthMin: number }
 
 export const DOCKERS_LAYOUT: Layout = { padding: 3, widthMin: 10 }
 
-/** Returns the lines with aligned columns as one text, without a newline at the end. */
+/** Aligns the columns and returns the lines as a single string without a trailing newline. */
 export function alignColumns(lines: readonly string[]): string {
   return alignCells(
     lines.map((line) => line.split('\t')),

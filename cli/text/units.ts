@@ -1,6 +1,6 @@
 /**
- * Parses amounts in Docker's formats: durations as in Go (`1m30s`), sizes in powers of 1024
- * (`512m`, `1.5GiB`) and numbers of CPUs (`0.5`). Invalid strings are usage errors that name the
+ * Parses quantities in Docker's formats: Go-style durations (`1m30s`), sizes in powers of 1024
+ * (`512m`, `1.5GiB`) and CPU counts (`0.5`). An invalid string causes a usage error that names the
  * flag.
  */
 import { findBytes, findDuration, findNanoCpus } from '../../lib/amount.ts'
@@ -41,7 +41,7 @@ export function parseCpus(text: string, flag: string): number {
   return Math.round(nano)
 }
 
-/** Parses an integer that must not be negative. */
+/** Parses a non-negative integer. */
 export function parseCount(text: string, flag: string): number {
   const value = Number(text)
   if (!/^\d+$/.test(text) || !Number.isSafeInteger(value))
@@ -58,7 +58,7 @@ export function parseInteger(text: string, flag: string): number {
   return value
 }
 
-/** Parses a number that must not be negative. */
+/** Parses a non-negative number. */
 export function parseRatio(text: string, flag: string): number {
   if (!/^\d+(?:\.\d+)?$|^\.\d+$/.test(text))
     throw usageError(`invalid argument "${text}" for "--${flag}": must be a number like 0.25`)
@@ -72,8 +72,8 @@ export function parseChoice(text: string, flag: string, choices: readonly string
 }
 
 /**
- * Converts a point in time to seconds since 1970, as the API expects it. The text can be a duration
- * before now, a date, or seconds since 1970. It can also be the ID of an event, which is returned
+ * Converts a time to the Unix timestamp (in seconds) that the API expects. The text can be a
+ * duration before now, a date, or a Unix timestamp. It can also be an event ID, which is returned
  * unchanged.
  */
 export function parseMoment(

@@ -1,8 +1,8 @@
 /**
  * Relays a browser's connections from a loopback port to a manager. Each one is tunnelled through
- * an API connection of the CLI, so the browser needs no access to the API socket and need not trust
- * the cluster's CA. The relay grants no rights: the manager authenticates every request of the
- * browser.
+ * one of the CLI's API connections, so the browser needs no access to the API socket and does not
+ * have to trust the cluster's CA. The relay grants no privileges: the manager authenticates every
+ * browser request.
  */
 import { once } from 'node:events'
 import { createServer, type Socket } from 'node:net'

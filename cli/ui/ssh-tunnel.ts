@@ -15,14 +15,14 @@ import { usageError } from '../usage-error.ts'
 
 const POLL_MS = 50
 /**
- * Options for `ssh`. Connection sharing is off, so that the tunnel lives and ends with this `ssh`
- * process. `ssh` exits if it cannot open the local socket, or if the host is silent for 45 s.
+ * Options for `ssh`. Connection sharing is off, so that the tunnel lasts exactly as long as this
+ * `ssh` process. `ssh` exits if it cannot open the local socket or the host is silent for 45 s.
  */
 const OPTIONS = ['ControlPath=none', 'ExitOnForwardFailure=yes', 'ServerAliveInterval=15']
 
 export type SshTunnel = {
   readonly client: Client
-  /** Rejects when `ssh` has ended. */
+  /** Rejects when `ssh` exits. */
   readonly ended: Promise<never>
   readonly close: () => void
 }

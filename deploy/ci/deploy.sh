@@ -1,15 +1,15 @@
 #!/bin/sh
-# Builds and deploys a stack from any CI system. If a service fails, the whole stack returns to its
-# former state, and the job fails.
+# Builds and deploys a stack from any CI system. If a service fails, the whole stack is rolled back
+# and the job fails.
 #
 # Usage: deploy.sh STACK [COMPOSE-FILE]
 #
-# The variable TSSWARM_HOST contains the address of a manager, such as tcp://10.0.0.1:2376, and
-# TSSWARM_CERT_PATH the folder with the files ca.pem, cert.pem and key.pem. Keep this folder
-# outside of the checkout, so that no build can copy the key into an image.
+# Set TSSWARM_HOST to a manager's address, such as tcp://10.0.0.1:2376, and TSSWARM_CERT_PATH to the
+# folder with ca.pem, cert.pem and key.pem. Keep that folder outside the checkout, so that no build
+# can copy the key into an image.
 #
 # For a pull request, set COMMENT_WITH to a command that posts its standard input as a comment. The
-# script then passes the plan to this command, and deploys nothing.
+# script then pipes the plan to that command and deploys nothing.
 set -eu
 
 stack=$1

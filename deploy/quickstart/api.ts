@@ -1,7 +1,7 @@
 /**
- * Sends single requests to the HTTP API of a daemon over its socket, for the quickstart, the
- * end-to-end tests and the benchmarks. Returns status and JSON. The caller decides which statuses
- * are failures.
+ * Sends one-off requests to a daemon's HTTP API socket, for the quickstart, end-to-end tests and
+ * benchmarks. It returns the status and JSON body, and the caller decides which statuses are
+ * failures.
  */
 import { type Agent, request } from 'node:http'
 
@@ -11,7 +11,7 @@ export type ApiRequest = {
   readonly socket: string
   readonly method?: 'GET' | 'POST' | 'DELETE' | undefined
   readonly path: string
-  /** The body of the request. It is sent as JSON, except that a string is sent unchanged. */
+  /** The request body. A string is sent as is, and anything else is sent as JSON. */
   readonly body?: unknown
   readonly timeoutMs?: number | undefined
   readonly agent?: Agent | undefined
@@ -20,8 +20,8 @@ export type ApiRequest = {
 const TIMEOUT_MS = 30_000
 
 /**
- * Sends the request and returns the answer. Rejects if the daemon cannot be reached or does not
- * answer in time.
+ * Sends the request and returns the response. Rejects if the daemon is unreachable or the request
+ * times out.
  */
 export function callApi(options: ApiRequest): Promise<ApiAnswer> {
   const { socket, method = 'GET', path, body, timeoutMs = TIMEOUT_MS, agent } = options

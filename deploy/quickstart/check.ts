@@ -1,9 +1,9 @@
 /**
- * `./quickstart --check` verifies on a new cluster that:
+ * `./quickstart --check` creates a cluster and verifies that:
  * - each replica runs on its own host
- * - a daemon can be killed and restarted without any effect on containers
- * - a host can lose power and return
- * - the service can be reached the whole time
+ * - a daemon can be killed and restarted without affecting containers
+ * - a host can lose power and come back
+ * - the service stays reachable throughout
  */
 import {
   cutPower,
@@ -18,8 +18,8 @@ import {
 import { isRunningTask, listAnswers, listTasks, REPLICAS } from './hello.ts'
 
 /**
- * The time limit from a host's power cut until its replicas run on other hosts. It allows for five
- * missed heartbeats and the start of the containers.
+ * How long it may take for replicas to run elsewhere after their host loses power. This allows for
+ * five missed heartbeats plus container startup.
  */
 const REPLACED_MS = 20_000
 const BACK_MS = 30_000

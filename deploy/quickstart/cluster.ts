@@ -1,7 +1,7 @@
 /**
- * Creates and controls the quickstart's cluster. It starts a daemon for each host and calls
- * `cli/tsswarm`, as a user would. One file records the hosts, so that later commands find them
- * again. With root on Linux, hosts are network namespaces and tasks are containers. Otherwise hosts
+ * Creates and controls the quickstart cluster. It starts a daemon for each host and calls
+ * `cli/tsswarm`, as a user would. The hosts are recorded in a file, so that later commands can find
+ * them. As root on Linux, hosts are network namespaces and tasks are containers. Otherwise, hosts
  * are processes on the loopback interface.
  */
 import { execFile, spawn } from 'node:child_process'
@@ -42,8 +42,8 @@ export type Host = {
   readonly name: string
   readonly address: string
   /**
-   * The name of the host's network namespace. Empty if the hosts of this cluster are only processes
-   * and have no namespaces.
+   * The name of the host's network namespace. Empty if this cluster's hosts are plain processes
+   * without namespaces.
    */
   readonly netns: string
   pid: number
@@ -63,12 +63,12 @@ export type State = {
 
 export const isContainers: boolean = process.platform === 'linux' && process.getuid?.() === 0
 
-/** The folder of a cluster, and the network that its hosts are in. */
+/** A cluster's folder and the network that connects its hosts. */
 export type QuickstartPlace = { readonly folder: string; readonly net: Net }
 
 /**
- * The folder and network of the cluster that `./quickstart` creates. The variable
- * TSSWARM_QUICKSTART_DIR selects another folder, so that a second cluster can exist.
+ * The folder and network of the cluster that `./quickstart` creates. Set TSSWARM_QUICKSTART_DIR to
+ * a different folder to run a second cluster.
  */
 export const QUICKSTART: QuickstartPlace = findPlace(process.env['TSSWARM_QUICKSTART_DIR'])
 
@@ -152,8 +152,7 @@ function newHost({ folder, net }: QuickstartPlace, number: number): Host {
 }
 
 /**
- * Builds the example image. It contains the web server of busybox, which answers with the name of
- * its replica.
+ * Builds the example image. It runs busybox's web server, which responds with the replica's name.
  */
 function buildHello(folder: string): void {
   mkdirSync(folder, { recursive: true })
@@ -176,8 +175,8 @@ export function isRunning(host: Host): boolean {
 }
 
 /**
- * Starts the host's daemon and waits until it answers. `program` can be the launcher of another
- * version of tsswarm.
+ * Starts the host's daemon and waits until it responds. `program` can be the launcher of a
+ * different tsswarm version.
  */
 export async function startDaemon(
   state: State,
@@ -185,8 +184,7 @@ export async function startDaemon(
   program: string = TSSWARM,
 ): Promise<void> {
   if (isRunning(host)) return
-  // If a simulated power cut has disconnected the host from the network, the host is connected
-  // again.
+  // Reconnect the host to the network, in case a simulated power failure disconnected it.
   if (host.netns !== '') setLink(state.place.net, host.name, true)
   const logFile = join(state.place.folder, `${host.name}.log`)
   const output = openSync(logFile, 'a', 0o600)
@@ -215,8 +213,8 @@ export async function startDaemon(
 }
 
 /**
- * Returns the command prefix that runs a program in the host's network namespace and with its host
- * name.
+ * Returns the command prefix that runs a program in the host's network namespace, using that host's
+ * hostname.
  */
 function entering({ name, netns }: Host): readonly string[] {
   const script = 'echo "$0" > /proc/sys/kernel/hostname && exec "$@"'
@@ -235,8 +233,8 @@ export async function stopDaemon(state: State, host: Host): Promise<void> {
 }
 
 /**
- * Simulates a power cut: all processes of the host end, its in-memory files are lost, and its
- * network is disconnected.
+ * Simulates a power failure: kills all of the host's processes, discards its in-memory files, and
+ * disconnects its network.
  */
 export function cutPower(state: State, host: Host): void {
   const { hash, folders } = traces(host)
@@ -259,8 +257,9 @@ export function removeAll(place: QuickstartPlace): void {
 }
 
 /**
- * Returns the keys for finding a simulated host's leftovers on this machine: its `folders`, with
- * the state directory first, and the `hash` in the names of its cgroups and network links.
+ * Returns the identifiers needed to find a simulated host's leftovers on this machine: its
+ * `folders`, starting with the state directory, and the `hash` used in its cgroup and network link
+ * names.
  */
 function traces(host: Host): { readonly hash: string; readonly folders: readonly string[] } {
   const hash = hashOf(host.stateDirectory)
@@ -274,8 +273,8 @@ function traces(host: Host): { readonly hash: string; readonly folders: readonly
 }
 
 /**
- * Returns the hash of the host's state directory. It is part of the names of cgroups, network
- * namespaces and links of this host (docs/keeper.md).
+ * Returns the hash of the host's state directory. It appears in the names of the host's cgroups,
+ * network namespaces and links (docs/keeper.md).
  */
 function hashOf(path: string): string {
   return hashNumber(path).toString(36).padStart(7, '0')
@@ -319,8 +318,8 @@ export function sleep(ms: number): Promise<void> {
 }
 
 /**
- * Polls `look` until it returns a value. After `ms` milliseconds it throws a timeout error, whose
- * message says that it waited for `what`.
+ * Polls `look` until it returns a value. After `ms` milliseconds, it throws a timeout error that
+ * mentions `what`.
  */
 export async function waitFor<T>(
   what: string,

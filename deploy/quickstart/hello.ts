@@ -35,7 +35,7 @@ export async function createHello(state: State): Promise<void> {
   }
 }
 
-/** Returns the tasks of the service that should be running, as `service ps` prints them. */
+/** Returns the service's tasks that should be running, as `service ps` prints them. */
 export async function listTasks(host: Host): Promise<readonly TaskRow[]> {
   const { exitCode, stdout } = await tsswarm(host, [
     ...['service', 'ps', 'hello', '--no-trunc', '--format', 'json'],
@@ -49,8 +49,8 @@ export async function listTasks(host: Host): Promise<readonly TaskRow[]> {
 }
 
 /**
- * Returns one greeting of each replica. This is the answer of the replica's web server. If the
- * hosts of the cluster are only processes, it is a line in the replica's log.
+ * Returns one greeting from each replica. The greeting is the replica's HTTP response, or a line
+ * from its log if the hosts are plain processes.
  */
 export async function listAnswers(state: State): Promise<readonly string[]> {
   const [first] = state.hosts
@@ -91,8 +91,7 @@ async function readLogs(
 ): Promise<readonly (string | undefined)[]> {
   const { stdout } = await tsswarm(first, ['service', 'logs', 'hello'])
   const lines = stdout.split('\n')
-  // The log may also contain lines of earlier tasks that were replaced. Lines are therefore
-  // assigned to tasks by the task's ID.
+  // The log may also contain lines from replaced tasks, so match lines to tasks by task ID.
   return tasks.map(({ ID }) =>
     lines.find((line) => line.includes(ID.slice(0, 12)) && line.includes('hello from')),
   )

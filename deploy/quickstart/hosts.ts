@@ -10,13 +10,13 @@ import { existsSync, readdirSync } from 'node:fs'
 
 export type Net = {
   /**
-   * The name prefix of all namespaces and network links. It has at most nine characters, because
-   * Linux limits the length of interface names.
+   * The name prefix for all namespaces and network links. It can be at most nine characters,
+   * because Linux limits the length of interface names.
    */
   readonly prefix: string
   /**
-   * Selects the /24 subnet of the hosts, from 1 (198.18.1.0) to 511 (198.19.255.0). The network
-   * link to the real machine uses the next lower subnet.
+   * Selects the hosts' /24 subnet, from 1 (198.18.1.0) to 511 (198.19.255.0). The link to the real
+   * machine uses the next lower subnet.
    */
   readonly number: number
 }
@@ -25,13 +25,13 @@ export function netnsOf(net: Net, host: string): string {
   return `${net.prefix}-${host}`
 }
 
-/** Returns the IP address of the host with this number. The first host has number 1. */
+/** Returns the IP address of the given host. Hosts are numbered from 1. */
 export function addressOf(net: Net, number: number): string {
   return `${subnetOf(net.number)}.${10 + number}`
 }
 
 /**
- * Creates the bridge, and a namespace and network link for each of these hosts, unless they exist.
+ * Creates the bridge, plus a namespace and network link for each host, unless they already exist.
  */
 export function makeHosts(
   net: Net,
@@ -102,7 +102,6 @@ function tryIp(command: string): void {
   try {
     ip(command)
   } catch {
-    // The command failed because the namespace or network link does not exist, so nothing has to be
-    // removed.
+    // The namespace or network link does not exist, so there is nothing to remove.
   }
 }

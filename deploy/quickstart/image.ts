@@ -1,7 +1,7 @@
 /**
- * Builds small images from the host's busybox, for tests and the quickstart: as an OCI archive, as
- * an archive of `docker save` for the airgap folder, or pushed to a registry. The same description
- * always gives the same digest.
+ * Builds small images from the host's busybox, for tests and the quickstart. An image can be
+ * written as an OCI archive, written as a `docker save` archive for the airgap folder, or pushed to
+ * a registry. Builds are reproducible: the same input always gives the same digest.
  */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { hash } from 'node:crypto'
@@ -16,8 +16,8 @@ export type ImageFile = {
   readonly uid: number
   readonly gid: number
   /**
-   * The content of a file, the target of a link, or the major and minor number of a character
-   * device, such as `1:3`.
+   * A file's content, a link's target, or a character device's major and minor numbers, such as
+   * `1:3`.
    */
   readonly content: string | Uint8Array
 }
@@ -25,10 +25,7 @@ export type ImageFile = {
 export type ImageDescription = {
   /** The image's name as users write it, such as `web:1`. */
   readonly name: string
-  /**
-   * The files of each layer. The lowest layer comes first. Each layer is stored as a gzipped
-   * archive.
-   */
+  /** The files in each layer, lowest layer first. Each layer is stored as a gzipped archive. */
   readonly layers: readonly (readonly ImageFile[])[]
   readonly config: Readonly<Record<string, unknown>>
 }
@@ -47,7 +44,7 @@ type Blob = { readonly digest: string; readonly bytes: Uint8Array }
 const ARCHITECTURES: Readonly<Record<string, string>> = { x64: 'amd64', arm64: 'arm64' }
 const BUSYBOX = '/bin/busybox'
 
-/** Describes a file of an image. The file belongs to root and has mode 0644 by default. */
+/** Describes a file in an image. The file is owned by root and has mode 0644 by default. */
 export function imageFile(path: string, content: string | Uint8Array, mode = 0o644): ImageFile {
   return { path, kind: 'file', mode, uid: 0, gid: 0, content }
 }
@@ -61,9 +58,9 @@ export function imageLink(path: string, target: string): ImageFile {
 }
 
 /**
- * Returns the files of an image layer in which shell scripts can run. The layer contains busybox
- * with links for all of its commands, a few users, and folders such as /tmp. It also contains the
- * libraries that busybox needs. Debian's `busybox-static` needs none.
+ * Returns the files for an image layer that can run shell scripts: busybox with links for all of
+ * its commands, a few users, and folders such as /tmp. It includes any libraries that busybox needs
+ * (none for Debian's `busybox-static`).
  */
 export function busyboxLayer(path: string = BUSYBOX): readonly ImageFile[] {
   const commands = execFileSync(path, ['--list'], { encoding: 'utf8' }).split('\n')
@@ -124,8 +121,8 @@ export function buildImage(description: ImageDescription): BuiltImage {
 }
 
 /**
- * Returns a tar archive in the OCI image layout, as `docker buildx --output type=oci` and `ctr
- * images export` write it.
+ * Returns a tar archive in the OCI image layout, as written by `docker buildx --output type=oci`
+ * and `ctr images export`.
  */
 export function formatOciArchive(images: readonly BuiltImage[]): Uint8Array {
   const blobs = new Map(images.flatMap((image) => [...image.blobs]))
@@ -141,7 +138,7 @@ export function formatOciArchive(images: readonly BuiltImage[]): Uint8Array {
 }
 
 /**
- * Returns a tar archive in the format of `docker save` before version 25. It contains uncompressed
+ * Returns a tar archive in the `docker save` format used before Docker 25. It contains uncompressed
  * layers and a list of names.
  */
 export function formatDockerArchive(image: BuiltImage): Uint8Array {
@@ -156,8 +153,7 @@ export function formatDockerArchive(image: BuiltImage): Uint8Array {
 }
 
 /**
- * Pushes the image to the registry at the address `base`, such as `http://127.0.0.1:5000`. The
- * image keeps its name.
+ * Pushes the image under its own name to the registry at `base`, such as `http://127.0.0.1:5000`.
  */
 export async function pushImage(
   base: string,

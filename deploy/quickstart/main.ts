@@ -1,7 +1,7 @@
 /**
- * `./quickstart`: creates hosts, forms a cluster with `init` and `join` as a user would, creates a
- * service, shows it and leaves it running. Other commands show the cluster, stop and start daemons,
- * cut the power of a host, and remove everything. `--check` does all of this and verifies the
+ * `./quickstart` creates hosts, forms a cluster with `init` and `join` as a user would, creates and
+ * shows a service, and leaves it running. Its subcommands show the cluster, stop and start daemons,
+ * simulate a power failure, and remove everything. `--check` does all of this and verifies the
  * results.
  */
 import { parseArgs } from 'node:util'
@@ -170,10 +170,7 @@ function getState(): State {
   return state
 }
 
-/**
- * Calls `act` with the host that has this name. If `act` changes the data of the host, the change
- * is saved too.
- */
+/** Calls `act` with the named host, and saves any changes that `act` makes to the host's record. */
 async function withHost(
   name: string | undefined,
   act: (state: State, host: Host) => Promise<void> | void,

@@ -1,7 +1,7 @@
 /**
- * Finds and ends everything that belongs to one simulated host: daemon, keeper, containerd, shims,
- * containers and their child processes. They are found by the host's state and run directories,
- * which appear in their command lines.
+ * Finds and kills all of a simulated host's processes: the daemon, keeper, containerd, shims,
+ * containers and their children. They are identified by the host's state and run directories, which
+ * appear in their command lines.
  */
 import { execFileSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
@@ -9,8 +9,8 @@ import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 type Process = { readonly pid: number; readonly parent: number; readonly command: string }
 
 /**
- * Returns the ids of all processes whose command line contains one of the folders, and of their
- * descendants.
+ * Returns the PIDs of all processes whose command line mentions one of the folders, along with
+ * their descendants.
  */
 export function findProcesses(folders: readonly string[]): readonly number[] {
   const all = listProcesses()
@@ -28,15 +28,15 @@ export function findProcesses(folders: readonly string[]): readonly number[] {
 }
 
 /**
- * Sends SIGKILL to all processes of the simulated hosts that use these folders. This is repeated
- * until no such process is left, but at most 50 times.
+ * Sends SIGKILL to all processes of the simulated hosts that use these folders. It repeats until
+ * none are left, up to 50 times.
  */
 export function killAll(folders: readonly string[]): void {
   for (let round = 0; round < 50; round++) {
     const pids = findProcesses(folders)
     if (pids.length === 0) return
-    // All processes are listed first and then killed together. A container's processes are found
-    // through their parent, the shim, so they could not be found if the shim died first.
+    // List all processes before killing any. A container's processes are found through their
+    // parent, the shim, so killing the shim first would hide them.
     for (const pid of pids) kill(pid)
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50)
   }
@@ -46,7 +46,7 @@ export function kill(pid: number, signal: NodeJS.Signals = 'SIGKILL'): void {
   try {
     process.kill(pid, signal)
   } catch {
-    // The process has already ended, so it need not be killed.
+    // The process has already exited.
   }
 }
 
@@ -56,7 +56,7 @@ export function isAlive(pid: number): boolean {
   return !/^State:\s+[ZX]/m.test(readText(`/proc/${pid}/status`))
 }
 
-/** Unmounts all file systems below these folders. The deepest ones are unmounted first. */
+/** Unmounts all file systems under these folders, deepest first. */
 export function unmountBelow(folders: readonly string[]): void {
   const targets = readText('/proc/self/mounts')
     .split('\n')
@@ -81,8 +81,8 @@ export function removeCgroups(hash: string): void {
 }
 
 /**
- * Removes the network namespaces of the tasks of one simulated host. Their names contain `hash`,
- * which identifies the host.
+ * Removes a simulated host's task network namespaces. Their names contain `hash`, which identifies
+ * the host.
  */
 export function removeTaskNetns(hash: string): void {
   const names = existsSync('/run/netns') ? readdirSync('/run/netns') : []
@@ -93,7 +93,7 @@ export function removeFolder(path: string): void {
   rmSync(path, { recursive: true, force: true })
 }
 
-/** Removes a cgroup and the cgroups in it with rmdir. The inner ones are removed first. */
+/** Removes a cgroup and its descendants with rmdir, deepest first. */
 function removeFolders(path: string): void {
   if (!existsSync(path)) return
   for (const name of readdirSync(path, { withFileTypes: true }))

@@ -1,15 +1,12 @@
 /**
- * Parses sizes and durations in the notations of Compose files, and splits commands. The functions
- * return undefined for invalid text. Their callers create the error, because they know the place in
+ * Parses sizes and durations in Compose file syntax, and splits commands into words. The functions
+ * return undefined for invalid text. The caller creates the error, because it knows the location in
  * the file.
  */
 import { DURATION_UNITS, findDuration } from '../amount.ts'
 
 const UNITS = { ...DURATION_UNITS, d: 86_400e9, w: 604_800e9 }
-/**
- * The number of digits is limited, because matching a very long string of digits could otherwise
- * take too much time.
- */
+/** The number of digits is capped, because matching a very long run of digits could be too slow. */
 const SIZE = /^(\d{1,20}(?:\.\d{0,20})?|\.\d{1,20}) ?([kmgtp]?)(?:(?<=[kmgtp])i?b|b)?$/i
 const SIZE_UNITS = ['', 'k', 'm', 'g', 't', 'p']
 
@@ -32,9 +29,7 @@ export function findSize(text: string): number | undefined {
 
 export type Words = { readonly words: readonly string[] } | { readonly problem: string }
 
-/**
- * Splits a command into words like a shell. Operators and variables of the shell are not supported.
- */
+/** Splits a command into words like a shell. Shell operators and variables are not supported. */
 export function splitCommand(text: string): Words {
   const words: string[] = []
   let word: string | undefined

@@ -1,13 +1,13 @@
 /**
- * Limits the work that loading a Compose project may cause. Small files can expand to huge projects
- * through nested YAML anchors, nested variables or repeated includes. Each step that copies data
- * subtracts the size of the copy from a budget. When the budget is used up, the project is refused.
+ * Limits the work done to load a Compose project. Small files can expand into huge projects through
+ * nested YAML anchors, nested variables or repeated includes. Each step that copies data charges
+ * the copy's size against a budget. If the budget runs out, the project is refused.
  */
 import { SwarmError } from '../errors.ts'
 
 /**
- * The approximate number of characters to which one Compose project may expand. This limits the
- * memory and time for loading it.
+ * The approximate maximum size of an expanded Compose project, in characters. This bounds the
+ * memory and time needed to load it.
  */
 const BUDGET = 24_000_000
 
@@ -27,7 +27,7 @@ export class Budget {
     this.#left = characters
   }
 
-  /** Returns whether this many values still fit into the budget. */
+  /** Returns whether the remaining budget covers `count` more YAML values. */
   hasNodes(count: number): boolean {
     return count * NODE_COST <= this.#left
   }

@@ -1,7 +1,6 @@
 /**
- * Converts short forms in a Compose file to long ones, such as `build: .` to a map with a context.
- * It also adds the default values that the long forms have. The values were already checked against
- * the schema.
+ * Expands short forms in a Compose file to long forms, such as `build: .` to a map with a context,
+ * and fills in their defaults. The values have already been validated against the schema.
  */
 import type { Budget } from './budget.ts'
 import { namesToMap, toDependencies } from './merge.ts'
@@ -70,10 +69,7 @@ export function addDefaults(node: Node, budget: Budget): Node {
   return transform(node, [], DEFAULTS, budget)
 }
 
-/**
- * Applies the conversion rules to the tree. Inner nodes are converted before the nodes that contain
- * them.
- */
+/** Applies the conversion rules to the tree, bottom-up. */
 function transform(node: Node, path: Path, rules: PathTable<Transform>, budget: Budget): Node {
   const inner = transformInner(node, path, rules, budget)
   const transformed = rules.find(path)?.(inner, path, budget) ?? inner
@@ -109,8 +105,7 @@ function namesOrNothing(node: Node): Node {
 }
 
 /**
- * Converts the value to a list of DNS servers. Empty entries, which result from unset variables,
- * are left out.
+ * Converts the value to a list of DNS servers, dropping the empty entries left by unset variables.
  */
 function toServers(node: Node): Node {
   const list = toList(node)

@@ -1,7 +1,7 @@
 /**
- * Compares the Compose loader with Docker Compose. Each test case contains Compose files and the
- * model or error that Docker Compose produces for them. The cases are not in the repository, and
- * the tests are skipped if the cases are missing.
+ * Compares the Compose loader with Docker Compose. Each test case has Compose files and the model
+ * or error that Docker Compose produces for them. The cases are not in the repository, and the
+ * tests are skipped without them.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -36,7 +36,7 @@ type Case = {
 const topics = existsSync(FOLDER)
   ? readdirSync(FOLDER).filter((name) => name.endsWith('.json'))
   : []
-/** The folder of the Compose files in these tests. It does not exist on the disk. */
+/** The fake folder for the Compose files in these tests. It does not exist on disk. */
 const BASE = '/cases/project'
 
 describe('cases of Docker Compose', () => {

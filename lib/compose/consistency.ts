@@ -1,13 +1,13 @@
 /**
- * Checks that the references between the objects of a Compose project are valid, and that resource
- * limits which are set in two places agree. Services whose profile is not active are not checked.
+ * Checks that a Compose project's cross-references are valid, and that resource limits set in two
+ * places agree. Services with an inactive profile are skipped.
  */
 
 import { findCycle } from './dependency-cycle.ts'
 import type { Json, JsonObject, Path } from './node.ts'
 
 export type Checked = {
-  /** The canonical model of the project. It contains only services whose profile is active. */
+  /** The project's canonical model, without the services whose profile is inactive. */
   readonly model: JsonObject
   /** Names of services whose profile is not active. */
   readonly disabled: ReadonlySet<string>

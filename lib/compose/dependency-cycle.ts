@@ -1,16 +1,16 @@
-/** Finds services that depend on each other in a cycle. */
+/** Detects dependency cycles between services. */
 
 /**
- * Returns the names of services that depend on each other in a cycle. The first name is repeated at
- * the end. Returns undefined if there is no cycle.
+ * Returns the service names in a dependency cycle, with the first name repeated at the end. Returns
+ * undefined if there is no cycle.
  */
 export function findCycle(
   graph: ReadonlyMap<string, readonly string[]>,
 ): readonly string[] | undefined {
   const finished = new Set<string>()
   for (const start of [...graph.keys()].sort()) {
-    // The stack of the depth-first search. For each service on it, `left` contains the dependencies
-    // that are still to be visited.
+    // The depth-first search stack. For each service, `left` holds the dependencies that have not
+    // been visited yet.
     const way: { readonly name: string; readonly left: string[] }[] = []
     const enter = (name: string): void => {
       way.push({ name, left: [...(graph.get(name) ?? [])].sort().reverse() })

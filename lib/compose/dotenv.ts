@@ -1,8 +1,7 @@
 /**
- * Parses files with environment variables as Docker Compose does: `.env`, `--env-file` and the
- * `env_file` of a service. Values may be in quotes, continue over several lines, and refer to other
- * variables. Errors do not show lines of the file, because any line may belong to a password or a
- * key.
+ * Parses env files the way Docker Compose does: `.env`, `--env-file` and a service's `env_file`.
+ * Values may be quoted, span multiple lines, and refer to other variables. Errors never quote the
+ * file's contents, because any line could be part of a password or key.
  */
 import { SwarmError } from '../errors.ts'
 import { type Lookup, type Substitution, substitute } from './template.ts'
@@ -20,13 +19,13 @@ const ESCAPED: Readonly<Record<string, string>> = {
   '\\v': '\v',
   '\\"': '"',
   '\\\\': '\\',
-  // An escaped dollar becomes `$$`, because the variables in the result are replaced in a later
-  // step. That step turns `$$` into a single dollar.
+  // An escaped dollar sign becomes `$$`, which the later interpolation step turns back into a
+  // single `$`.
   '\\$': '$$',
 }
 
 export type DotenvSource = {
-  /** The name of the file that is parsed. Error messages contain it. */
+  /** The name of the file being parsed, for error messages. */
   readonly file: string
   /** Looks up a variable in the environment, which takes precedence over the `.env` file. */
   readonly lookup: Lookup
@@ -40,7 +39,8 @@ export function parseDotenv(text: string, source: DotenvSource): ReadonlyMap<str
 }
 
 /**
- * Parses a file in the format `raw`: values are taken unchanged, including quotes, dollars and `#`.
+ * Parses an env file in the `raw` format, where values are taken literally, including quotes, `$`
+ * and `#`.
  */
 export function parseRawVariables(
   text: string,
@@ -95,8 +95,7 @@ class DotenvParser {
   }
 
   /**
-   * Reads the name of a variable, up to the `=` or `:`. A name without one of these characters gets
-   * its value from the environment.
+   * Reads a variable name, up to the `=` or `:`. A bare name gets its value from the environment.
    */
   #readName(): { readonly name: string; readonly hasValue: boolean } {
     const prefix = /export\s+/y
@@ -169,7 +168,7 @@ class DotenvParser {
 
 function expandEscape(sequence: string): string {
   if (!sequence.startsWith('\\0')) return ESCAPED[sequence] ?? sequence
-  // An escape such as `\0123` stands for the character with this octal number.
+  // An escape such as `\0123` is an octal character code.
   const code = sequence.slice(2)
   return code.length === 3 && Number(code) < 400 && !/[89]/.test(code)
     ? String.fromCharCode(Number.parseInt(code, 8))

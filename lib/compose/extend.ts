@@ -17,9 +17,9 @@ import {
 import { type Folders, toAbsolute } from './resolve-paths.ts'
 
 export type Extending = {
-  /** The path of the Compose file whose services are processed. */
+  /** The path of the Compose file being processed. */
   readonly path: string
-  /** The folder to which relative paths in this Compose file refer, and the user's home folder. */
+  /** The base folder for relative paths in this Compose file, and the user's home folder. */
   readonly folders: Folders
   /** Returns the services of another Compose file, or undefined if it has none. */
   readonly loadServices: (path: string) => Node | undefined

@@ -1,6 +1,7 @@
 /**
- * Functions for paths on the client's machine. They only process text and do not access files.
- * Compose files may come from Windows, so absolute Windows paths are recognised and kept.
+ * Functions for paths on the client's machine. They work on strings and never touch the file
+ * system. Compose files may come from Windows, so absolute Windows paths are recognised and
+ * preserved.
  */
 
 const WINDOWS = /^(?:[A-Za-z]:[\\/]|[\\/]{2}[^\\/.?]+[\\/]+[^\\/]+)/
@@ -50,7 +51,7 @@ export function expandHome(path: string, home: string | undefined): string {
   return joinPath(home, path.slice(1))
 }
 
-/** Returns a path as it is shown in messages. A path inside of `folder` is shown relative to it. */
+/** Formats a path for use in messages. Paths inside `folder` are shown relative to it. */
 export function showPath(path: string, folder: string): string {
   const prefix = folder.endsWith('/') ? folder : `${folder}/`
   return path.startsWith(prefix) ? path.slice(prefix.length) : path

@@ -25,7 +25,7 @@ import { INCLUDE_SHAPE } from './schema.ts'
 export type Including = {
   readonly folder: string
   readonly environment: Environment
-  /** The chain of files that include this one. The outermost file comes first. */
+  /** The chain of files that include this one, outermost first. */
   readonly includedBy: readonly string[]
 }
 

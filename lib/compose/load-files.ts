@@ -1,7 +1,7 @@
 /**
- * Merges several Compose files into one tree. The steps for each file are: parse it, replace its
- * variables, add the files that it includes, merge the services that it extends, and merge the
- * result with the files before it.
+ * Merges several Compose files into one tree. Each file is parsed, its variables are interpolated,
+ * and its `include` and `extends` keys are resolved. The result is then merged with the preceding
+ * files.
  */
 import type { Budget } from './budget.ts'
 import { addDefaults, toLongForms } from './canonical.ts'
@@ -32,15 +32,12 @@ export type Files = {
   /** The base folder for relative paths in the Compose files. */
   readonly folder: string
   readonly environment: Environment
-  /**
-   * The chain of Compose files through which these files were included. The outermost file comes
-   * first.
-   */
+  /** The chain of Compose files that included these files, outermost first. */
   readonly includedBy: readonly string[]
 }
 
 /**
- * Reads and merges Compose files. In the result, all values have their long form, and all paths are
+ * Reads and merges Compose files. In the result, all values are in long form and all paths are
  * absolute.
  */
 export function loadFiles(files: Files, loading: Loading): MapNode {
@@ -48,8 +45,8 @@ export function loadFiles(files: Files, loading: Loading): MapNode {
   for (const path of files.paths) project = addFile(project, path, files, loading)
   const complete = addDefaults(project, loading.budget)
   validateObjects(complete)
-  // A self-contained Compose file must not use relative paths. The check is repeated here, because
-  // only the long form of a mount shows whether its source is such a path.
+  // A self-contained Compose file must not use relative paths. Check again here, because only a
+  // mount's long form shows whether its source is a relative path.
   if (loading.isSelfContained) checkSelfContained(complete)
   const absolute = resolvePaths(complete, { folder: files.folder, home: loading.home })
   return expectMap(resolveEnvironment(absolute, files.environment))
@@ -94,9 +91,8 @@ function loadServices(path: string, environment: Environment, loading: Loading):
 }
 
 /**
- * Converts the short forms in a Compose project to long forms, and then removes duplicate entries,
- * which can only be recognised in the long form. The key `version` is removed, because Docker
- * ignores it.
+ * Expands a Compose project's short forms and then removes duplicate entries, which can only be
+ * detected in long form. The `version` key is dropped, because Docker ignores it.
  */
 function toCanonical(project: Node, budget: Budget): Node {
   const long = removeRepeated(toLongForms(project, budget))

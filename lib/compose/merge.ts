@@ -1,7 +1,7 @@
 /**
- * Merges a Compose file into the files before it, and a service into the service that it extends.
- * Maps are merged by key, and lists are concatenated. Some keys have their own rules. With the YAML
- * tags `!reset` and `!override`, the later file removes or replaces the earlier value.
+ * Merges a Compose file into the preceding files, or a service into the service that it extends.
+ * Maps are merged by key, and lists are concatenated. Some keys have special rules. A later file
+ * can remove an earlier value with the YAML tag `!reset`, or replace it with `!override`.
  */
 import {
   entriesOf,
@@ -115,8 +115,8 @@ function textOf(node: Node): string {
 }
 
 /**
- * Returns the entries of a map as sorted strings `name=value`. If the value is not a map, its items
- * are returned.
+ * Returns a map's entries as sorted `name=value` strings. If the value is not a map, its items are
+ * returned.
  */
 function listPairs(node: Node): readonly Node[] {
   if (node.kind === 'list') return node.items
@@ -144,7 +144,7 @@ function mergeDependencies(earlier: Node, later: Node, path: Path): Node {
   return mergeMaps(toDependencies(earlier), toDependencies(later), path)
 }
 
-/** Converts a short list of dependencies (`depends_on`) to the long form. */
+/** Converts `depends_on` from the short list form to the long form. */
 export function toDependencies(node: Node): MapNode {
   return namesToMap(node, (place) =>
     newMap(
@@ -162,8 +162,8 @@ function mergeNames(earlier: Node, later: Node, path: Path): Node {
 }
 
 /**
- * Converts a list of names to a map with these keys. The values are empty unless `newEntry` creates
- * them.
+ * Converts a list of names to a map keyed by those names. The values are empty unless `newEntry`
+ * creates them.
  */
 export function namesToMap(
   node: Node,

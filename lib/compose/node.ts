@@ -1,7 +1,7 @@
 /**
- * The tree into which Compose files are read. Every node has the file and the line that it comes
- * from, so that each later step can name them in its errors. Trees are immutable: a step that
- * changes something creates new nodes.
+ * The syntax tree of a parsed Compose file. Every node records its source file and line, so that
+ * later steps can cite them in errors. Trees are immutable: a step that changes something creates
+ * new nodes.
  */
 import { SwarmError } from '../errors.ts'
 
@@ -26,7 +26,7 @@ export type ValueNode = Common & {
   readonly kind: 'value'
   /** The value. `undefined` stands for YAML's `null`. */
   readonly value: string | number | boolean | undefined
-  /** The value as text, as Go would print it. It contains all digits of a large number. */
+  /** The value as text, as Go would print it. Large numbers keep all of their digits. */
   readonly text: string
   /** Whether the number was written in floating-point notation, such as `1.0`. */
   readonly isFraction?: boolean
@@ -34,9 +34,7 @@ export type ValueNode = Common & {
 
 export type Node = MapNode | ListNode | ValueNode
 
-/**
- * The position of a node in the tree: names of keys and positions in lists, starting at the root.
- */
+/** A node's path from the root of the tree, as map keys and list indexes. */
 export type Path = readonly string[]
 
 export type Json = string | number | boolean | null | readonly Json[] | JsonObject
@@ -85,8 +83,8 @@ export function itemsOf(node: Node | undefined): readonly Node[] {
 }
 
 /**
- * Returns a copy of the map in which one entry is added or replaced. If `node` is undefined, the
- * entry is removed.
+ * Returns a copy of the map with one entry added or replaced. If `node` is undefined, the entry is
+ * removed.
  */
 export function withEntry(map: MapNode, name: string, node: Node | undefined): MapNode {
   const entries = new Map(map.entries)
@@ -96,8 +94,8 @@ export function withEntry(map: MapNode, name: string, node: Node | undefined): M
 }
 
 /**
- * Returns the file and line of the value at this path. If the value does not exist, returns those
- * of its nearest existing ancestor.
+ * Returns the file and line of the value at this path, or of its nearest ancestor if the value does
+ * not exist.
  */
 export function placeOf(root: Node, path: Path): Place {
   let node: Node = root
@@ -134,10 +132,7 @@ export function refuseAt(place: Place, reason: string, cause?: unknown): SwarmEr
   })
 }
 
-/**
- * Returns the tree as plain data, without file names and line numbers, and without the marks
- * `!reset` and `!override`.
- */
+/** Returns the tree as plain data, without source locations or `!reset` and `!override` tags. */
 export function toJson(node: Node): Json {
   if (node.kind === 'list') return node.items.map(toJson)
   if (node.kind === 'value') return node.value ?? null

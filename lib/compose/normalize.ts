@@ -1,6 +1,6 @@
 /**
- * Fills in the implicit parts of a merged Compose project: the default network, the names of
- * objects, dependencies that other keys imply, and the images of hooks.
+ * Fills in the implicit parts of a merged Compose project: the default network, object names,
+ * dependencies implied by other keys, and hook images.
  */
 
 import { cleanPath } from './host-path.ts'
@@ -117,8 +117,8 @@ function addDefaultNetwork(project: MapNode): MapNode {
 }
 
 /**
- * Adds implicit `depends_on` entries for the other services that this service links to, or whose
- * namespaces or volumes it shares.
+ * Adds an implicit `depends_on` entry for each service that this one links to or shares namespaces
+ * or volumes with.
  */
 function addDependencies(service: MapNode): MapNode {
   const dependencies = new Map(entriesOf(findNode(service, 'depends_on')))

@@ -21,7 +21,7 @@ import type { Budget } from './budget.ts'
 import { type MapNode, type Mark, type Node, type Place, refuseAt } from './node.ts'
 import { parseScalar } from './scalar.ts'
 
-/** The maximum number of nodes in a document after its aliases were replaced. */
+/** The maximum number of nodes in a YAML document after alias expansion. */
 const NODES_MAX = 250_000
 
 /**
@@ -79,7 +79,7 @@ export function parseYaml(text: string, file: string, budget: Budget): readonly 
   }
 }
 
-/** Writes data as YAML. Words such as `yes` get quotes, because they are booleans in YAML 1.1. */
+/** Formats data as YAML. Words such as `yes` are quoted, because they are booleans in YAML 1.1. */
 export function formatYaml(value: unknown): string {
   return stringify(value, { compat: 'yaml-1.1', lineWidth: 0 })
 }
@@ -142,8 +142,7 @@ function readMap(source: YAMLMap, place: Place, reading: Reading): Sized {
     const value = read(pair.value, at, reading)
     size = addSize(size, value.size, at)
     if (key === MERGE_KEY) merged.push(...listMerged(value, at))
-    // The entry gets the position of its key, so that errors about the entry show the line of the
-    // key.
+    // Use the key's location for the entry, so that errors point to the key's line.
     else entries.set(key, { ...value.node, place: at })
   }
   for (const { key, node } of merged) if (!entries.has(key)) entries.set(key, node)
@@ -152,8 +151,8 @@ function readMap(source: YAMLMap, place: Place, reading: Reading): Sized {
 }
 
 /**
- * Returns the entries that a merge key (`<<`) adds. If it refers to several maps, the first one has
- * priority.
+ * Returns the entries that a merge key (`<<`) adds. If it refers to several maps, the first one
+ * takes precedence.
  */
 function listMerged({ node, size }: Sized, place: Place): readonly Entry[] {
   const maps = node.kind === 'list' ? node.items : [node]

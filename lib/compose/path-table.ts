@@ -1,6 +1,6 @@
 /**
- * Finds the rule that applies to a place in a Compose file. Each rule has a pattern such as
- * `services.*.ports`, in which `*` stands for any name or position.
+ * Finds the rule that applies to a path in a Compose file. Each rule has a pattern such as
+ * `services.*.ports`, where `*` matches any key or list index.
  */
 import type { Path } from './node.ts'
 

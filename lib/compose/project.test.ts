@@ -1,6 +1,6 @@
 /**
- * Tests the parts of the Compose loader that cannot be compared with Docker Compose: errors with
- * file and line, the encodings that editors produce, and files that would need too much time or
+ * Tests the parts of the Compose loader that cannot be compared with Docker Compose: error
+ * locations, the text encodings that editors produce, and files that would take too much time or
  * memory.
  */
 import { describe, expect, test } from 'vitest'

@@ -1,7 +1,7 @@
 /**
  * Loads a Compose project: finds its files, reads its variables, chooses its name, and returns the
- * canonical model of the Compose Specification. Code outside of this folder uses only this file to
- * load projects. All errors are SwarmErrors that name the file, the line and the cause.
+ * canonical model defined by the Compose Specification. This is the only entry point for loading
+ * projects from outside this folder. All errors are SwarmErrors that give the file, line and cause.
  */
 import { SwarmError } from '../errors.ts'
 import { Budget } from './budget.ts'
@@ -32,23 +32,23 @@ import { PROJECT_SHAPE } from './schema.ts'
 import { addServiceFiles } from './service-files.ts'
 
 export type ProjectRequest = {
-  /** The absolute path of the current folder. */
+  /** The absolute path of the working directory. */
   readonly folder: string
   /**
-   * The paths of the Compose files, in the order in which they are merged. `-` is standard input.
-   * If the list is empty, files with the usual names are used.
+   * The Compose file paths, in merge order. `-` is standard input. If the list is empty, the
+   * default file names are used.
    */
   readonly files: readonly string[]
-  /** The paths of files with variables. If the list is empty, `.env` is read. */
+  /** The env file paths. If the list is empty, `.env` is read. */
   readonly variableFiles: readonly string[]
   readonly profiles: readonly string[]
   readonly name: string | undefined
   /**
-   * Whether `name` is the name of a stack. Unlike the name of a Compose project, it may contain
-   * capital letters, as in Docker.
+   * Whether `name` is a stack name. As in Docker, stack names may contain uppercase letters, but
+   * Compose project names may not.
    */
   readonly isStack?: boolean
-  /** The environment variables of the process. They have priority over variables in files. */
+  /** The process's environment variables. They take precedence over variables from env files. */
   readonly environment: Environment
 }
 
@@ -61,14 +61,11 @@ export type Project = {
   readonly folder: string
   /** The canonical model, like the output of `docker compose config --format json`. */
   readonly model: JsonObject
-  /**
-   * The content of `model` as a tree, in which each value has the file and line that it comes from.
-   */
+  /** The same content as `model`, as a tree that records each value's source file and line. */
   readonly source: MapNode
   readonly notices: readonly string[]
   /**
-   * Returns an error about the value at `path` in `model`. The error names the file and line from
-   * which the value comes.
+   * Returns an error about the value at `path` in `model`, citing the value's source file and line.
    */
   readonly refuse: (path: Path, reason: string) => SwarmError
 }
@@ -144,9 +141,9 @@ type Located = {
 }
 
 /**
- * Finds the project's Compose files, folder and variables. Unless the caller names the files,
- * variables in the environment or in `.env` can name them. `.env` is read from the folder of the
- * Compose files.
+ * Finds the project's Compose files, folder and variables. If the caller does not name the files,
+ * variables in the environment or in `.env` can name them. `.env` is read from the Compose files'
+ * folder.
  */
 function locateProject(request: ProjectRequest, loading: Loading): Located {
   const toPath = (path: string): string =>

@@ -1,6 +1,6 @@
 /**
- * Reads the files of a Compose project with a function that the caller provides. Each file is
- * parsed only once.
+ * Reads a Compose project's files through a caller-provided function. Each file is parsed only
+ * once.
  */
 import { SwarmError } from '../errors.ts'
 import { decodeText } from '../text-file.ts'
@@ -14,14 +14,11 @@ import type { Substitution } from './template.ts'
 /** Returns the content of a file, or undefined if the file does not exist. */
 export type FileReader = (path: string) => Uint8Array | undefined
 
-/** Data that is shared by all files while one project is loaded. */
+/** The state shared across all files while a project is loading. */
 export type Loading = {
   readonly read: FileReader
   readonly budget: Budget
-  /**
-   * Messages for the user about values that are probably missing, such as variables that are not
-   * set.
-   */
+  /** Warnings for the user about values that are probably missing, such as unset variables. */
   readonly notices: Set<string>
   /** In messages, paths are shown relative to this folder. */
   readonly shownFrom: string
@@ -35,9 +32,9 @@ export type Loading = {
 }
 
 /**
- * The fixed cost, in characters, that each load of a file is charged against the project's size
- * budget, in addition to the file's length. Without it, tiny files could include each other a huge
- * number of times.
+ * The fixed cost of loading a file, in characters. It is charged against the project's size budget
+ * on top of the file's length. Without it, tiny files could include each other a huge number of
+ * times.
  */
 const LOAD_COST = 5000
 

@@ -1,15 +1,14 @@
 /**
- * Adds values from the environment where a Compose file contains only the name of a variable: in
- * `environment: [NAME]` of services, and in `environment` of secrets and configs.
+ * Fills in values from the environment where a Compose file gives only a variable name: in a
+ * service's `environment: [NAME]`, and in the `environment` key of secrets and configs.
  */
 import { findNode, findText, itemsOf, type Node, newValue, withEntry } from './node.ts'
 
 export type Environment = ReadonlyMap<string, string>
 
 /**
- * The key under which the loaded project stores the value of a secret or config that comes from an
- * environment variable. This value is never printed. Docker Compose uses the same key, so a Compose
- * file may contain it.
+ * The key that holds the value of a secret or config sourced from an environment variable. The
+ * value is never printed. Docker Compose uses the same key, so a Compose file may contain it.
  */
 export const VALUE_KEY = 'x-#value'
 

@@ -1,6 +1,6 @@
 /**
- * Makes the paths in a Compose file absolute. They are relative to the folder of the file that
- * contains them. Addresses of repositories and images are not changed.
+ * Makes the paths in a Compose file absolute, resolving them against that file's folder. Repository
+ * URLs and image references are left unchanged.
  */
 import { expandHome, isAbsolute, isWindowsAbsolute, joinPath } from './host-path.ts'
 import {

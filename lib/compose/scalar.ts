@@ -1,7 +1,6 @@
 /**
- * Decides which type a YAML value without quotes has. Compose files follow YAML 1.2 with some
- * notations of YAML 1.1: `0440` is an octal number and `1_000` is a thousand, but `yes` and `on`
- * are text.
+ * Infers the type of an unquoted YAML value. Compose files follow YAML 1.2 with some YAML 1.1
+ * syntax: `0440` is an octal number and `1_000` is a thousand, but `yes` and `on` are strings.
  */
 
 export type Scalar = {

@@ -1,6 +1,6 @@
 /**
- * The keys of the Compose Specification: which types their values have, and how they are printed in
- * the canonical model. The keys are printed in the order in which they are listed here.
+ * The Compose Specification's schema: each key's type and how it is printed in the canonical model.
+ * Keys are printed in the order listed here.
  */
 import {
   always,
@@ -269,7 +269,7 @@ const PULL_POLICY =
 
 const hidden = (shape: Shape): Shape => ({ ...shape, print: () => undefined })
 
-/** Settings that are not part of the Compose Specification and that only tsswarm supports. */
+/** tsswarm's extensions to the Compose Specification. */
 const ownKeys = object(
   {
     disconnect: object(

@@ -1,6 +1,6 @@
 /**
- * Checks a Compose file that has no folder, such as a text that a browser sends to a manager. Such
- * a file must not refer to other files, to relative paths or to the environment.
+ * Checks that a Compose file is self-contained. A file without a folder, such as one that a browser
+ * sends to a manager, must not refer to other files, relative paths or the environment.
  */
 import { isAbsolute } from './host-path.ts'
 import { findNode, findText, isText, type Node, type Path, refuseNode } from './node.ts'
@@ -42,7 +42,7 @@ const DEPTH_MAX = 4
 
 /**
  * Throws if the Compose file refers to another file, a relative path or the environment. The error
- * names the line of the first such value.
+ * gives the line of the first offending value.
  */
 export function checkSelfContained(node: Node, path: Path = []): void {
   const reason = CHECKS.find(path)?.(node)

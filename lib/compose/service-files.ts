@@ -1,6 +1,6 @@
 /**
- * Adds the variables in `env_file` and the labels in `label_file` to a service. If the Compose file
- * itself sets the same variable or label, its value has priority.
+ * Adds the variables from `env_file` and the labels from `label_file` to a service. Variables and
+ * labels set in the Compose file itself take precedence.
  */
 import { parseDotenv, parseRawVariables } from './dotenv.ts'
 import { showPath } from './host-path.ts'

@@ -25,7 +25,7 @@ export type Shape = {
    * out.
    */
   readonly print: (node: Node, path: Path) => Json | undefined
-  /** The default value that is printed if the Compose file lacks the key. */
+  /** The default value to print if the Compose file omits the key. */
   readonly absent?: Json
 }
 
@@ -154,7 +154,7 @@ export function integer(rules: Omit<NumberRules, 'types'> = {}): Shape {
   return number({ types: ['integer', 'string'], ...rules })
 }
 
-/** Returns the shortest decimal number that has the same 32-bit floating-point representation. */
+/** Returns the shortest decimal that rounds to the same 32-bit float as `value`. */
 function shorten(value: number): number {
   const target = Math.fround(value)
   for (let digits = 1; digits < 10; digits++) {
@@ -165,8 +165,8 @@ function shorten(value: number): number {
 }
 
 /**
- * Returns the schema of a memory or disk size. The size is printed as a string with the number of
- * bytes. -1 can mean "no limit".
+ * Returns the schema of a memory or disk size, which is printed as a byte count in a string. -1 can
+ * mean "no limit".
  */
 export function size(rules: Pick<NumberRules, 'types' | 'min'> = {}): Shape {
   return {
@@ -351,8 +351,8 @@ export function object(
 }
 
 /**
- * Adds a default to the schema of a key: if the Compose file lacks the key, it is printed with the
- * value `absent`.
+ * Adds a default to a key's schema. If the Compose file omits the key, `absent` is printed as its
+ * value.
  */
 export function always(shape: Shape, absent: Json = {}): Shape {
   return { ...shape, absent }
@@ -367,10 +367,7 @@ function suggest(name: string, known: readonly string[]): string {
 const PAIR_VALUES: readonly ValueType[] = ['string', 'number', 'boolean', 'null']
 
 type PairRules = {
-  /**
-   * Whether a name without a value is printed with the value `null`. Otherwise it is printed with
-   * an empty string.
-   */
+  /** Whether a name without a value is printed as `null` rather than as an empty string. */
   readonly keepsEmpty?: boolean
   readonly types?: readonly ValueType[]
 }
@@ -424,7 +421,7 @@ export function options(types: readonly ValueType[] = ['string', 'number']): Sha
   return mapOf(values, { names: /./ })
 }
 
-/** A command. It is written as a list of words, or as a string that is split into words. */
+/** A command, written either as a list of words or as a string that is split into words. */
 export const command: Shape = {
   check: (node, path) => {
     expectTypes(node, path, ['string', 'list', 'null'])

@@ -5,8 +5,8 @@ import { type Node, newMap, newValue, type Path, refuseNode, type ValueNode } fr
 
 const PORT_MAX = 65_535
 /**
- * The number of tree nodes that one port has in the long form: one for the map, and up to five for
- * its values. It is charged against the project's size budget.
+ * The number of tree nodes in one long-form port: one for the map, and up to five for its values.
+ * This is charged against the project's size budget.
  */
 const NODES_OF_PORT = 6
 const PROTOCOLS = new Set(['tcp', 'udp', 'sctp'])
@@ -15,10 +15,7 @@ type Range = { readonly first: number; readonly last: number }
 
 type Parts = { readonly host: string; readonly published: string; readonly target: string }
 
-/**
- * Converts the short form of published ports to the long form. The result has one entry for each
- * port of the container.
- */
+/** Converts published ports from short form to long form, with one entry per container port. */
 export function parsePorts(item: ValueNode, path: Path, budget: Budget): readonly Node[] {
   const refuse = (reason: string) =>
     refuseNode(item, path, `invalid port "${item.text}": ${reason}`)
@@ -71,8 +68,8 @@ function newPort(
 }
 
 /**
- * Splits the text at colons, starting from the end, because an IPv6 address at the beginning
- * contains colons too.
+ * Splits the text at colons from right to left, because a leading IPv6 address also contains
+ * colons.
  */
 function splitParts(spec: string): Parts {
   const parts = spec.split(':')

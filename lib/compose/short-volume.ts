@@ -39,7 +39,7 @@ function toLongForm(
     [
       ...text('propagation', options.propagation),
       ...text('selinux', options.selinux),
-      // With the short form, a source folder that does not exist is created, as in Docker.
+      // As in Docker, the short form creates the source folder if it does not exist.
       ['create_host_path', newValue(true, place)],
     ],
     place,
@@ -57,10 +57,7 @@ function toLongForm(
   )
 }
 
-/**
- * Splits the text at colons. A colon after the letter of a Windows drive or inside of a variable
- * does not separate parts.
- */
+/** Splits the text at colons, except after a Windows drive letter or inside a variable. */
 function splitVolume(text: string): readonly string[] {
   if (text.length <= 2) return [text]
   const parts = ['']

@@ -1,6 +1,4 @@
-/**
- * The schemas of Compose keys that have a notation of their own, such as file modes and ulimits.
- */
+/** The schemas of Compose keys with special syntax, such as file modes and ulimits. */
 import { findText, isNothing, type Json, type Node, type Path, refuseNode } from './node.ts'
 import { either, integer, list, mapOf, object, pairs, type Shape, text, texts } from './shape.ts'
 
@@ -9,8 +7,8 @@ function valueText(node: Node): string {
 }
 
 /**
- * The permissions of a file. A string is read as an octal number. A number without quotes was
- * already converted by the YAML rules, so `0440` is octal too.
+ * A file mode. A string is parsed as octal. An unquoted `0440` is also octal, because the YAML
+ * parser has already converted it.
  */
 export const fileMode: Shape = {
   check: text({ types: ['number', 'string'] }).check,
@@ -30,7 +28,7 @@ export const ulimit: Shape = either({
   map: object({ soft: integer(), hard: integer() }, { required: ['soft', 'hard'] }),
 })
 
-/** A number of devices. The text `all` is printed as -1. */
+/** A device count. The value `all` is printed as -1. */
 export const deviceCount: Shape = {
   check: text({ types: ['string', 'integer'] }).check,
   print: (node, path) => {
@@ -42,10 +40,7 @@ export const deviceCount: Shape = {
   },
 }
 
-/**
- * The command of a health check. A list contains the words of the command, and a string is run by a
- * shell.
- */
+/** A health check command. A list gives the command's words, and a string is run by a shell. */
 export const healthTest: Shape = {
   check: either({ value: text(), list: list(text()) }).check,
   print: (node) => {
@@ -56,8 +51,8 @@ export const healthTest: Shape = {
 }
 
 /**
- * Options of the storage driver. The Compose Specification does not describe their values, so these
- * are not checked.
+ * Storage driver options. Their values are not validated, because the Compose Specification does
+ * not define them.
  */
 export const storageOptions: Shape = {
   check: (node, path) => {
@@ -99,7 +94,7 @@ export const providerOptions: Shape = {
   ).print,
 }
 
-/** Additional lines of `/etc/hosts`. They are printed as a sorted list of `host=address`. */
+/** Extra `/etc/hosts` entries. They are printed as a sorted list of `host=address`. */
 export const extraHosts: Shape = {
   check: (node, path) => {
     if (node.kind === 'list') texts.check(node, path)

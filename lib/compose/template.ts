@@ -1,7 +1,7 @@
 /**
- * Replaces variables in text: `$NAME`, `${NAME}`, and the forms with a default (`:-`, `-`), an
- * alternative (`:+`, `+`) or an error (`:?`, `?`). `$$` is replaced with a single dollar. Defaults
- * may contain variables too.
+ * Interpolates variables in text: `$NAME`, `${NAME}`, and the forms with a default (`:-`, `-`), an
+ * alternative (`:+`, `+`) or an error (`:?`, `?`). `$$` becomes a single `$`. Defaults may contain
+ * variables too.
  */
 import { SwarmError } from '../errors.ts'
 import type { Budget } from './budget.ts'
@@ -13,7 +13,7 @@ export type Substitution = {
   readonly budget: Budget
   /** Called for each variable that is not set and has no default. */
   readonly onMissing?: (name: string) => void
-  /** Whether the text may be a password. Errors then do not show it. */
+  /** Whether the text may be a password, in which case errors do not show it. */
   readonly isSecret?: boolean
 }
 
@@ -63,12 +63,12 @@ function expand(
     return { text, end: end + 1 }
   }
   const name = matchAt(NAME, template, dollar + 1)
-  // A dollar without a name after it is ordinary text.
+  // A `$` that is not followed by a name is literal text.
   if (name === '') return { text: '$', end: dollar + 1 }
   return { text: lookUp(name, substitution), end: dollar + 1 + name.length }
 }
 
-/** Returns the position of the closing brace that belongs to the opening brace at `open`. */
+/** Returns the position of the closing brace that matches the opening brace at `open`. */
 function findEnd(template: string, open: number, substitution: Substitution): number {
   let depth = 0
   for (let at = open; at < template.length; at++) {
@@ -77,8 +77,8 @@ function findEnd(template: string, open: number, substitution: Substitution): nu
     else if (character === '}') depth -= 1
     if (depth === 0) return at
   }
-  // The braces are unbalanced, which is allowed inside a default value. The last closing brace in
-  // the text then ends the variable.
+  // The braces are unbalanced, which is allowed inside a default value. In that case, the variable
+  // ends at the last closing brace in the text.
   const last = template.lastIndexOf('}')
   if (last < open) throw refuseTemplate(template, substitution)
   return last

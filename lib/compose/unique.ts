@@ -50,8 +50,8 @@ export function removeRepeated(node: Node, path: Path = []): Node {
   }
   const keyOf = KEYS.find(path)
   if (keyOf === undefined) return node
-  // The map keeps the position of an entry when its value is replaced. The later entry therefore
-  // gets the position of the earlier one.
+  // A Map keeps a key's position when its value is replaced, so a later duplicate takes the earlier
+  // entry's place.
   const items = new Map<string, Node>()
   for (const [index, item] of node.items.entries())
     items.set(keyOf(item, [...path, `[${index}]`]), item)

@@ -1,7 +1,6 @@
 /**
- * Checks the rules that relate several keys of one object in a Compose file, such as mutually
- * exclusive keys. The schema checks the names and types of keys, and `consistency.ts` checks the
- * references between objects.
+ * Checks rules that involve several keys of one Compose object, such as mutually exclusive keys.
+ * The schema checks key names and types, and `consistency.ts` checks references between objects.
  */
 import { findAddress } from '../cidr.ts'
 import { entriesOf, findNode, findText, isNothing, itemsOf, type Node, refuseNode } from './node.ts'
