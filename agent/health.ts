@@ -1,9 +1,9 @@
 /**
- * Health checks find out repeatedly whether the program in a container works. All functions are
- * pure and get the time as an argument. They determine which check a container has, when its next
- * check is due, and how a result changes its health. Rules and messages are Docker's (HealthConfig
- * of the Engine API). `task.ts` decides on the consequences for the task, and the
- * container runtime runs the checks.
+ * Health checks periodically test whether the program in a container is working. The functions
+ * here determine which check a container has, when it is next due, and how a result changes the
+ * container's health. They are pure and take the time as an argument. Rules and messages match
+ * Docker's (HealthConfig in the Engine API). The container runtime runs the checks, and `task.ts`
+ * decides what happens to the task.
  *
  *                 success                  retries failures in a row
  *   starting ───────────────▶ healthy ────────────────────────────────▶ unhealthy

@@ -1,6 +1,5 @@
 /**
- * Tests which init program of the host is chosen for containers, and the error if the host has
- * none.
+ * Tests which of the host's init programs is chosen for containers, and the error if there is none.
  */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,8 +1,8 @@
 /**
- * Finds the init program for services with the option `Init`: `docker-init` (tini), or another
+ * Finds the init program for services with the `Init` option: `docker-init` (tini), or another
  * program that takes the same arguments. It must be statically linked, because it is mounted from
- * the host into a container that lacks the host's libraries. The search is repeated for each
- * container, so the option works as soon as such a program is installed.
+ * the host into a container that lacks the host's libraries. The search runs for every container,
+ * so the option works as soon as an init program is installed.
  */
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -14,8 +14,8 @@ const FOLDERS = [
   ...['/usr/local/libexec/docker', '/usr/libexec/docker', '/usr/libexec/podman'],
 ]
 /**
- * The number of bytes to read from a program. They contain its ELF header and the list of its
- * segments.
+ * How many bytes to read from the start of an executable. This covers the ELF header and the
+ * segment table.
  */
 const HEAD_BYTES = 4_096
 const ELF_MAGIC = 0x7f454c46

@@ -1,9 +1,9 @@
 /**
- * A lock with keys: calls with the same key run one after another, and calls with different keys
- * run at the same time. If a call fails, the next ones still run.
+ * A per-key lock: calls with the same key run one at a time, and calls with different keys run
+ * concurrently. A failed call does not stop later ones.
  */
 export class KeyedLock {
-  /** The latest call for each key. The next call with the same key waits for its end. */
+  /** The latest call for each key. The next call with the same key waits for it to finish. */
   readonly #last = new Map<string, Promise<unknown>>()
 
   async run<T>(key: string, work: () => Promise<T>): Promise<T> {

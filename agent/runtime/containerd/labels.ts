@@ -1,6 +1,6 @@
 /**
- * Writes and reads the labels of a container's record in containerd. Docker Swarm's labels are for
- * people and tools. tsswarm's own labels tell a restarted daemon in which state the container is.
+ * Reads and writes the labels on containerd's container records. The Docker Swarm labels are for
+ * people and tools. tsswarm's own labels tell a restarted daemon what state the container is in.
  */
 
 import { integerAt, objectsAt, parseJsonObject, textAt, textsAt } from '../../../lib/json.ts'
@@ -12,11 +12,11 @@ import type { Exit } from '../runtime.ts'
 
 export const TASK_ID_LABEL = 'com.docker.swarm.task.id'
 /**
- * The label that marks a standalone container. Such a container must not have the labels of a task,
+ * The label that marks a standalone container. A standalone container must not have task labels,
  * because an older daemon would remove it as an unknown task.
  */
 const STANDALONE_LABEL = 'io.tsswarm.standalone'
-/** The filters with which containerd lists all containers of this node. */
+/** The containerd filters that match all of this node's containers. */
 export const CONTAINER_FILTERS: readonly string[] = [TASK_ID_LABEL, STANDALONE_LABEL].map(
   (label) => `labels."${label}"`,
 )
@@ -44,25 +44,25 @@ export const VOLUMES_LABEL = 'io.tsswarm.volumes'
 export const STOP_SIGNAL_LABEL = 'io.containerd.image.config.stop-signal'
 
 /**
- * Marks an image that exists in no registry, such as one imported from an offline archive. No
- * registry is contacted for it.
+ * Marks an image that is not in any registry, such as one imported from an offline archive. The
+ * node never contacts a registry for it.
  */
 export const AIRGAP_LABEL = 'io.tsswarm.airgap'
 /**
- * Marks an image that was pulled without credentials. Other nodes can get it without credentials
- * too. Images that older versions have pulled lack this label and are treated as private.
+ * Marks an image that was pulled without credentials, so other nodes can fetch it without
+ * credentials too. Images pulled by older versions lack this label and are treated as private.
  */
 export const PUBLIC_LABEL = 'io.tsswarm.public'
 
 /** Marks a built or loaded image that a user has pushed to a registry under this name. */
 export const PUSHED_LABEL = 'io.tsswarm.pushed'
 
-/** Marks an image that was taken from a Docker Engine. The value is the image's ID there. */
+/** Marks an image imported from a Docker Engine. The value is the Engine's ID for the image. */
 export const ENGINE_LABEL = 'io.tsswarm.engine'
 
 type LabelledImage = { readonly name: string; readonly labels: ReadonlyMap<string, string> }
 
-/** Whether the image was built on this node or loaded into it, and not pulled from a registry. */
+/** Whether the image was built or loaded on this node rather than pulled from a registry. */
 export function isOwnImage({ name, labels }: LabelledImage): boolean {
   return labels.has(AIRGAP_LABEL) || name.startsWith(`${UNNAMED}@`)
 }
@@ -73,12 +73,12 @@ export function isPublicImage(image: LabelledImage): boolean {
 }
 
 /**
- * The name of the extension in containerd's container record that holds all labels as JSON. It is
- * needed because containerd refuses empty and long values as native labels.
+ * The name of the containerd record extension that holds all of a container's labels as JSON. It is
+ * needed because containerd's native labels cannot have empty or long values.
  */
 export const LABELS_EXTENSION = 'io.tsswarm.labels'
 
-/** containerd's limit for the length of a label's key and value together. */
+/** containerd's limit on the combined length of a label's key and value. */
 const LABEL_BYTES_MAX = 4_096
 
 export type PreparedFacts = {
@@ -115,8 +115,8 @@ function listSwarmLabels(task: Task): readonly (readonly [string, string])[] {
 }
 
 /**
- * Returns the labels that are also stored as containerd's own labels, so that other tools can read
- * them. Empty and too long labels are left out, because containerd does not store them.
+ * Returns the labels to also store as native containerd labels, so that other tools can read them.
+ * Empty and oversized labels are left out, because containerd does not store them.
  */
 export function selectStorable(labels: ReadonlyMap<string, string>): ReadonlyMap<string, string> {
   const length = (text: string): number => Buffer.byteLength(text)
@@ -128,8 +128,8 @@ export function selectStorable(labels: ReadonlyMap<string, string>): ReadonlyMap
 }
 
 /**
- * Formats the addresses that this node has assigned to the task. Addresses that the managers have
- * assigned are left out. Returns an empty string if this node has assigned none.
+ * Formats the task's locally assigned addresses, leaving out those assigned by the managers.
+ * Returns an empty string if there are none.
  */
 function formatNetworks(task: Task, networks: readonly NetworkAddress[]): string {
   const open = task.networks.filter(({ addresses }) => addresses.length === 0)
@@ -138,8 +138,8 @@ function formatNetworks(task: Task, networks: readonly NetworkAddress[]): string
 }
 
 /**
- * Parses the addresses that `formatNetworks` has written to a label. Returns an empty list if the
- * label is missing.
+ * Parses the addresses that `formatNetworks` wrote to a label. Returns an empty list if the label
+ * is missing.
  */
 export function parseNetworks(labels: ReadonlyMap<string, string>): readonly NetworkAddress[] {
   const text = labels.get(NETWORKS_LABEL) ?? ''
@@ -156,8 +156,8 @@ export function formatPorts(ports: readonly PortConfig[]): string {
 }
 
 /**
- * Parses the published ports that `formatPorts` has written to a label. Returns an empty list if
- * the string is empty.
+ * Parses the published ports that `formatPorts` wrote to a label. Returns an empty list if the
+ * string is empty.
  */
 export function parsePorts(text: string): readonly PortConfig[] {
   if (text === '') return []
@@ -176,13 +176,13 @@ export function parsePorts(text: string): readonly PortConfig[] {
 export function formatExit(exit: Exit): string {
   const { exitCode, atMs } = exit
   const cause = exit.oomKilled ? 'oom' : ''
-  // A long error message is shortened, because containerd refuses labels that are too long.
+  // Truncate the error message, because containerd rejects oversized labels.
   return JSON.stringify({ exitCode, atMs, cause, error: exit.error.slice(0, 1_000) })
 }
 
 /**
- * Returns how the container has ended, as `formatExit` has written it to a label. Returns undefined
- * if the container has not ended.
+ * Returns the container's exit status from the label that `formatExit` wrote, or undefined if the
+ * container has not exited.
  */
 export function findExit(taskId: string, labels: ReadonlyMap<string, string>): Exit | undefined {
   const text = labels.get(EXIT_LABEL) ?? ''

@@ -1,10 +1,10 @@
 /**
- * Tracks which containers run and how they ended. It follows containerd's events. It also lists all
- * containers whenever events may have been missed, because containerd does not repeat them. When a
- * container has ended, its exit code and the cause are first stored in its labels, so that a crash
- * cannot lose them. Then containerd's record of the process, the log pipes and the network are
- * removed. If containerd's shim, which supervises the process, has died too, there is no exit code,
- * and the error is `runtime lost`.
+ * Tracks which containers are running and how they exited. It subscribes to containerd's events.
+ * containerd does not replay events, so it also lists all containers whenever some events may have
+ * been missed. When a container exits, its exit code and cause are first saved in its labels, so
+ * that a crash cannot lose them. Then containerd's process record, the log pipes and the network
+ * are removed. If the containerd shim died too, there is no exit code, and the error is
+ * `runtime lost`.
  *
  *   created ──start──▶ starting ──▶ running ──exit, or shim lost──▶ winding up ──▶ exited
  */
@@ -61,14 +61,13 @@ const SIGKILL_EXIT_CODE = 137
 const RESUBSCRIBE_MIN_MS = 100
 const RESUBSCRIBE_MAX_MS = 2_000
 /**
- * The interval in milliseconds at which running containers are polled, to catch exits for which
- * containerd's event was missed.
+ * How often running containers are polled to catch missed containerd exit events, in milliseconds.
  */
 const LOOK_MS = 15_000
 const GONE_ATTEMPTS = 20
 /**
- * The longest timeout that Node.js supports, in milliseconds. With a longer one, the timer would
- * end immediately.
+ * The maximum delay of a Node.js timer, in milliseconds. With a longer delay, the timer would fire
+ * immediately.
  */
 const TIMER_MS_MAX = 2 ** 31 - 1
 const GONE_MS = 100
@@ -77,15 +76,15 @@ export class Lifecycle {
   readonly #options: LifecycleOptions
   readonly #closed = new AbortController()
   /**
-   * The containers that this daemon regards as running, by task id. Each promise resolves when the
-   * container ends.
+   * The containers that this daemon considers running, by task id. Each promise resolves when its
+   * container exits.
    */
   readonly #running = new Map<string, PromiseWithResolvers<Exit>>()
   /** Containers that are being started. They have no process yet. */
   readonly #starting = new Map<string, Promise<unknown>>()
   /**
-   * Containers that have ended and are being cleaned up. Concurrent calls for the same container
-   * share the cleanup.
+   * Exited containers that are being cleaned up. Concurrent calls for the same container share one
+   * cleanup.
    */
   readonly #ending = new Map<string, Promise<Exit | undefined>>()
   #onExit: ((exit: Exit) => void) | undefined
@@ -109,8 +108,8 @@ export class Lifecycle {
   }
 
   /**
-   * Runs `start`, which creates the container's process. If it succeeds, the container counts as
-   * running.
+   * Calls `start`, which creates the container's process, and marks the container as running on
+   * success.
    */
   async start<T>(taskId: string, start: () => Promise<T>): Promise<T> {
     const started = start()
@@ -130,9 +129,9 @@ export class Lifecycle {
   }
 
   /**
-   * Waits until the container exits and returns how it ended, or undefined if it still runs after
-   * `timeoutMs`. Call this only for a container that was started. The method assumes that the
-   * container is running, because a restarted daemon may not have discovered it yet.
+   * Waits for the container to exit and returns its exit status, or undefined if it is still
+   * running after `timeoutMs`. Call this only for a container that was started. The method assumes
+   * that the container is running, because a restarted daemon may not have discovered it yet.
    */
   async waitForExit(taskId: string, timeoutMs: number): Promise<Exit | undefined> {
     const running = this.#markRunning(taskId)
@@ -152,8 +151,8 @@ export class Lifecycle {
       await this.#starting.get(taskId)?.catch(() => undefined)
       await this.#windUp(taskId)
     } catch (error) {
-      // A failed cleanup of an exited container is retried later: by the next periodic check, or by
-      // the next daemon if this one is shutting down.
+      // If cleaning up an exited container fails, the next periodic poll retries it. If this daemon
+      // is shutting down, the next daemon does.
       if (this.#closed.signal.aborted) return
       this.#options.log.warn({ task: taskId, error }, 'ended container could not be cleaned up')
     }
@@ -164,7 +163,7 @@ export class Lifecycle {
   }
 
   /**
-   * Returns all containers of this node. Containers whose exit event was missed are cleaned up
+   * Returns all containers on this node. Containers whose exit event was missed are cleaned up
    * first.
    */
   async list(): Promise<readonly Container[]> {
@@ -176,8 +175,8 @@ export class Lifecycle {
   }
 
   /**
-   * Returns the container's process, even if it has already ended. Returns undefined if the
-   * container has no process.
+   * Returns the container's process, even if it has exited. Returns undefined if the container has
+   * no process.
    */
   async findProcess(taskId: string): Promise<Process | undefined> {
     try {
@@ -207,9 +206,8 @@ export class Lifecycle {
   }
 
   /**
-   * Removes containerd's record of the process after all of its output was copied. The removal is
-   * tried several times, because containerd's shim needs a moment to notice that a process was
-   * killed.
+   * Deletes containerd's record of the process once all of its output has been copied. The deletion
+   * is retried, because the containerd shim takes a moment to notice that a process was killed.
    */
   async #deleteProcess(client: ContainerdClient, taskId: string): Promise<void> {
     for (let attempt = 1; ; attempt++) {
@@ -258,7 +256,7 @@ export class Lifecycle {
   }
 
   /**
-   * Wakes up the callers that wait for a container's exit. A second report of the same exit is
+   * Wakes up the callers waiting for a container to exit. Duplicate reports of the same exit are
    * ignored.
    */
   #markExited(exit: Exit): void {
@@ -282,16 +280,16 @@ export class Lifecycle {
   }
 
   /**
-   * If the container has ended, cleans it up and returns how it ended. Returns undefined if it runs
-   * or was never started.
+   * If the container has exited, cleans it up and returns its exit status. Returns undefined if it
+   * is running or was never started.
    */
   async #windUpOnce(taskId: string): Promise<Exit | undefined> {
     const record = await this.#findRecord(taskId)
     if (record === undefined || !record.labels.has(STARTED_LABEL)) return undefined
     const known = findExit(taskId, record.labels)
     const process = await this.#findSettledProcess(taskId)
-    // A standalone container can be started again after its end. During such a start, the container
-    // does not count as ended, although its new process does not exist yet.
+    // A standalone container can be restarted after it exits. While it is starting, do not treat it
+    // as exited, even though its new process does not exist yet.
     if (this.#starting.has(taskId)) return undefined
     if (known !== undefined) {
       if (process !== undefined) await this.#releaseQuietly(taskId)
@@ -305,7 +303,7 @@ export class Lifecycle {
     return exit
   }
 
-  /** Stores in the container's labels how it has ended. */
+  /** Saves the container's exit status in its labels. */
   async storeExit(exit: Exit): Promise<void> {
     const labels = new Map([[EXIT_LABEL, formatExit(exit)]])
     const container = { ...emptyContainer, id: exit.taskId, labels }
@@ -322,8 +320,7 @@ export class Lifecycle {
 
   /**
    * Returns the container's process, waiting until containerd reports a stable state for it. After
-   * the supervising shim has died, containerd briefly still lists the process but returns errors
-   * for it.
+   * a shim dies, containerd keeps listing the process for a moment but returns errors for it.
    */
   async #findSettledProcess(taskId: string): Promise<Process | undefined> {
     for (let attempt = 1; ; attempt++) {
@@ -440,8 +437,8 @@ function timestampMs(timestamp: Timestamp | undefined): number {
 }
 
 /**
- * Returns the error for a request that needs a running container. The API turns its code into the
- * status 409, as in Docker.
+ * Returns the error for a request that needs a running container. The API maps it to HTTP status
+ * 409, as Docker does.
  */
 export function notRunning(taskId: string): SwarmError {
   return new SwarmError('already-exists', `container ${taskId} is not running`)

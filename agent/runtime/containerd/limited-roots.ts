@@ -1,8 +1,8 @@
 /**
- * Limits how much a container can write outside of its volumes. containerd has no disk quotas, and
- * quotas of the host's file system depend on its type and mount options. So a container with a
- * limit writes to its own ext4 file system, which is backed by a sparse file of that size in the
- * state directory. The file system stays mounted until the container ends, and is deleted with the
+ * Limits how much a container can write outside its volumes. containerd has no disk quotas, and
+ * host file system quotas depend on the file system type and mount options. So a container with a
+ * limit writes to its own ext4 file system, backed by a sparse file of that size in the state
+ * directory. The file system stays mounted until the container exits, and is deleted with the
  * container.
  */
 import { chmod, chown, mkdir, rm, stat } from 'node:fs/promises'
@@ -13,7 +13,7 @@ import { isStandaloneId } from '../../../proto/standalone-id.ts'
 import type { Host } from './host.ts'
 import { KeyedLock } from './keyed-lock.ts'
 
-/** The command that creates a file system for a container whose disk space is limited. */
+/** The command that formats the file system for a container with a disk quota. */
 const FORMAT = ['mkfs.ext4', '-q', '-F', '-m', '0']
 /**
  * mkfs options that turn off the journal. A task's container needs none, because it is never
@@ -29,8 +29,8 @@ export class LimitedRoots {
   readonly #host: Host
   readonly #directory: string
   /**
-   * A lock per task that serialises calls of `lend`. Each call ends by unmounting the container's
-   * file system, which a concurrent call could still need.
+   * A per-task lock that serialises calls to `lend`. Each call unmounts the container's file system
+   * when it finishes, which would break a concurrent call.
    */
   readonly #lock = new KeyedLock()
 
@@ -43,8 +43,8 @@ export class LimitedRoots {
   }
 
   /**
-   * Creates and mounts a file system of this size for the files that the container writes. Throws
-   * SwarmError `failed-precondition` if this node does not support it.
+   * Creates and mounts a file system of `sizeBytes` for the container's writable layer. Throws
+   * SwarmError `failed-precondition` if this node does not support disk quotas.
    */
   async prepare(taskId: string, sizeBytes: number): Promise<void> {
     if (this.#host.facts.snapshotter !== 'overlayfs')
@@ -58,14 +58,14 @@ export class LimitedRoots {
     await this.#mount(paths)
   }
 
-  /** Whether the container's root has a limited size. */
+  /** Whether the container's root file system has a size limit. */
   has(taskId: string): Promise<boolean> {
     return exists(this.#pathsOf(taskId).image)
   }
 
   /**
    * Returns the mounts for the container's root folder. If the container has a size limit, the
-   * mounts are changed so that its files are written to a file system of this size.
+   * mounts are rewritten so that writes go to its size-limited file system.
    */
   async apply(taskId: string, mounts: readonly Mount[]): Promise<readonly Mount[]> {
     const paths = this.#pathsOf(taskId)
@@ -77,7 +77,7 @@ export class LimitedRoots {
       mounts.map(async (mount) => {
         const before = mount.options.find((option) => option.startsWith(UPPER))
         if (before === undefined) throw refusal('the image has no layers')
-        // The root folder of the container gets the same owner and permissions as in the image.
+        // Give the container's root folder the same owner and permissions as in the image.
         const { uid, gid, mode } = await stat(before.slice(UPPER.length))
         await chown(upper, uid, gid)
         await chmod(upper, mode)
@@ -88,10 +88,9 @@ export class LimitedRoots {
   }
 
   /**
-   * Temporarily mounts the size-limited file system of an ended container while the callback
-   * `mount` runs. The files stay accessible afterwards through any mounts that the callback
-   * created. Calls for the same task are serialised, because each one ends by unmounting the file
-   * system.
+   * Mounts an exited container's size-limited file system for the duration of the `mount` callback.
+   * The files stay accessible afterwards through any mounts that the callback created. Calls for
+   * the same task are serialised, because each one ends by unmounting the file system.
    */
   async lend(
     taskId: string,
@@ -117,8 +116,8 @@ export class LimitedRoots {
   }
 
   /**
-   * Unmounts and deletes the file system that limits the disk space of the task's container. Does
-   * nothing if it was already deleted.
+   * Unmounts and deletes the container's size-limited file system. Does nothing if it is already
+   * gone.
    */
   async remove(taskId: string): Promise<void> {
     await this.release(taskId)

@@ -1,6 +1,6 @@
 /**
- * Tests that user names are looked up in the files of a running container, which may differ from
- * those of its image.
+ * Tests that user names are looked up in a running container's own files, which may differ from its
+ * image's.
  */
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,8 +1,7 @@
 /**
- * Looks up a user in the current /etc/passwd and /etc/group of a running container, instead of
- * those in its image. Many images rewrite these files at startup to give their user an ID that the
- * service has chosen. Symbolic links are resolved within the container, so they cannot lead out of
- * it.
+ * Looks up a user in a running container's current /etc/passwd and /etc/group, rather than in its
+ * image. Many images rewrite these files at startup to give their user an ID chosen by the service.
+ * Symbolic links are resolved within the container, so they cannot escape it.
  */
 import { constants } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
@@ -12,9 +11,8 @@ import { type ContainerUser, resolveUser } from './spec/user.ts'
 const FILE_BYTES_MAX = 4 * 1024 * 1024
 
 /**
- * Returns the IDs of a user and of the user's groups in a running container. `root` is a path that
- * leads to the container's files, such as `/proc/PID/root`. Throws SwarmError `invalid-argument` if
- * the user is unknown.
+ * Returns a user's UID and group IDs in a running container. `root` is a path to the container's
+ * root, such as `/proc/PID/root`. Throws SwarmError `invalid-argument` if the user is unknown.
  */
 export async function findLiveUser(root: string, user: string): Promise<ContainerUser> {
   const passwd = await readIn(root, '/etc/passwd')

@@ -1,8 +1,8 @@
 /**
  * Reads a task's rotated log files (`log-file.ts`) as one sequence of records. Reading starts at
- * the last lines or at a given time, and follows the log across rotations. The current file is kept
- * open, so it can be read to its end even after it is deleted. If whole files are deleted before
- * they are read, a gap is reported. Only a part of one file is in memory at a time.
+ * the last N lines or at a given time, and follows the log across rotations. The current file is
+ * kept open, so it can be read to the end even after it is deleted. If whole files are deleted
+ * before they are read, a gap is reported. Only one chunk of one file is in memory at a time.
  */
 import { randomUUID } from 'node:crypto'
 import { type FileHandle, open, readdir, rm } from 'node:fs/promises'
@@ -21,18 +21,15 @@ import {
 } from '../log-file.ts'
 import type { LogOptions } from '../runtime.ts'
 
-/**
- * How many bytes of a log file are read at once. This is enough for several records of the maximum
- * size.
- */
+/** The read size for log files, in bytes. It fits several maximum-size records. */
 const READ_BYTES: number = 256 * 1024
 
 export type LogStart = {
   readonly index: number
   readonly offset: number
   /**
-   * How many bytes of the first record's text must be skipped, because they belong to lines that
-   * were not requested.
+   * How many bytes to skip in the first record's text, because they belong to lines that were not
+   * requested.
    */
   readonly skipBytes: number
 }
@@ -52,7 +49,7 @@ export class LogFiles {
   #index = 0
   #offset = 0
   #skipBytes = 0
-  /** The highest sequence number of a log file that this reader has seen. */
+  /** The highest log file sequence number that this reader has seen. */
   #newest = 0
 
   constructor(folder: string) {
@@ -69,8 +66,7 @@ export class LogFiles {
   }
 
   /**
-   * Opens the log file and starts to read at the position `start`. Returns false if there is no log
-   * file yet.
+   * Opens the log file and starts reading at `start`. Returns false if there is no log file yet.
    */
   async begin(start: LogStart | undefined): Promise<boolean> {
     if (start === undefined || !(await this.#open(start.index))) return false
@@ -118,8 +114,8 @@ export class LogFiles {
   }
 
   /**
-   * Opens the log file with this number. Returns false if it no longer exists. The current file
-   * then stays open.
+   * Opens the log file with this number. If it no longer exists, returns false and keeps the
+   * current file open.
    */
   async #open(index: number): Promise<boolean> {
     const file = await openFile(this.#folder, index)
@@ -133,8 +129,8 @@ export class LogFiles {
 }
 
 /**
- * Returns the error for a container that was removed, along with its logs, before the reader had
- * read them all.
+ * Returns the error to throw when a container and its logs are removed before the reader has
+ * finished.
  */
 export function newRemovedError(): SwarmError {
   return new SwarmError('not-found', 'a container was removed before its log was read to the end')
@@ -161,8 +157,8 @@ export async function findStart(
       if (found.start !== undefined) return { index, ...found.start }
       missing = found.missing
     } else if (sinceMs > 0) {
-      // The records are sorted by time. Reading therefore starts in the last file whose first
-      // record is older than the requested time.
+      // Records are sorted by time, so start in the last file whose first record is older than the
+      // requested time.
       const head = readLogPiece(await readAt(opened, 0, READ_BYTES), 0)
       if (head !== undefined && head.piece.timestampMs < sinceMs)
         return { index, offset: 0, skipBytes: 0 }
@@ -182,16 +178,13 @@ export function isWanted(
 type FoundLines = {
   readonly start: Omit<LogStart, 'index'> | undefined
   /**
-   * How many of the requested last lines were not in this log file and must be searched in older
-   * ones. Used only if `start` is undefined.
+   * How many of the requested tail lines were not in this log file and must come from older files.
+   * Used only if `start` is undefined.
    */
   readonly missing: number
 }
 
-/**
- * Finds the position in the file at which its last `wanted` lines start. The search goes backwards
- * from the end of the file.
- */
+/** Finds the offset where the file's last `wanted` lines begin, scanning backwards from the end. */
 async function findLines(
   file: FileHandle,
   wanted: number,
@@ -225,8 +218,8 @@ async function findLines(
 }
 
 /**
- * Returns the position after the last complete record. The last record can be incomplete because
- * the keeper, which writes the logs, is still writing it or was killed.
+ * Returns the offset after the last complete record. The final record may be incomplete if the
+ * keeper, the process that writes the logs, is in the middle of a write or was killed.
  */
 async function findEnd(file: FileHandle): Promise<number> {
   const { size } = await file.stat()
@@ -285,10 +278,7 @@ async function openFile(folder: string, index: number): Promise<FileHandle | und
   )
 }
 
-/**
- * Unpacks a compressed log file to a temporary file. The temporary file disappears when it is
- * closed.
- */
+/** Decompresses a log file to a temporary file, which is deleted on close. */
 async function openCompressed(folder: string, path: string): Promise<FileHandle> {
   const compressed = await open(`${path}${COMPRESSED_END}`, 'r')
   const temporary = join(folder, `reading-${randomUUID()}`)

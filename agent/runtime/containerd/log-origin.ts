@@ -1,7 +1,7 @@
 /**
- * Reads the data about a container that log drivers add to each message: the container's name,
- * image, command, variables and labels. They come from the container's record in containerd.
- * Variables and labels include those of the image.
+ * Reads the container metadata that log drivers add to each message: name, image, command,
+ * environment variables and labels. It comes from the container's record in containerd. The
+ * variables and labels include those inherited from the image.
  */
 import { hostname } from 'node:os'
 import { labelsAt, parseJsonObject } from '../../../lib/json.ts'
@@ -13,8 +13,8 @@ import { decodeProcess } from './spec/oci.ts'
 
 const TASK_NAME_LABEL = 'com.docker.swarm.task.name'
 /**
- * Prefixes of internal labels. Log drivers do not get these labels, because containers in Docker do
- * not have them.
+ * Prefixes of internal labels. They are hidden from log drivers, because Docker containers do not
+ * have them.
  */
 const OWN_LABELS = ['io.tsswarm.', 'io.containerd.']
 

@@ -14,7 +14,7 @@ const root = mkdtempSync(join(tmpdir(), 'tsswarm-logs-'))
 afterAll(() => rmSync(root, { recursive: true }))
 let folders = 0
 
-/** Creates a folder with log files. The keys are the numbers of the files. */
+/** Creates a folder with log files. The keys of `files` are the file numbers. */
 function newFolder(files: Readonly<Record<number, readonly Piece[]>> = {}): string {
   const folder = join(root, String(folders++))
   mkdirSync(folder)
@@ -22,10 +22,7 @@ function newFolder(files: Readonly<Record<number, readonly Piece[]>> = {}): stri
   return folder
 }
 
-/**
- * The time and the text of a log record. If the text starts with `!`, the record belongs to the
- * error output.
- */
+/** A log record's time and text. A leading `!` in the text marks the record as stderr. */
 type Piece = readonly [number, string]
 
 function write(folder: string, index: number, ...pieces: readonly Piece[]): void {

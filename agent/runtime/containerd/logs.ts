@@ -1,8 +1,8 @@
 /**
- * Reads a container's output from the log files that the keeper, a helper process, writes. It
- * returns the complete output, the last lines, or a time range, and on request also new output
- * while the container runs. If log files are removed before a slow reader has read them, an
- * additional line names the time range that is missing.
+ * Reads a container's output from the log files written by the keeper, a helper process. It can
+ * return all output, the last lines or a time range, and can follow new output while the container
+ * runs. If log files are removed before a slow reader gets to them, an extra line reports the
+ * missing time range.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { LineJoiner } from '../line-joiner.ts'
@@ -13,7 +13,7 @@ import { findStart, isWanted, LogFiles, newRemovedError } from './log-files.ts'
 export type LogSource = {
   /** The folder with the task's log files. It may not exist yet. */
   readonly folder: string
-  /** Returns whether the log is complete, which means that no further output can arrive. */
+  /** Returns whether the log is complete, meaning that no more output can arrive. */
   readonly isOver: () => Promise<boolean>
 }
 
@@ -21,14 +21,14 @@ const POLL_MS = 100
 /** How often an interactive session checks for new output, in milliseconds. */
 const QUICK_POLL_MS = 20
 /**
- * How far the clock of the keeper, which writes the logs, can be ahead of the system's clock, in
- * milliseconds (`node/io/clock.ts`).
+ * The log writer (the keeper process) has its own clock. This is how far it can run ahead of the
+ * system clock, in milliseconds (`node/io/clock.ts`).
  */
 const CLOCK_MS = 5
 
 /**
- * Returns the requested output as whole lines. The output ends with the last line that exists now,
- * unless `follow` is set.
+ * Returns the requested output as whole lines. Stops at the current end of the log, unless `follow`
+ * is set.
  */
 export async function* readLogs(
   source: LogSource,
@@ -83,8 +83,8 @@ async function* readOn(
   const { follow, signal, untilMs } = options
   let readMs = 0
   while (!signal.aborted) {
-    // Check whether the log is complete before reading it, not afterwards. Only then is the
-    // following read certain to return all remaining output.
+    // Check whether the log is complete before reading, not after. This guarantees that the final
+    // read returns all remaining output.
     const isLast = !follow || (await source.isOver())
     if (!files.isOpen) await files.begin(await findStart(source.folder, { ...options, tail: -1 }))
     for (let read = await files.read(); read !== undefined; read = await files.read()) {
@@ -111,8 +111,8 @@ async function* readOn(
 }
 
 /**
- * Returns a notice line that says that some output is missing. It is marked as stderr, but readers
- * that requested only stdout get it too.
+ * Returns a line that warns about missing output. It is marked as stderr, but readers that
+ * requested only stdout get it too.
  */
 function sayGap(fromMs: number, next: LogPiece): LogPiece {
   const until = new Date(next.timestampMs).toISOString()

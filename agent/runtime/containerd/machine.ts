@@ -13,10 +13,11 @@ import type { SpecHost } from './spec/spec.ts'
 
 export type Machine = {
   /**
-   * The operating system and architecture as node descriptions name them, such as linux and x86_64.
+   * The operating system and architecture as they appear in node descriptions, such as linux and
+   * x86_64.
    */
   readonly platform: Platform
-  /** The operating system and architecture as images name them, such as linux and amd64. */
+  /** The operating system and architecture as they appear in images, such as linux and amd64. */
   readonly imagePlatform: ImagePlatform
   readonly resources: Resources
   readonly specHost: SpecHost
@@ -30,8 +31,8 @@ const IMAGE_ARCHITECTURES: Readonly<Record<string, string>> = {
 }
 const NANO = 1_000_000_000
 /**
- * The highest capability number that kernel 3.16 has (CAP_AUDIT_READ). It is used if the host's
- * kernel does not report the number of its highest capability.
+ * The highest capability number in kernel 3.16 (CAP_AUDIT_READ). Used as a fallback if the host's
+ * kernel does not report its own.
  */
 const CAPABILITY_LAST = 37
 const NO_SECCOMP =

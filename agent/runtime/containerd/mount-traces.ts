@@ -1,7 +1,6 @@
 /**
- * Removes the empty files and folders that the runtime has created in a container's root as mount
- * points, for example for /etc/hosts. Otherwise an image that is created from the container would
- * contain them.
+ * Removes the empty files and folders that the runtime created as mount points in a container's
+ * root, such as /etc/hosts. Otherwise they would end up in images created from the container.
  */
 import type { Stats } from 'node:fs'
 import { lstat, readdir, rm, rmdir } from 'node:fs/promises'
@@ -9,8 +8,8 @@ import { dirname, join } from 'node:path'
 
 /**
  * Removes the empty files and folders that were created as mount points. The container's root must
- * not be mounted. `written` is the folder with the files that the container has written. `layers`
- * contains the folders of its image's layers, with the highest layer first.
+ * not be mounted. `written` is the container's writable layer. `layers` lists the image's layer
+ * folders, topmost first.
  */
 export async function removeMountTraces(
   written: string,
@@ -29,8 +28,8 @@ export async function removeMountTraces(
 }
 
 /**
- * When a mount point is created, the overlay file system also copies the folders above it from the
- * image. Copies that are empty and unchanged are removed again.
+ * Creating a mount point makes overlayfs copy up its parent folders from the image. This removes
+ * the copies that are empty and unchanged.
  */
 async function removeCopiedFolders(
   written: string,

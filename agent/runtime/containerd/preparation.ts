@@ -1,8 +1,7 @@
 /**
- * Prepares a task's container so that it can be started at once. The steps set up the image,
- * volumes, user, root file system, network and files. The container's record in containerd is
- * created last, so a container that has a record is complete. Each step reuses the results of an
- * earlier attempt.
+ * Prepares a task's container so that it can start immediately. The steps set up the image,
+ * volumes, user, root file system, network and files. The containerd record is created last, so any
+ * container with a record is complete. Each step reuses the results of an earlier attempt.
  */
 
 import { open } from 'node:fs/promises'
@@ -49,7 +48,7 @@ export type PreparationOptions = {
   readonly cgroups: Cgroups
   readonly specHost: SpecHost
   readonly templateHost: ContainerHost
-  /** The directory with the tasks' files. It contains one folder per task. */
+  /** The parent directory of the per-task folders. */
   readonly taskDirectory: string
   readonly contents: SecretFiles
   readonly roots: LimitedRoots
@@ -58,8 +57,8 @@ export type PreparationOptions = {
 export type PrepareOptions = {
   readonly onPull?: ((progress: PullProgress) => void) | undefined
   /**
-   * The settings of a standalone container (created by `docker run`). If they are set, the image
-   * must already be on the node, because it is not pulled.
+   * The options for a standalone container (created by `docker run`). If set, the image is not
+   * pulled and must already be on the node.
    */
   readonly standalone?: StandaloneOptions
 }
@@ -110,8 +109,7 @@ export class Preparation {
   }
 
   /**
-   * Creates the network and the files of an ended standalone container again, so that it can be
-   * restarted.
+   * Recreates the network and files of an exited standalone container, so that it can be restarted.
    */
   async renew(task: Task, standalone: StandaloneOptions): Promise<NetworkAttachment> {
     const { host, taskDirectory, templateHost } = this.#options
@@ -146,8 +144,8 @@ export class Preparation {
     const { host, rootfs, volumes, cgroups, specHost, taskDirectory } = this.#options
     const { hostname } = wanted.network
     const mounts = planMounts(container.mounts, image.config.volumes)
-    // An invalid stop signal is refused before the container is created, because the container
-    // could not be stopped.
+    // Reject an invalid stop signal before creating the container, because there would be no way to
+    // stop it.
     const stopSignal = container.stopSignal || image.config.stopSignal
     parseSignal(stopSignal)
     const initPath = container.init ? await findInit() : undefined
@@ -176,8 +174,7 @@ export class Preparation {
   }
 
   /**
-   * Creates the container's root folder from the image. If an earlier attempt has left a root
-   * folder, it is replaced.
+   * Creates the container's root folder from the image, replacing any left by an earlier attempt.
    */
   async #prepareRoot(taskId: string, image: Image): Promise<readonly Mount[]> {
     const { client, host } = this.#options
@@ -312,8 +309,8 @@ function hostnameOf(task: Task, container: ContainerSpec): string {
 }
 
 /**
- * Creates the empty file `/.dockerenv` in the container's root, as Docker does. Many programs use it
- * to find out whether they run in a container.
+ * Creates an empty `/.dockerenv` file in the container's root, as Docker does. Many programs use it
+ * to detect that they are running in a container.
  */
 async function markRoot(mounts: readonly Mount[]): Promise<void> {
   const folder = findWritten(mounts) ?? mounts[0]?.source ?? ''

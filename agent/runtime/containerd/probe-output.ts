@@ -18,10 +18,7 @@ export class ProbeOutput {
   readonly #socket: Socket
   readonly #output = new LimitedOutput()
 
-  /**
-   * Use the function `openProbeOutput` instead of this constructor, because the named pipe must be
-   * created first.
-   */
+  /** Call `openProbeOutput` instead, which first creates the named pipe. */
   constructor(path: string) {
     this.#file = openSync(path, fileConstants.O_RDWR | fileConstants.O_NONBLOCK)
     this.#drain(new LimitedOutput())
@@ -30,7 +27,7 @@ export class ProbeOutput {
     this.#socket.on('error', () => undefined)
   }
 
-  /** Returns all output of the check that was written before this call. */
+  /** Returns everything that the health check has written so far. */
   finish(): string {
     this.#drain(this.#output)
     return this.#output.text()
@@ -53,7 +50,7 @@ export class ProbeOutput {
   }
 }
 
-/** Creates the named pipe at `path` if it does not exist, and starts to read it. */
+/** Creates the named pipe at `path` if it does not exist, and starts reading from it. */
 export async function openProbeOutput(path: string, host: Host): Promise<ProbeOutput> {
   if (!existsSync(path)) {
     await mkdir(dirname(path), { recursive: true, mode: 0o755 })

@@ -33,8 +33,8 @@ export type ProbesOptions = {
 const EXEC_ID = 'health'
 const FIFO = 'health'
 /**
- * The time limit in milliseconds for containerd to start the process of a health check. This time
- * does not count towards the timeout of the health check itself.
+ * How long containerd may take to start a health check process, in milliseconds. This does not
+ * count towards the check's own timeout.
  */
 const START_MS = 30_000
 const SIGKILL_EXIT_CODE = 137
@@ -63,9 +63,9 @@ export class Probes {
   }
 
   /**
-   * Throws an error if the container has exited, so that a health check that died with its
-   * container does not count as failed. The kernel kills the check just before the container's main
-   * process is gone. So if the check was killed, the container's state is polled several times.
+   * Throws if the container has exited, so that a health check that died with its container does
+   * not count as failed. The kernel kills the check just before the container's main process
+   * disappears, so if the check was killed, this polls the container's state several times.
    */
   async #refuseEnded(taskId: string, exitCode: number | undefined): Promise<void> {
     const attempts = exitCode === SIGKILL_EXIT_CODE ? GONE_ATTEMPTS / 5 : 1
@@ -98,8 +98,8 @@ export class Probes {
   }
 
   /**
-   * Creates the process of a health check. A process that a previous daemon has left behind for a
-   * health check of this container is removed first.
+   * Creates a health check process, first removing any that a previous daemon left behind in this
+   * container.
    */
   async #make(request: ExecProcessRequest): Promise<void> {
     const { processes } = this.#options
@@ -114,9 +114,8 @@ export class Probes {
   }
 
   /**
-   * Runs the check, whose process was already created, and returns its exit code. Returns undefined
-   * if the check took too long or was aborted. In every case, all processes of the check are killed
-   * at the end.
+   * Runs a previously created health check process and returns its exit code, or undefined if it
+   * timed out or was aborted. All of the check's processes are always killed afterwards.
    */
   async #runMade(
     taskId: string,

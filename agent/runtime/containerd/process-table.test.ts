@@ -1,4 +1,4 @@
-/** Tests that the processes of a container are found among all processes of the host. */
+/** Tests picking out a container's processes from the host's process list. */
 import { expect, test } from 'vitest'
 import { parseProcessTable } from './process-table.ts'
 

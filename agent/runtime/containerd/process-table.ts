@@ -3,8 +3,8 @@ import { SwarmError } from '../../../lib/errors.ts'
 import type { ProcessTable } from '../../../proto/gen/container-streams.ts'
 
 /**
- * Returns the processes in the output of `ps` whose IDs are in `pids`. The last column contains the
- * whole rest of a line, because a command can contain spaces.
+ * Parses `ps` output and returns the processes whose PIDs are in `pids`. The last column takes the
+ * rest of the line, because a command can contain spaces.
  */
 export function parseProcessTable(output: string, pids: ReadonlySet<number>): ProcessTable {
   const [head = '', ...lines] = output.split('\n')

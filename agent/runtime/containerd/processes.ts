@@ -1,7 +1,7 @@
 /**
- * Starts, stops and removes the processes of prepared containers. The container of a task is
- * started only once. To stop a container, its stop signal is sent. If it still runs after the grace
- * period, all of its processes are killed. `lifecycle.ts` observes the container while it runs.
+ * Starts, stops and removes the processes of prepared containers. A task's container is started
+ * only once. Stopping a container sends its stop signal, then kills all of its processes if it is
+ * still running after the grace period. `lifecycle.ts` monitors the container while it runs.
  */
 
 import { rm } from 'node:fs/promises'
@@ -65,7 +65,7 @@ export type ProcessesOptions = {
 const GRACE_MS = 10_000
 const SHORT_LOGS: LogLimits = { fileBytes: 1_000_000, fileCount: 1 }
 const CREATE_MS = 120_000
-/** The time limit in milliseconds for processes to end after they were killed. */
+/** How long to wait for killed processes to exit, in milliseconds. */
 const KILLED_MS = 5_000
 
 export class Processes {
@@ -76,7 +76,7 @@ export class Processes {
   }
 
   /**
-   * Starts the container's process. The process may already have ended when the promise resolves.
+   * Starts the container's process. The process may have exited by the time the promise resolves.
    */
   async start(task: Task, contents?: Contents): Promise<Started> {
     const { client, lifecycle } = this.#options
@@ -112,7 +112,7 @@ export class Processes {
     })
   }
 
-  /** Stops the container. Resolves when none of its processes runs any more. */
+  /** Stops the container. Resolves when all of its processes have exited. */
   async stop(id: string, stop: Stop): Promise<void> {
     const record = await this.#findRecord(id)
     if (record === undefined || !(await this.#runs(id))) return
@@ -147,8 +147,8 @@ export class Processes {
   async #openPorts(task: Task, record: ContainerRecord): Promise<readonly PortConfig[]> {
     const ports = (task.endpoint?.ports ?? []).filter((port) => port.publishMode === 'host')
     const address = record.labels.get(ADDRESS_LABEL) ?? ''
-    // Open no ports for a container without its own address. It either has no network, or uses the
-    // host's network, where its processes bind the ports themselves, as in Docker.
+    // Do not open ports for a container without its own address. It either has no network, or uses
+    // the host's network, where its processes bind the ports themselves, as in Docker.
     if (ports.length === 0 || address === '') return []
     return this.#options.host.openPorts(task.id, { address, ports })
   }
@@ -189,7 +189,7 @@ export class Processes {
   }
 
   /**
-   * Stores the error that prevented the start of the container. The caller of `start` gets the same
+   * Records the error that kept the container from starting. The caller of `start` gets the same
    * error.
    */
   async #giveUp(taskId: string, error: unknown): Promise<void> {
@@ -211,8 +211,7 @@ export class Processes {
   async #endsWithin(taskId: string, timeoutMs: number): Promise<boolean> {
     const { lifecycle } = this.#options
     if ((await lifecycle.waitForExit(taskId, timeoutMs)) !== undefined) return true
-    // Also query the state of the process directly, because containerd's exit event can be late or
-    // lost.
+    // Also query the process state directly, because containerd's exit event can be late or lost.
     return !(await this.#runs(taskId))
   }
 
@@ -240,8 +239,8 @@ export class Processes {
 }
 
 /**
- * Returns the size limits for the container's log files. Even if the log driver stores no logs, a
- * standalone container gets short log files, because attached clients read the output from them.
+ * Returns the size limits for the container's log files. A standalone container gets small log
+ * files even if its log driver stores nothing, because attached clients read its output from them.
  */
 function newLimits(taskId: string, driver: LogDriver | undefined): LogLimits {
   const limits = parseLogDriver(driver)

@@ -1,4 +1,4 @@
-/** Tests how the DNS settings of a service change the resolv.conf of its containers. */
+/** Tests how a service's DNS settings affect its containers' resolv.conf. */
 import { expect, test } from 'vitest'
 import { type DnsConfig, emptyDnsConfig } from '../../../proto/gen/specs.ts'
 import { withDns } from './resolv-conf.ts'

@@ -8,8 +8,8 @@ import type { DnsConfig } from '../../../proto/gen/specs.ts'
 
 const OVERLAY_RESOLVER = /^nameserver 127\.0\.0\.11$/m
 /**
- * With this option, a name without dots, such as the name of a service, is first queried without a
- * search domain.
+ * This resolver option makes a name without dots, such as a service name, be looked up as is before
+ * any search domain is tried.
  */
 const NO_DOTS = 'ndots:0'
 

@@ -1,6 +1,6 @@
 /**
- * Tests how paths are found in an image that contains symbolic links, and the command that mounts
- * the files of an image.
+ * Tests path resolution in an image that contains symbolic links, and the command that mounts an
+ * image.
  */
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,8 +1,8 @@
 /**
- * Reads files of images and of ended containers. The files of an image are needed to find the IDs
- * of its user and to fill new volumes. They are mounted read-only from a containerd snapshot. Paths
- * are resolved one folder at a time within the mount, so a symbolic link in an image never leads to
- * a file of the host (docs/containers.md).
+ * Reads files from images and exited containers. An image's files are needed to look up its user's
+ * IDs and to populate new volumes. They are mounted read-only from a containerd snapshot. Paths are
+ * resolved one component at a time within the mount, so a symbolic link in an image can never lead
+ * to a host file (docs/containers.md).
  */
 import { randomUUID } from 'node:crypto'
 import { lstat, mkdir, open, rmdir } from 'node:fs/promises'
@@ -22,7 +22,7 @@ export type RootfsOptions = {
   readonly directory: string
 }
 
-/** Describes where the files of an ended container are. */
+/** The location of an exited container's files. */
 export type WrittenFiles = {
   readonly taskId: string
   /** The name of the container's snapshot in containerd. */
@@ -31,8 +31,8 @@ export type WrittenFiles = {
 }
 
 /**
- * Mount options for the files of images. They prevent programs in an image from being executed on
- * the host, and its device nodes from being opened. `ro` is left out if files must be written.
+ * Mount options for images. They prevent the host from executing an image's programs or opening its
+ * device nodes. `ro` is left out if files must be written.
  */
 const SAFE_OPTIONS = ['ro', 'nosuid', 'nodev', 'noexec']
 const UPPER = 'upperdir='
@@ -56,7 +56,7 @@ export class Rootfs {
   }
 
   /**
-   * Returns the IDs of a user and of additional groups, as the image defines them. Throws
+   * Resolves a user and any supplementary groups to the IDs that the image defines. Throws
    * SwarmError `invalid-argument` if the user or a group does not exist.
    */
   async resolveUser(
@@ -80,10 +80,7 @@ export class Rootfs {
     return answer
   }
 
-  /**
-   * Mounts the files of an image read-only, calls `use` with the path of the mount, and removes the
-   * mount afterwards.
-   */
+  /** Mounts an image read-only, calls `use` with the mount path, and unmounts it afterwards. */
   async look<T>(chainId: string, use: (root: string) => Promise<T>): Promise<T> {
     const { snapshotter } = this.#options
     const key = `look-${randomUUID()}`
@@ -98,8 +95,8 @@ export class Rootfs {
   }
 
   /**
-   * Mounts the files of an ended container read-only and calls `use` with their path. They include
-   * the files of the image and those that the container has written.
+   * Mounts an exited container's root file system read-only and calls `use` with the mount path.
+   * The mount includes both the image's files and the container's changes.
    */
   lookInto<T>(files: WrittenFiles, use: (root: string) => Promise<T>): Promise<T> {
     return this.#withFiles(files, use, (mount, target) =>
@@ -108,8 +105,8 @@ export class Rootfs {
   }
 
   /**
-   * Mounts the files of an ended container, calls `use` with their path, and removes the mount
-   * afterwards. `use` can also change the files.
+   * Mounts an exited container's root file system read-write, calls `use` with the mount path, and
+   * unmounts it afterwards.
    */
   writeInto<T>(files: WrittenFiles, use: (root: string) => Promise<T>): Promise<T> {
     return this.#withFiles(files, use, (mount, target) =>
@@ -117,10 +114,7 @@ export class Rootfs {
     )
   }
 
-  /**
-   * Makes the files of a new snapshot available in a folder, and calls `use` with the path of this
-   * folder. `use` can write files there.
-   */
+  /** Exposes a new snapshot as a writable folder, and calls `use` with that folder's path. */
   async write<T>(mounts: readonly Mount[], use: (root: string) => Promise<T>): Promise<T> {
     const [mount] = mounts
     if (mount?.type === 'bind') return use(mount.source)
@@ -187,8 +181,8 @@ export class Rootfs {
 }
 
 /**
- * Returns the folder with the files that a container has written. Returns undefined if the
- * container's root is not an overlay file system.
+ * Returns the container's writable layer (the overlayfs upper directory), or undefined if its root
+ * does not use overlayfs.
  */
 export function findWritten(mounts: readonly Mount[]): string | undefined {
   const upper = mounts[0]?.options.find((option) => option.startsWith(UPPER))
@@ -209,8 +203,8 @@ export function withoutWriting(mount: Mount): Mount {
 }
 
 /**
- * Returns the command that mounts an overlay file system. The kernel limits the length of the mount
- * options, so the command contains short paths, relative to the common folder of all layers.
+ * Returns the command that mounts an overlay file system. The kernel limits the length of mount
+ * options, so the layer paths are made relative to their common parent folder.
  */
 export function mountCommand(
   mount: Mount,
@@ -230,17 +224,17 @@ export function mountCommand(
   const others = mount.options.filter((option) => option !== lower)
   const options = [...safeOptions, ...others, `lowerdir=${relative}`].join(',')
   return [
-    // This environment variable makes newer versions of `mount` pass all options to the kernel
-    // together. By default they pass each option separately, and the kernel limits a separate
-    // option to 256 bytes.
+    // This environment variable makes newer versions of `mount` pass all options to the kernel at
+    // once. By default they pass options one by one, and the kernel limits each to 256 bytes.
     ...['env', '-C', shared, 'LIBMOUNT_FORCE_MOUNT2=always'],
     ...['mount', '-t', mount.type, '-o', options, 'overlay', target],
   ]
 }
 
 /**
- * Returns the path on the host for a path in the container or image whose files are in `root`.
- * Symbolic links are resolved within `root`. Returns undefined if the file does not exist.
+ * Converts a path in a container or image to a host path. `root` is the root file system's location
+ * on the host, and symbolic links are resolved within it. Returns undefined if the file does not
+ * exist.
  */
 export async function findInRoot(root: string, path: string): Promise<string | undefined> {
   // Treat every error as a missing file, for example if a component of the path is not a folder.
@@ -250,8 +244,8 @@ export async function findInRoot(root: string, path: string): Promise<string | u
 }
 
 /**
- * Returns the text of a file in `root`. Returns an empty text if there is no such file, or if it is
- * larger than 4 MiB.
+ * Returns the contents of a file under `root`, or an empty string if the file is missing or larger
+ * than 4 MiB.
  */
 export async function readFileInRoot(root: string, path: string): Promise<string> {
   const found = await findInRoot(root, path)

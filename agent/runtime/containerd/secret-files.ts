@@ -1,7 +1,7 @@
 /**
- * Writes the secrets and configs of a container to a file system in memory (tmpfs), so that they
- * are never on the disk. It exists from the container's start to its end. Each file is mounted into
- * the container separately and read-only, so a container sees only its own files.
+ * Writes a container's secrets and configs to a tmpfs, so that they never touch the disk. The tmpfs
+ * exists only while the container runs. Each file is mounted into the container separately and
+ * read-only, so a container sees only its own files.
  */
 import { chmod, chown, mkdir, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -16,16 +16,13 @@ export class SecretFiles {
   readonly #host: Host
   readonly #directory: string
 
-  /**
-   * `directory` is the folder in which the file systems with secrets and configs are mounted. It
-   * contains one folder for each task.
-   */
+  /** `directory` holds the tmpfs mounts for secrets and configs, in one subfolder per task. */
   constructor(host: Host, directory: string) {
     this.#host = host
     this.#directory = directory
   }
 
-  /** Returns the mounts through which the container sees the files that `write` will create. */
+  /** Returns the mounts that give the container access to the files that `write` will create. */
   listMounts(taskId: string, targets: readonly string[]): readonly OciMount[] {
     return targets.map((destination, at) => ({
       ...{ destination, type: 'bind', source: join(this.#directory, taskId, String(at)) },
@@ -33,10 +30,7 @@ export class SecretFiles {
     }))
   }
 
-  /**
-   * Mounts a file system in memory (tmpfs) and writes the files to it. Throws SwarmError `internal`
-   * if it cannot be mounted.
-   */
+  /** Mounts a tmpfs and writes the files to it. Throws SwarmError `internal` if the mount fails. */
   async write(taskId: string, files: readonly ContainerFile[]): Promise<void> {
     if (files.length === 0) return
     const folder = join(this.#directory, taskId)
@@ -57,8 +51,8 @@ export class SecretFiles {
   }
 
   /**
-   * Removes the files with the task's secrets and configs, and the tmpfs in which they are stored.
-   * Does nothing if they were already removed.
+   * Removes the task's secret and config files and their tmpfs. Does nothing if they are already
+   * gone.
    */
   async remove(taskId: string): Promise<void> {
     const folder = join(this.#directory, taskId)

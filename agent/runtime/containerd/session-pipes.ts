@@ -1,8 +1,8 @@
 /**
  * The named pipes (FIFOs) that carry input and output between a client and its process in a
  * container. The daemon opens them before the process does, so neither side has to wait for the
- * other. If the client reads slowly, the pipe becomes full and slows the process down. The output
- * ends when all processes that write to the pipe have closed it.
+ * other. If the client reads slowly, the pipe fills up and applies backpressure to the process. The
+ * output ends when all writers have closed the pipe.
  */
 import { closeSync, constants as fileConstants, openSync } from 'node:fs'
 import { mkdir, rm } from 'node:fs/promises'
@@ -14,9 +14,9 @@ import type { OutputPiece } from '../runtime.ts'
 import type { Host } from './host.ts'
 
 /**
- * How long the output stays open after a command has ended, in milliseconds. Processes that the
- * command has left in the background may still write to it. If they write nothing for this time,
- * the output ends, as in Docker.
+ * The idle timeout for a command's output after the command exits, in milliseconds. Its background
+ * processes may still be writing. As in Docker, the output ends once they have been silent for this
+ * long.
  */
 const LINGER_MS = 2_000
 
@@ -58,9 +58,9 @@ export class SessionPipes {
   }
 
   /**
-   * Copies the output of the process to the client, and resolves at its end. The caller aborts the
-   * signal `exited` when the process exits. From then on, background processes that keep the output
-   * open can delay the promise only briefly.
+   * Copies the process's output to the client, and resolves at EOF. The caller aborts the `exited`
+   * signal when the process exits. After that, background processes that hold the output open can
+   * delay the promise only briefly.
    */
   async copyOutput(
     take: (piece: OutputPiece) => Promise<void>,
@@ -70,8 +70,8 @@ export class SessionPipes {
   }
 
   /**
-   * Writes input for the process. Resolves when the pipe has accepted the input, or when nobody
-   * reads the pipe any more.
+   * Writes to the process's stdin. Resolves when the pipe has accepted the data or has no readers
+   * left.
    */
   async write(data: Uint8Array): Promise<void> {
     if (this.#input !== undefined) await writeInput(this.#input, data)
@@ -92,7 +92,7 @@ export class SessionPipes {
   }
 }
 
-/** Creates named pipes in a folder that contains nothing else, and opens them. */
+/** Creates named pipes in a dedicated folder and opens them. */
 export async function openSessionPipes(
   folder: string,
   wanted: WantedPipes,
@@ -178,7 +178,7 @@ class Output {
     this.#socket.destroy()
   }
 
-  /** Returns the next piece of output, or undefined at the end of the output. */
+  /** Returns the next chunk of output, or undefined at EOF. */
   async #read(): Promise<Uint8Array | undefined> {
     this.#isWaiting = true
     try {

@@ -514,8 +514,8 @@ export class Images {
     const unchanged =
       known?.target.digest === top.digest ? await this.#findUnpacked(name, known.target) : undefined
     if (unchanged !== undefined) {
-      // Mark the image as public, because it was just pulled without credentials. The mark may be
-      // missing if an older version of tsswarm pulled the image.
+      // Mark the image as public, because it was just pulled without credentials. The label may be
+      // missing if an older tsswarm version pulled the image.
       if (fetch.credentials === undefined && known?.isPublic === false)
         await this.#record(name, known.target, PUBLIC)
       return unchanged
@@ -573,8 +573,8 @@ export class Images {
   }
 
   /**
-   * Downloads and unpacks the layers of an image. Each layer is unpacked as soon as it is
-   * downloaded, while the layers above it are still being downloaded.
+   * Downloads and unpacks an image's layers. Each layer is unpacked as soon as it arrives, while
+   * the layers above it are still downloading.
    */
   async #fetchAndUnpack(
     name: string,
@@ -602,8 +602,8 @@ export class Images {
       await Promise.all(all)
       return await unpacked
     } finally {
-      // Cancel the layer downloads that are still running after an error. A download continues if
-      // another image needs it too.
+      // After an error, cancel the remaining layer downloads. A download continues if another image
+      // needs it.
       failed.abort()
       await Promise.allSettled(all)
     }
@@ -646,18 +646,14 @@ export class Images {
   }
 
   /**
-   * Returns the image's manifest (the list of its parts) for this node's platform, or undefined if
-   * it is not in the store.
+   * Returns the image's manifest for this node's platform, or undefined if it is not in the store.
    */
   async findManifest(name: string, target: Target): Promise<Manifest | undefined> {
     const found = await this.findManifestBytes(name, target)
     return found && parseManifest(found.bytes, `the manifest of ${name}`)
   }
 
-  /**
-   * Returns the content of the manifest (the list of parts) of the image with this name. Returns
-   * undefined if there is no such image.
-   */
+  /** Returns the manifest contents of the named image, or undefined if there is no such image. */
   async findNamed(
     image: string,
   ): Promise<{ readonly mediaType: string; readonly bytes: Uint8Array } | undefined> {
@@ -690,8 +686,8 @@ export class Images {
   }
 
   /**
-   * Returns the manifest and the settings of an image, or undefined if a part of the image is
-   * missing in the store.
+   * Returns an image's manifest and config, or undefined if one of its blobs is missing from the
+   * store.
    */
   async #findPulled(target: Descriptor, name: string): Promise<Pulled | undefined> {
     const manifest = await this.findManifest(name, target)
@@ -727,8 +723,8 @@ export class Images {
   }
 
   /**
-   * Keeps the old image when its name moves to a new image. As in Docker, the old image then has no
-   * tag. It is later removed like other unused images.
+   * Keeps the old image when its name moves to a new one. As in Docker, the old image becomes
+   * untagged, and is later pruned like any other unused image.
    */
   async #keepPrevious(name: string, digest: string): Promise<void> {
     const previous = await this.#findRecord(name)
@@ -769,8 +765,8 @@ export class Images {
 }
 
 /**
- * Returns the key by which concurrent pulls are deduplicated. The key includes the credentials, so
- * that a user without access cannot get an image through another user's pull.
+ * Returns the deduplication key for concurrent pulls. The key includes the credentials, so that a
+ * user without access cannot get an image through another user's pull.
  */
 function newKey(name: string, credentials: Credentials | undefined): string {
   return hash('sha256', JSON.stringify([name, credentials]))
@@ -787,8 +783,8 @@ function sumUp(layers: readonly LayerProgress[]): PullProgress {
 }
 
 /**
- * Throws an error if the compressed layers of an image already exceed the size limit for unpacked
- * images. Unpacking rarely makes layers smaller, so the image is refused early.
+ * Throws if an image's compressed layers already exceed the unpacked size limit. Unpacking rarely
+ * shrinks a layer, so the image can be rejected early.
  */
 function requireSize(name: string, { layers }: Manifest, { unpackedBytesMax }: ImageLimits): void {
   const bytes = layers.reduce((sum, layer) => sum + layer.sizeBytes, 0)
@@ -809,8 +805,8 @@ export function manifestReferences(manifest: Manifest): ReadonlyMap<string, stri
 }
 
 /**
- * Returns the key for the containerd lease of an import. It is a digest of `text`, so a repeated
- * import finds the data of an earlier attempt.
+ * Returns the containerd lease key for an import. It is a digest of `text`, so a retried import
+ * finds the data from the earlier attempt.
  */
 export function leaseKey(text: string): string {
   return digestOf(new TextEncoder().encode(text)).replace(':', '-')

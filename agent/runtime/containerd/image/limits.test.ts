@@ -1,4 +1,4 @@
-/** Tests that the download or the unpacking of an image stops when a limit is exceeded. */
+/** Tests that downloading or unpacking an image stops when a limit is exceeded. */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { refuseFullDisk, unlessRefused } from './limits.ts'

@@ -1,7 +1,7 @@
 /**
- * Limits the disk space and the number of files that an image can use on its node. containerd does
- * not limit them when it stores and unpacks images. The disk usage is therefore checked while an
- * image is downloaded and unpacked, and the work is cancelled if the usage is too high.
+ * Limits how much disk space and how many files an image can use on a node. containerd enforces no
+ * such limits, so this file monitors disk usage while an image is downloaded and unpacked, and
+ * cancels the work if usage gets too high.
  */
 import { statfs } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -10,7 +10,7 @@ import { SwarmError } from '../../../../lib/errors.ts'
 export type ImageLimits = {
   /** The disk space that must remain free when images are stored, in bytes. */
   readonly freeBytesMin: number
-  /** The maximum unpacked size of one image with all of its layers, in bytes. */
+  /** The maximum unpacked size of one image, across all of its layers, in bytes. */
   readonly unpackedBytesMax: number
   readonly unpackedFilesMax: number
 }
@@ -18,8 +18,8 @@ export type ImageLimits = {
 const LOOK_MS = 500
 
 /**
- * Returns an error if the disk of `folder` is too full to store more data for `image`. Otherwise
- * returns undefined.
+ * Returns an error if the disk that holds `folder` is too full to store more data for `image`.
+ * Otherwise returns undefined.
  */
 export async function refuseFullDisk(
   image: string,
@@ -40,9 +40,8 @@ export async function refuseFullDisk(
 }
 
 /**
- * Runs `work` while polling the check `refuse`, which is called before, during and after the work.
- * If the check returns an error, such as a full disk, the work is cancelled and that error is
- * thrown. Otherwise returns the result of the work.
+ * Runs `work` and returns its result, polling the `refuse` check before, during and after. If the
+ * check returns an error, such as a full disk, the work is cancelled and that error is thrown.
  */
 export async function unlessRefused<T>(
   refuse: () => Promise<SwarmError | undefined>,
@@ -56,7 +55,7 @@ export async function unlessRefused<T>(
   const watching = watch(refuse, refused, done.signal)
   try {
     const result = await work(AbortSignal.any([signal, refused.signal]))
-    // The disk may have become too full since the last regular check, so it is checked once more.
+    // Check once more, because the disk may have filled up since the last poll.
     const after = await refuse()
     if (after !== undefined) throw after
     return result
@@ -75,8 +74,8 @@ async function watch(
 ): Promise<void> {
   while (!signal.aborted) {
     await delay(LOOK_MS, undefined, { signal }).catch(() => undefined)
-    // If the periodic check `refuse` itself throws, let the work continue. The check runs again
-    // after the next interval.
+    // If the `refuse` check itself throws, let the work continue. The check runs again at the next
+    // poll.
     const reason = signal.aborted ? undefined : await refuse().catch(() => undefined)
     if (reason === undefined) continue
     refused.abort(reason)

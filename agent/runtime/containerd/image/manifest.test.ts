@@ -1,6 +1,6 @@
 /**
- * Tests the parsers for the documents of an image (manifest, index and config), and the selection
- * of the image for a platform.
+ * Tests the parsers for image manifests, indexes and configs, and the selection of an image by
+ * platform.
  */
 import { expect, test } from 'vitest'
 import {

@@ -1,8 +1,8 @@
 /**
- * Parses the documents of an image, in OCI's and Docker's formats: the index (a list of manifests
- * for different platforms), the manifest (a list of the image's parts) and the config (its
- * settings). It also selects the manifest for a platform, and computes the chain IDs by which
- * containerd names unpacked layers (image-spec, "Layer ChainID").
+ * Parses image documents in OCI and Docker formats: the index (a list of per-platform manifests),
+ * the manifest (a list of blobs) and the config. It also selects the manifest for a platform, and
+ * computes the chain IDs that containerd uses to name unpacked layers (image-spec, "Layer
+ * ChainID").
  */
 import { hash } from 'node:crypto'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -30,9 +30,7 @@ export const MEDIA_TYPES = {
   dockerManifest: 'application/vnd.docker.distribution.manifest.v2+json',
 } as const
 
-/**
- * The formats of manifests that the client accepts from a registry. The preferred ones come first.
- */
+/** The manifest media types that the client accepts from a registry, in order of preference. */
 export const MANIFEST_TYPES: readonly string[] = [
   MEDIA_TYPES.ociIndex,
   MEDIA_TYPES.dockerList,
@@ -55,7 +53,7 @@ export type Manifest = { readonly config: Descriptor; readonly layers: readonly 
 
 /** The upper limit for a health check's `Retries`: the largest unsigned 32-bit integer. */
 const RETRIES_MAX = 2 ** 32 - 1
-/** The maximum number of layers that the kernel's overlay file system supports. */
+/** The maximum number of layers that overlayfs supports. */
 const LAYERS_MAX = 500
 const DIGEST = /^sha256:[0-9a-f]{64}$|^sha512:[0-9a-f]{128}$/
 
@@ -63,9 +61,7 @@ export function isIndexType(mediaType: string): boolean {
   return mediaType === MEDIA_TYPES.ociIndex || mediaType === MEDIA_TYPES.dockerList
 }
 
-/**
- * Returns the SHA-256 digest of data that is small enough to be in memory, in the form `sha256:…`.
- */
+/** Returns the SHA-256 digest of an in-memory buffer, in the form `sha256:…`. */
 export function digestOf(bytes: Uint8Array): string {
   return `sha256:${hash('sha256', bytes)}`
 }
@@ -99,7 +95,7 @@ export function parseManifest(bytes: Uint8Array, what: string): Manifest {
   }
 }
 
-/** Returns a new manifest in OCI's format, together with its type, digest and size. */
+/** Returns a new OCI manifest, along with its media type, digest and size. */
 export function newManifest({
   config,
   layers,
@@ -117,7 +113,7 @@ export function newManifest({
 
 /**
  * Returns the media type that a manifest or index declares. If it declares none, the type is
- * derived from the fields that it has.
+ * inferred from its fields.
  */
 export function mediaTypeOf(bytes: Uint8Array, what: string): string {
   const document = parseJsonObject(bytes, what)
@@ -149,8 +145,8 @@ export function parseImageConfig(bytes: Uint8Array, what: string): ImageConfig {
 }
 
 /**
- * Parses Docker's health check, which OCI does not define. Times are in nanoseconds. Invalid fields
- * count as missing.
+ * Parses an image's health check, a Docker extension to the OCI config. Durations are in
+ * nanoseconds. Invalid fields are treated as missing.
  */
 function parseHealthcheck(json: JsonObject): Healthcheck | undefined {
   const test = textsAt(json, 'Test')
@@ -167,8 +163,8 @@ function parseHealthcheck(json: JsonObject): Healthcheck | undefined {
 }
 
 /**
- * Returns the chain ID of each layer. It identifies the layer together with all layers below it, so
- * the last one identifies all files of the image.
+ * Returns each layer's chain ID, which identifies the layer together with all layers below it. The
+ * last chain ID therefore identifies the image's whole file system.
  */
 export function listChainIds(diffIds: readonly string[]): readonly string[] {
   const chain: string[] = []
@@ -182,8 +178,8 @@ export function listChainIds(diffIds: readonly string[]): readonly string[] {
 }
 
 /**
- * Returns the manifest in an index that fits the platform of this host, or undefined if there is
- * none. If several fit, the one for the best CPU variant is chosen.
+ * Returns the index's manifest for this host's platform, or undefined if there is none. If several
+ * match, the best CPU variant wins.
  */
 export function findManifest(
   entries: readonly IndexEntry[],

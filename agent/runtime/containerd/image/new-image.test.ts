@@ -1,4 +1,4 @@
-/** Tests that a failed import of an image leaves no files behind. */
+/** Tests that a failed image import leaves no files behind. */
 import { mkdtempSync, readdirSync, readlinkSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -35,7 +35,7 @@ test('an import that fails frees the space of its archive', async () => {
 })
 
 /**
- * Returns the paths of the files in the folder that this process has open, including removed files.
+ * Returns the paths of the files in `folder` that this process has open, including deleted files.
  */
 function listOpen(folder: string): readonly string[] {
   return readdirSync('/proc/self/fd').flatMap((fd) => {

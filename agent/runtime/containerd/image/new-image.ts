@@ -1,7 +1,7 @@
 /**
- * Creates images on this node from an archive of a root file system (`docker import`) or from a new
- * layer (`docker commit`). The layer is compressed while it is stored. `images.ts` unpacks the
- * image and creates its record.
+ * Creates images on this node from a root file system archive (`docker import`) or from a new layer
+ * (`docker commit`). The layer is compressed as it is stored. `images.ts` unpacks the image and
+ * creates its record.
  */
 import { createHash, randomUUID } from 'node:crypto'
 import { createReadStream, createWriteStream } from 'node:fs'
@@ -27,8 +27,8 @@ export type NewLayer = Descriptor & {
 }
 
 /**
- * The lease and the abort signal that are used while an image is created. The lease protects the
- * parts of the image from containerd's garbage collector until the image has a record.
+ * The lease and abort signal for creating an image. The lease protects the image's blobs from
+ * containerd's garbage collector until the image record exists.
  */
 export type ImageWork = { readonly leaseId: string; readonly signal: AbortSignal }
 
@@ -81,8 +81,8 @@ async function writeArchive(
     try {
       return await writeLayer(images, file, work)
     } finally {
-      // Close the file explicitly, because after an error it was not read to the end and is still
-      // open. An open file would keep using disk space after its deletion.
+      // Close the file explicitly, because an error leaves it partly read and open. A deleted file
+      // uses disk space until it is closed.
       file.destroy()
     }
   } finally {
@@ -91,7 +91,7 @@ async function writeArchive(
   }
 }
 
-/** Compresses the data of a layer and stores it. */
+/** Compresses and stores a layer. */
 export async function writeLayer(
   images: Images,
   chunks: AsyncIterable<Uint8Array>,

@@ -50,7 +50,7 @@ export async function* toLayer(
   yield Buffer.alloc(2 * BLOCK)
 }
 
-/** Reads a stream in pieces of a given length. */
+/** Reads a stream in chunks of a requested length. */
 class Source {
   readonly #chunks: AsyncIterator<Uint8Array>
   #rest: Uint8Array = new Uint8Array()
@@ -59,7 +59,7 @@ class Source {
     this.#chunks = chunks[Symbol.asyncIterator]()
   }
 
-  /** Returns the next `length` bytes of the stream, or fewer at its end. */
+  /** Returns the next `length` bytes, or fewer at the end of the stream. */
   async take(length: number): Promise<Buffer> {
     const pieces: Uint8Array[] = []
     for await (const piece of this.pass(length)) pieces.push(piece)
@@ -95,7 +95,7 @@ function splitRecords(data: Buffer): readonly Buffer[] {
   return records
 }
 
-/** Returns the beginning of a pax record as text. Its value can be binary data. */
+/** Returns only the start of a pax record as text, because the record's value may be binary. */
 function textOf(record: Buffer): string {
   return record.toString('latin1', 0, OPAQUE.length)
 }
@@ -130,7 +130,9 @@ function padded(length: number): number {
   return Math.ceil(length / BLOCK) * BLOCK
 }
 
-/** Returns the path of the file `.wh.NAME`, with which an image layer marks a deleted file. */
+/**
+ * Returns the path of the whiteout file (`.wh.NAME`) that marks a deleted file in an image layer.
+ */
 function whiteoutOf(path: string): string {
   const start = path.lastIndexOf('/') + 1
   return `${path.slice(0, start)}.wh.${path.slice(start)}`

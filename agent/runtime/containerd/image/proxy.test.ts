@@ -1,4 +1,4 @@
-/** Tests which proxy is used for a request. The rules are the same as in programs written in Go. */
+/** Tests proxy selection for requests. The rules are the same as Go's. */
 import { expect, test } from 'vitest'
 import { findProxy } from './proxy.ts'
 

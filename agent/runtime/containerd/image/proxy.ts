@@ -1,7 +1,7 @@
 /**
- * Selects the proxy for requests to registries from the daemon's environment variables HTTP_PROXY,
- * HTTPS_PROXY and NO_PROXY. The rules are those of programs written in Go (`ProxyFromEnvironment`),
- * so settings for Docker and containerd also work here.
+ * Selects the proxy for registry requests, based on the daemon's HTTP_PROXY, HTTPS_PROXY and
+ * NO_PROXY environment variables. The rules match Go's `ProxyFromEnvironment`, so settings that
+ * work for Docker and containerd work here too.
  */
 import { BlockList, isIP } from 'node:net'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -22,8 +22,8 @@ export function findProxy(url: URL, env: ProxyEnv): string {
   const text = /^[a-z0-9+.-]+:\/\//i.test(value) ? value : `http://${value}`
   const proxy = URL.canParse(text) ? new URL(text) : undefined
   if (proxy !== undefined && SCHEMES.includes(proxy.protocol)) return text
-  // The error message does not contain the value of the environment variable, because the proxy's
-  // address may include a password.
+  // Keep the environment variable's value out of the error message, because the proxy address may
+  // include a password.
   throw new SwarmError('failed-precondition', `${name} must be the http address of a proxy`)
 }
 
@@ -52,8 +52,8 @@ function excludes(text: string, host: string, port: string): boolean {
   const name = isIP(text) === 0 ? (bracketed ?? plain ?? '') : text
   if (name === '' || (wantedPort !== undefined && wantedPort !== port)) return false
   if (isIP(name) !== 0) return isWithin(host, [`${name}/${isIP(name) === 6 ? 128 : 32}`])
-  // The entry `example.com` in NO_PROXY also excludes the subdomains. `.example.com` and
-  // `*.example.com` exclude only the subdomains.
+  // In NO_PROXY, `example.com` matches the domain and its subdomains. `.example.com` and
+  // `*.example.com` match only the subdomains.
   const suffix = name.startsWith('*.') ? name.slice(1) : name
   return suffix.startsWith('.') ? host.endsWith(suffix) : `.${host}`.endsWith(`.${suffix}`)
 }

@@ -1,8 +1,8 @@
 /**
- * Removes unused images. This happens regularly, and also before a pull if the disk is too full.
- * The file `STATE/images.json` records which services used which images. `retention.ts` selects the
- * images to remove, and containerd's garbage collector removes their layers. Images that were
- * imported from a folder (`airgap.ts`) are never removed, because no registry has them.
+ * Removes unused images periodically, and also before a pull if the disk is too full.
+ * `STATE/images.json` records which services used which images. `retention.ts` selects the images
+ * to remove, and containerd's garbage collector removes their layers. Images imported from offline
+ * archives (`airgap.ts`) are never removed, because no registry has them.
  */
 import { readFile, rename, statfs, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -18,7 +18,7 @@ import { type ImageUse, type ImageUser, listSpare } from './retention.ts'
 
 export type Retention = {
   readonly lookMs: number
-  /** An image is removed if it was unused for longer than this time, in milliseconds. */
+  /** How long an image can go unused before it is removed, in milliseconds. */
   readonly unusedMsMax: number
   /**
    * A grace period in milliseconds after each use of an image. The image is never removed during
@@ -48,19 +48,19 @@ export class Pruner {
   readonly #uses = new Map<string, Use>()
   readonly #loaded: Promise<void>
   /**
-   * Maps the ID of each task whose container is being created to the image of this container.
-   * containerd has no record of these containers yet.
+   * The image for each task whose container is being created, by task ID. containerd has no record
+   * of these containers yet.
    */
   readonly #claims = new Map<string, string>()
   /** Images that are being removed, by name. */
   readonly #removals = new Map<string, Promise<void>>()
   #pruning: Promise<void> | undefined
-  /** The latest write of `images.json`. It may still be running. Only one write runs at a time. */
-  #saving: Promise<void> = Promise.resolve()
   /**
-   * The next write of `images.json`, which has not begun yet. It will contain all changes that are
-   * made until it begins.
+   * The latest write of `images.json`, which may still be in progress. Only one write runs at a
+   * time.
    */
+  #saving: Promise<void> = Promise.resolve()
+  /** The queued write of `images.json`. It will include all changes made before it starts. */
   #nextSave: Promise<void> | undefined
 
   constructor(client: ContainerdClient, options: PrunerOptions) {
@@ -95,8 +95,8 @@ export class Pruner {
   }
 
   /**
-   * Records an image that is no longer needed. It can be removed at once if the disk is too full.
-   * Otherwise it is removed later, like other unused images.
+   * Marks an image as no longer needed. It can be removed immediately if the disk is too full.
+   * Otherwise it is pruned later, like other unused images.
    */
   async noteUnused(name: string): Promise<void> {
     await this.#loaded
@@ -107,8 +107,8 @@ export class Pruner {
   }
 
   /**
-   * Protects the image from removal while the task's container is created from it. The protection
-   * ends when `release` is called.
+   * Protects the image from removal while the task's container is being created. The protection
+   * lasts until `release` is called.
    */
   claim(taskId: string, name: string): void {
     this.#claims.set(taskId, name)
@@ -127,8 +127,8 @@ export class Pruner {
   }
 
   /**
-   * Removes an image because a user requested it. Throws SwarmError `already-exists` if a container
-   * is being created from it.
+   * Removes an image at a user's request. Throws SwarmError `already-exists` if a container is
+   * being created from it.
    */
   async remove(name: string): Promise<void> {
     for (const [taskId, claimed] of this.#claims)
@@ -141,9 +141,8 @@ export class Pruner {
   }
 
   /**
-   * Returns the names of the images that are not removed automatically. These are images of
-   * containers, images to which a service may be rolled back, and images that were imported from a
-   * folder instead of a registry (`airgap.ts`).
+   * Returns the names of the images that are exempt from pruning: those used by containers, those
+   * that a service may roll back to, and those imported from offline archives (`airgap.ts`).
    */
   async listKept(): Promise<ReadonlySet<string>> {
     await this.#loaded
@@ -153,9 +152,7 @@ export class Pruner {
     return new Set(images.map(({ name }) => name).filter((name) => !spare.has(name)))
   }
 
-  /**
-   * Removes images that were unused for too long. Removes further images if the disk is too full.
-   */
+  /** Removes images that have been unused for too long, and more if the disk is too full. */
   prune(): Promise<void> {
     this.#pruning ??= this.#prune().finally(() => {
       this.#pruning = undefined
@@ -204,8 +201,8 @@ export class Pruner {
   }
 
   /**
-   * Returns all images with the time of their last use. An image without a known time counts as
-   * just used. Images that were imported from offline archives (the airgap folder) are left out.
+   * Returns all images with their last-used times. An image with no recorded time is treated as
+   * just used. Images imported from offline archives (the airgap folder) are left out.
    */
   async #listImages(users: readonly ImageUser[]): Promise<readonly ImageUse[]> {
     const { images } = await this.#client.images.list({ filters: [] }, inNamespace())
@@ -225,8 +222,8 @@ export class Pruner {
   }
 
   /**
-   * Removes the records of images that no longer exist, and of services that have not used an image
-   * for a long time.
+   * Drops the usage records of images that no longer exist, and of services that have not used an
+   * image in a long time.
    */
   #forget(names: ReadonlySet<string>, users: readonly ImageUser[]): void {
     const { settledMs, unusedMsMax } = this.#options.retention
@@ -278,8 +275,8 @@ export class Pruner {
   }
 
   /**
-   * Writes the records of used images to `images.json`. If this fails, for example because the disk
-   * is full, images can still be removed, and the next change writes the file again.
+   * Writes the image usage records to `images.json`. A failure, such as a full disk, does not block
+   * image removal, and the write is retried on the next change.
    */
   #save(): Promise<void> {
     if (this.#nextSave !== undefined) return this.#nextSave

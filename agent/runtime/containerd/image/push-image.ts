@@ -1,7 +1,7 @@
 /**
- * Pushes one of this node's images to a registry. This file collects the data that `push.ts`
- * uploads: the image's manifest, its compressed layers, and a list of other repositories from which
- * the registry can copy layers.
+ * Pushes one of this node's images to a registry. This file gathers what `push.ts` needs for the
+ * upload: the manifest, the compressed layers, and other repositories that the registry can mount
+ * layers from.
  */
 import { randomUUID } from 'node:crypto'
 import { Readable } from 'node:stream'
@@ -28,10 +28,10 @@ import type { Registry } from './registry.ts'
 
 type Work = { readonly leaseId: string; readonly signal: AbortSignal }
 
-/** The interval at which the progress of a push is reported, in milliseconds. */
+/** How often push progress is reported, in milliseconds. */
 const PROGRESS_MS = 200
 /**
- * How many other images of this node are searched for layers that the registry may already have.
+ * The maximum number of other local images to search for layers that the registry may already have.
  */
 const OTHERS_MAX = 100
 
@@ -66,9 +66,8 @@ export async function* pushImage(
     return pushed
   }
   const pushing = push()
-  // If the push fails, the client gets the error from the loop below, which waits for the same
-  // promise. This handler only prevents an unhandled rejection if the client has disconnected
-  // before.
+  // This handler only prevents an unhandled rejection if the client disconnects before the push
+  // fails. A connected client gets the error from the loop below.
   pushing.catch(() => undefined)
   try {
     for (;;) {
@@ -99,9 +98,8 @@ async function readImage(images: Images, image: string, work: Work): Promise<Pus
 }
 
 /**
- * Returns a manifest in which all layers are compressed, as Docker does it. Uncompressed layers are
- * first compressed and stored. If all layers are already compressed, the manifest is returned
- * unchanged.
+ * Returns a manifest whose layers are all compressed, matching Docker's behavior. Uncompressed
+ * layers are compressed and stored first. If there are none, the manifest is returned unchanged.
  */
 async function compress(images: Images, manifest: Manifest, work: Work): Promise<Manifest> {
   const plain: readonly string[] = [MEDIA_TYPES.ociLayer, MEDIA_TYPES.dockerLayer]
@@ -129,9 +127,8 @@ async function compress(images: Images, manifest: Manifest, work: Work): Promise
 }
 
 /**
- * Returns other repositories of the same registry that contain layers of this node's images. The
- * key is the layer's digest. The registry can copy these layers from there, so they need not be
- * sent again.
+ * Returns, by layer digest, other repositories in the same registry that contain layers of this
+ * node's images. The registry can mount those layers, so they do not have to be uploaded again.
  */
 async function listMounts(
   client: ContainerdClient,

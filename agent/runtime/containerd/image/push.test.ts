@@ -1,6 +1,6 @@
 /**
- * Tests uploads to a registry: which layers are sent, which ones the registry copies from another
- * repository, and how an interrupted upload continues.
+ * Tests uploads to a registry: which layers are sent, which are mounted from another repository,
+ * and how an interrupted upload resumes.
  */
 import { IncomingMessage } from 'node:http'
 import { Socket } from 'node:net'
@@ -40,7 +40,7 @@ class TestRegistry implements Pick<Registry, 'write'> {
   readonly requests: string[] = []
   mountable: string | undefined
   breakAfter = Infinity
-  /** The received data of each upload. */
+  /** The data received for each upload. */
   readonly #uploads: string[] = []
 
   async write(_: unknown, request: RegistryWrite): Promise<HttpResponse> {

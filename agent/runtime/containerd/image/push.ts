@@ -1,8 +1,7 @@
 /**
- * Uploads an image to a registry (OCI distribution specification). A layer is not sent if the
- * registry already has it, or if the registry can copy it from another repository. An interrupted
- * upload continues where it stopped. The manifest is sent last, so a tag never refers to an
- * incomplete image.
+ * Uploads an image to a registry (OCI distribution specification). A layer is skipped if the
+ * registry already has it or can mount it from another repository. An interrupted upload resumes
+ * where it left off. The manifest is sent last, so a tag never refers to an incomplete image.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -25,7 +24,7 @@ export type PushedImage = {
 }
 
 export type PushOptions = {
-  /** Other repositories from which the registry can copy layers, by the layer's digest. */
+  /** Other repositories that the registry can mount layers from, by layer digest. */
   readonly mounts: ReadonlyMap<string, string>
   readonly onLayer: (layer: LayerUpload) => void
 }
@@ -33,7 +32,7 @@ export type PushOptions = {
 type Upload = { readonly location: URL; readonly offset: number }
 
 const LAYERS_AT_ONCE = 3
-/** The maximum number of consecutive upload attempts that send no new data. */
+/** The maximum number of consecutive upload attempts that make no progress. */
 const ATTEMPTS_MAX = 5
 const BACKOFF_MS = 500
 const BINARY = { 'content-type': 'application/octet-stream' }
@@ -99,8 +98,8 @@ export class Pusher {
   }
 
   /**
-   * Begins the upload of a blob (a part of the image). Returns undefined if the registry copied the
-   * blob from another repository instead.
+   * Starts a blob upload. Returns undefined if the registry mounted the blob from another
+   * repository instead.
    */
   async #begin(
     { digest }: Descriptor,
@@ -116,10 +115,7 @@ export class Pusher {
     return response.status === 201 ? undefined : { location: locationOf(response), offset: 0 }
   }
 
-  /**
-   * Sends the data of a blob (a part of the image). Returns the address for the last request, which
-   * completes the upload.
-   */
+  /** Sends a blob's data. Returns the URL for the final request, which completes the upload. */
   async #send(
     blob: Descriptor,
     fetch: Fetch,
@@ -197,7 +193,7 @@ function locationOf({ headers, url }: HttpResponse, otherwise?: URL): URL {
   throw new SwarmError('unavailable', `${url.host} did not return an address for the upload`)
 }
 
-/** Throws an error with the registry's own message if the answer has an unexpected status. */
+/** Throws an error with the registry's own message if the response has an unexpected status. */
 async function expectStatus(
   response: HttpResponse,
   expected: readonly number[],

@@ -1,6 +1,6 @@
 /**
- * Tests which requests, headers and credentials are sent to which hosts if there are mirrors,
- * redirects and proxies. `test/e2e/registry.test.ts` uses a real registry.
+ * Tests which hosts receive which requests, headers and credentials when mirrors, redirects and
+ * proxies are involved. `test/e2e/registry.test.ts` uses a real registry.
  */
 import { execFile } from 'node:child_process'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -47,8 +47,8 @@ async function listen(server: Server): Promise<string> {
 }
 
 /**
- * Starts a server that records its requests. It answers them with `answer`, or with the manifest if
- * `answer` is not given.
+ * Starts a server that records its requests. It responds using the `answer` handler, or with the
+ * manifest by default.
  */
 async function serve(answer?: RequestListener): Promise<{ address: string; asked: string[] }> {
   const asked: string[] = []
@@ -210,8 +210,8 @@ const CREDENTIALS = { username: 'u', password: 'hunter2', identityToken: '', reg
 
 describe('a redirect to another host', () => {
   /**
-   * Simulates a server that returns a manifest only if the header Authorization has the value
-   * `wanted`. It refuses all other requests with status 401, which asks for credentials.
+   * Simulates a server that returns a manifest only if the Authorization header equals `wanted`.
+   * All other requests get a 401 challenge.
    */
   const guarded =
     (wanted: string, challenge: () => string, seen: string[]): RequestListener =>

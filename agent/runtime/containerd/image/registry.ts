@@ -1,7 +1,7 @@
 /**
- * A client for registries (OCI distribution specification). It fetches the parts of images, gets
- * tokens, uses mirrors, and continues interrupted downloads. This file decides which address is
- * tried and when a request is repeated. `content.ts` and containerd store the parts and check their
+ * A registry client (OCI distribution specification). It fetches manifests and blobs, obtains
+ * tokens, uses mirrors, and resumes interrupted downloads. This file decides which endpoint to try
+ * and when to retry a request. `content.ts` and containerd store the blobs and verify their
  * digests, and `push.ts` uploads images.
  */
 import { setTimeout as delay } from 'node:timers/promises'
@@ -26,13 +26,13 @@ export type Fetch = {
   readonly credentials: Credentials | undefined
   readonly signal: AbortSignal
   /**
-   * Time limits in milliseconds for the connection and for each request. They are set if a user
-   * waits for the answer, so that an unreachable registry is reported quickly.
+   * The connect and per-request timeouts, in milliseconds. Set when a user is waiting for the
+   * result, so that an unreachable registry is reported quickly.
    */
   readonly limits?: { readonly dialMs: number; readonly stepMs: number }
   /**
-   * Set only for uploads. `from` lists other repositories in the same registry from which layers
-   * can be copied instead of uploaded (cross-repository mounts).
+   * Set only for uploads. `from` lists other repositories in the same registry that layers can be
+   * copied from instead of uploaded (cross-repository mounts).
    */
   readonly push?: { readonly from: readonly string[] }
 }
@@ -54,8 +54,8 @@ export type FetchedManifest = {
 
 export type BlobStream = {
   /**
-   * The offset in the blob of the first byte received. It is the requested offset, or 0 if the
-   * registry ignores range requests.
+   * The blob offset of the first byte received. It is the requested offset, or 0 if the registry
+   * ignores range requests.
    */
   readonly offset: number
   readonly chunks: AsyncGenerator<Uint8Array, void>
@@ -69,7 +69,7 @@ type EndpointRequest = Omit<HttpRequest, 'agent' | 'hostHeaders' | 'dialMs'> & {
   readonly authorization: (url: URL) => string
   readonly limits: Fetch['limits']
 }
-/** A request to one endpoint of a registry. If it has no HTTP method, it is a read. */
+/** A request to one registry endpoint. A request with no HTTP method is a read. */
 type Question = {
   readonly path: string | URL
   readonly headers: Readonly<Record<string, string>>
@@ -79,8 +79,8 @@ type Question = {
 type Token = { readonly value: string; readonly untilMs: number }
 
 /**
- * The maximum number of attempts for one request to the registry itself. A request to a mirror is
- * not repeated.
+ * The maximum number of attempts for a request to the registry itself. Requests to mirrors are not
+ * retried.
  */
 const ATTEMPTS_MAX = 4
 const BACKOFF_MS = 500
@@ -92,17 +92,14 @@ const TOO_MANY = 429
  */
 const UPLOAD_ATTEMPTS_MAX = 8
 const RETRY_AFTER_MAX_MS = 20_000
-/**
- * The lifetime in seconds of tokens that do not declare one, as in the registries' token
- * specification.
- */
+/** The default token lifetime in seconds, per the registry token specification. */
 const TOKEN_LIFE_S = 60
 const TOKENS_MAX = 1_000
-/** The maximum number of hosts at which one request may log in while it follows redirects. */
+/** The maximum number of hosts that one request may log in to while following redirects. */
 const LOGINS_MAX = 4
-/** Docker Hub's address for searches. */
+/** Docker Hub's search endpoint. */
 const DOCKER_INDEX = 'https://index.docker.io'
-/** The maximum number of tags that are read from a repository. */
+/** The maximum number of tags to read from a repository. */
 const TAGS_MAX = 10_000
 const NO_AUTHORIZATION = (): string => ''
 
@@ -152,8 +149,8 @@ export class Registry {
   }
 
   /**
-   * Returns the data of a blob (a part of an image) from `offset` on. Throws a retriable SwarmError
-   * `unavailable` if the connection is interrupted.
+   * Streams a blob's data, starting at `offset`. Throws a retriable SwarmError `unavailable` if the
+   * connection is interrupted.
    */
   async openBlob(fetch: Fetch, digest: string, offset: number): Promise<BlobStream> {
     const headers: Record<string, string> = offset > 0 ? { range: `bytes=${offset}-` } : {}
@@ -208,9 +205,8 @@ export class Registry {
   }
 
   /**
-   * Sends a request that belongs to an upload. It goes to the registry itself, never to a mirror.
-   * The answer is returned even if it has an unexpected status. Errors are only thrown if the
-   * credentials are refused or the server fails.
+   * Sends an upload request to the registry itself, never to a mirror. Returns the response even if
+   * its status is unexpected. Throws only if the credentials are rejected or the server fails.
    */
   async write(fetch: Fetch, { to, ...request }: RegistryWrite): Promise<HttpResponse> {
     let last: unknown
@@ -329,9 +325,8 @@ export class Registry {
   }
 
   /**
-   * Returns the addresses of the registry and its mirrors in the configured order, with one
-   * exception. If several of these addresses belong to the same host, the address that worked last
-   * comes first among them.
+   * Returns the endpoints of a registry and its mirrors in the configured order, except that among
+   * endpoints on the same host, the one that last worked comes first.
    */
   async #findEndpoints(registry: string): Promise<readonly Endpoint[]> {
     const config = await readHostConfig(registry, this.#options.registryFolders)
@@ -365,8 +360,8 @@ export class Registry {
   }
 
   /**
-   * Sends a request, with a stored token if there is one. If the registry demands a login, a new
-   * token is requested and the request is repeated. Each host gets only one new token per request.
+   * Sends a request, using a cached token if there is one. If the registry requires a login, gets a
+   * new token and retries. Each request gets at most one new token per host.
    */
   async #send(endpoint: Endpoint, fetch: Fetch, question: Question): Promise<HttpResponse> {
     const { repository } = fetch.reference
@@ -377,7 +372,7 @@ export class Registry {
       [to.origin, repository, JSON.stringify([credentialsFor(to), fetch.push])].join('\n')
     const { path, method = 'GET', body = '', headers } = question
     const url = typeof path === 'string' ? new URL(`${repository}/${path}`, endpoint.base) : path
-    // A mirror can serve several registries. The parameter `ns` names the registry, as in
+    // A mirror can serve several registries, so the `ns` parameter names the registry, as in
     // containerd.
     if (!endpoint.isOrigin) url.searchParams.set('ns', fetch.reference.registry)
     const met = new Map<string, string>()
@@ -404,8 +399,7 @@ export class Registry {
   }
 
   /**
-   * Sends a request. The headers that are configured for a registry or mirror are only sent to its
-   * own host.
+   * Sends a request. The headers configured for a registry or mirror are sent only to that host.
    */
   async #fetch(endpoint: Endpoint, request: EndpointRequest): Promise<HttpResponse> {
     const { base, certificates, insecure, headers, dialMs } = endpoint
@@ -439,8 +433,8 @@ export class Registry {
   }
 
   /**
-   * Obtains the token that a registry demands in its authentication `challenge`. `fetch` contains
-   * the user's credentials for the registry.
+   * Obtains the token that a registry's authentication `challenge` asks for. `fetch` holds the
+   * user's credentials for the registry.
    */
   async #meet(
     challenge: Challenge,
@@ -473,16 +467,15 @@ export class Registry {
 function tokenRequest(challenge: Challenge, asker: URL, fetch: Fetch): EndpointRequest {
   const { credentials, reference } = fetch
   const url = URL.canParse(challenge.realm) ? new URL(challenge.realm) : undefined
-  // Credentials are only sent to a token server with HTTPS. The exception is a registry that itself
-  // uses plain HTTP.
+  // Send credentials to a token server only over HTTPS, unless the registry itself uses plain HTTP.
   const isSafe =
     url?.protocol === 'https:' || asker.protocol === 'http:' || credentials === undefined
   if (url === undefined || !isSafe) {
     const message = `${reference.registry} wants its token asked for at "${challenge.realm}"`
     throw new SwarmError('permission-denied', `${message}, which is no https address`)
   }
-  // A token's scope names the repository and the actions for which it is valid. `docker login`
-  // involves no repository, so its token has no scope.
+  // A token's scope names the repository and the allowed actions. `docker login` involves no
+  // repository, so its token has no scope.
   const actions = fetch.push === undefined ? 'pull' : 'pull,push'
   const wanted = reference.repository === '' ? '' : `repository:${reference.repository}:${actions}`
   const others = (fetch.push?.from ?? []).map((repository) => `repository:${repository}:pull`)
@@ -526,8 +519,8 @@ async function refusal(response: HttpResponse, fetch: Fetch): Promise<SwarmError
 }
 
 /**
- * Returns the error for a request that the registry has refused, with Docker's text. Credentials
- * that were stored with a service may have expired, so the message explains how to renew them.
+ * Returns the error for a request that the registry denied, using Docker's wording. Credentials
+ * stored with a service may have expired, so the message explains how to renew them.
  */
 function denied({ reference, credentials, push }: Fetch): SwarmError {
   const { registry, repository } = reference
@@ -549,8 +542,8 @@ function denied({ reference, credentials, push }: Fetch): SwarmError {
 }
 
 /**
- * Whether the credentials for `endpoint` may be sent to this address. The host and the port must be
- * the same. An unencrypted address is only allowed if the endpoint is unencrypted too.
+ * Whether the credentials for `endpoint` may be sent to `url`. The host and port must match. Plain
+ * HTTP is allowed only if the endpoint itself uses it.
  */
 function isOwnHost({ base }: Endpoint, url: URL): boolean {
   return url.host === base.host && (url.protocol === 'https:' || base.protocol === 'http:')
@@ -561,7 +554,7 @@ function isUnreachable(error: unknown): boolean {
 }
 
 function pauseMs(response: HttpResponse, attempt: number): number {
-  // The header Retry-After contains a number of seconds or a date.
+  // The Retry-After header is either a number of seconds or a date.
   const after = response.headers['retry-after'] ?? ''
   const asked = /^\d+$/.test(after) ? Number(after) * 1_000 : Date.parse(after) - Date.now()
   const pause = Number.isFinite(asked) ? Math.max(0, asked) : BACKOFF_MS * 2 ** attempt

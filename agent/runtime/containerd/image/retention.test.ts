@@ -1,6 +1,6 @@
 /**
- * Tests which images a node keeps for the containers and possible rollbacks of one or several
- * services.
+ * Tests which images a node keeps for its containers and for possible rollbacks, with one or
+ * several services.
  */
 import { expect, test } from 'vitest'
 import { type ImageUse, listSpare } from './retention.ts'

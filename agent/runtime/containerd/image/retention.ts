@@ -1,19 +1,16 @@
 /**
- * Selects the images that a node can remove. It keeps the images of all containers. For each
- * service with a container on this node, it also keeps the last two images, because the service may
- * be rolled back. Other images are removed after a long time without use, or earlier if the disk
- * becomes full. `pruner.ts` removes them.
+ * Selects the images that a node can remove. Images used by containers are kept. So are the last
+ * two images of each service that has a container on this node, in case of a rollback. Other images
+ * are removed after a long period without use, or sooner if the disk fills up. `pruner.ts` does the
+ * removal.
  */
 
-/** An image with the times at which it was last used. */
+/** An image and its last-used times. */
 export type ImageUse = {
   readonly name: string
-  /** The time at which the image was last used, in milliseconds of the wall clock. */
+  /** When the image was last used, in wall-clock milliseconds. */
   readonly usedMs: number
-  /**
-   * For each service whose tasks have used the image, by service ID: the time at which one of them
-   * last used it.
-   */
+  /** When each service's tasks last used the image, by service ID. */
   readonly services: ReadonlyMap<string, number>
 }
 
@@ -21,10 +18,7 @@ export type ImageUser = { readonly image: string; readonly serviceId: string }
 
 const KEPT_OF_SERVICE = 2
 
-/**
- * Returns the images that can be removed. The image that has been unused for the longest time comes
- * first.
- */
+/** Returns the images that can be removed, least recently used first. */
 export function listSpare(
   images: readonly ImageUse[],
   containers: readonly ImageUser[],

@@ -1,6 +1,6 @@
 /**
- * Tests that a part of an image (a blob) can be read while it is still being downloaded. A folder
- * imitates containerd's store.
+ * Tests that an image blob can be read while it is still downloading. A folder stands in for
+ * containerd's store.
  */
 import {
   appendFileSync,

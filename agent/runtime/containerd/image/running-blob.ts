@@ -1,9 +1,9 @@
 /**
  * Lets other nodes read a blob (such as an image layer) while containerd is still downloading it,
  * so a large layer reaches all nodes in about the time of one download. containerd's API returns
- * only complete blobs. This file therefore reads the data directly from the folder `ingest` of
- * containerd's content store. An open file stays readable when containerd moves it to its final
- * place. If that folder does not exist, readers wait for the complete blob.
+ * only complete blobs, so this file reads the data directly from the `ingest` folder of
+ * containerd's content store. If that folder does not exist, readers wait for the complete blob. An
+ * open file stays readable when containerd moves it to its final location.
  */
 import { type FileHandle, open, readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -42,9 +42,9 @@ export class RunningBlob {
   }
 
   /**
-   * Returns the blob's data from the position `from` on, as it arrives. Returns undefined if this
-   * position was not received yet or the file cannot be read. `store` is the folder of containerd's
-   * store. The file stays open until all data is read, or until the caller ends the returned
+   * Streams the blob's data as it arrives, starting at offset `from`. Returns undefined if the
+   * download has not reached that offset or the file cannot be read. `store` is containerd's
+   * content store folder. The file stays open until all data is read or the caller closes the
    * generator.
    */
   async follow(
@@ -87,8 +87,8 @@ export class RunningBlob {
 }
 
 /**
- * Opens the file into which containerd is downloading the blob. Each download has its own folder in
- * `ingest`, and the file `ref` in this folder contains the download's name.
+ * Opens the file that containerd is downloading the blob into. Each download has its own folder
+ * under `ingest`, with a `ref` file that holds the download's name.
  */
 async function openIngest(store: string, digest: string): Promise<FileHandle | undefined> {
   const ingest = join(store, 'ingest')

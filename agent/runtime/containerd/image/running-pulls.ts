@@ -8,16 +8,16 @@ import type { FetchedManifest } from './registry.ts'
 
 export class RunningPull {
   /**
-   * Whether the image is pulled with credentials. If so, only nodes with credentials may get its
-   * parts.
+   * Whether the image is being pulled with credentials. If so, only nodes with credentials may
+   * fetch its blobs.
    */
   readonly isPrivate: boolean
   /**
-   * The documents of the image that were received so far: its index (if it has one) and its
-   * manifest. The first document is the one to which the image's name refers.
+   * The image documents received so far: the index (if any) and the manifest. The image's name
+   * points to the first one.
    */
   readonly documents: FetchedManifest[] = []
-  /** The digests of the image's config and layers. Undefined until the manifest was received. */
+  /** The digests of the image's config and layers. Undefined until the manifest arrives. */
   parts: ReadonlySet<string> | undefined
   /**
    * Returns the progress of each layer of the image. The function is undefined until the layers are
@@ -48,7 +48,7 @@ export class RunningPulls {
   readonly #pulls = new Map<string, Set<RunningPull>>()
 
   /**
-   * Runs `work`, which pulls an image. Until it ends, the pull is listed under the image's name.
+   * Runs `work`, which pulls an image, and lists the pull under the image's name until it finishes.
    */
   async run<T>(
     name: string,
@@ -66,10 +66,7 @@ export class RunningPulls {
     }
   }
 
-  /**
-   * Returns the running pulls of the image with this name, and of the image with this digest under
-   * any name.
-   */
+  /** Returns the in-progress pulls that match either the image name or the digest. */
   list(name: string, digest: string | undefined): readonly RunningPull[] {
     if (digest === undefined) return [...(this.#pulls.get(name) ?? [])]
     return [...this.#pulls]

@@ -1,6 +1,6 @@
 /**
  * Searches a registry for images, as `docker search` does. Docker Hub and a few other registries
- * support this. The answer comes from an untrusted source, so invalid fields count as missing.
+ * support this. The response is untrusted, so invalid fields are treated as missing.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { integerAt, objectsAt, parseJsonObject, textAt } from '../../../../lib/json.ts'

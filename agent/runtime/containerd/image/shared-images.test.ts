@@ -1,4 +1,4 @@
-/** Tests which parts of its images a node sends to other nodes. */
+/** Tests which image blobs a node serves to other nodes. */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { ImagePartEvent } from '../../image-sharing.ts'
@@ -17,7 +17,7 @@ const DIGEST = `sha256:${'ab'.repeat(32)}`
 
 test('a node does not wait for parts that its complete image does not have', async () => {
   const client = clientOf(new Map())
-  // A simulated image store. Its only image has a single part, for the platform amd64.
+  // A fake image store with one amd64 image, which has a single blob.
   const images = {
     ...{ listPulls: () => [], findParts: async () => new Set(['sha256:amd64']) },
     content: { has: async () => true },

@@ -1,7 +1,7 @@
 /**
- * Sends this node's images to other nodes. If an image is still being pulled, its parts are passed
- * on while they arrive. Only parts of the requested image are sent. The caller has checked that the
- * other node has a task with this image.
+ * Serves this node's images to other nodes. If an image is still being pulled, its blobs are
+ * relayed as they arrive. Only blobs of the requested image are served. The caller must first check
+ * that the requesting node has a task that uses the image.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -25,9 +25,9 @@ type Stored = { readonly name: string; readonly digest: string; readonly mediaTy
 
 const LOOK_MS = 100
 /**
- * How long a request from another node waits for an image that this node does not have, in
- * milliseconds. This node may be about to pull the image, if its task arrives later than the other
- * node's.
+ * How long another node's request waits for an image that this node does not have yet, in
+ * milliseconds. This node may be about to pull the image, because its task can arrive later than
+ * the other node's.
  */
 const BEGIN_MS = 5_000
 
@@ -37,8 +37,8 @@ export class SharedImages implements ImageSharing {
   readonly #store: string
 
   /**
-   * `store` is the folder of containerd's content store, from which incomplete downloads are read.
-   * If this folder does not exist, other nodes get a blob only after its download is complete.
+   * `store` is containerd's content store folder, which is used to read incomplete downloads. If it
+   * does not exist, other nodes get a blob only after its download is complete.
    */
   constructor(client: ContainerdClient, images: Images, store: string) {
     this.#client = client

@@ -1,6 +1,6 @@
 /**
- * Tests that concurrent calls share one run of the same work, and that the run is cancelled when
- * all callers have left.
+ * Tests that concurrent calls share one run of the same work, and that the run is cancelled once
+ * all callers have aborted.
  */
 import { expect, test } from 'vitest'
 import { SingleFlight } from './single-flight.ts'

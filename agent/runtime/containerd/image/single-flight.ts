@@ -15,10 +15,7 @@ type Run<T> = {
 }
 
 export class SingleFlight<T> {
-  /**
-   * The running operations, by their keys. A cancelled operation stays in this map until it has
-   * ended.
-   */
+  /** The operations in flight, by key. A cancelled operation stays in the map until it finishes. */
   readonly #runs = new Map<string, Run<T>>()
 
   /**

@@ -1,6 +1,6 @@
 /**
- * Tests whether the parts of an image are read from other nodes or from the registry, and in which
- * order these are tried.
+ * Tests whether image blobs are read from other nodes or from the registry, and in what order the
+ * sources are tried.
  */
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { SwarmError } from '../../../../lib/errors.ts'

@@ -1,6 +1,6 @@
 /**
- * Downloads the blobs of an image from other nodes of the swarm, and falls back to the registry. So
- * the registry sends an image only about once, however many nodes need it, and tasks can start
+ * Downloads image blobs from other nodes in the swarm, falling back to the registry. The registry
+ * therefore serves an image only about once, no matter how many nodes need it, and tasks can start
  * while the registry is down. Every digest is verified, so other nodes cannot tamper with an image.
  *
  * The registry comes first in two cases: for a tag, which may have moved since other nodes pulled
@@ -19,15 +19,18 @@ import { readDocument } from './document.ts'
 import { matchesDigest, mediaTypeOf } from './manifest.ts'
 import type { BlobStream, Fetch, FetchedManifest, Registry } from './registry.ts'
 
-/** A request for parts of an image. If `peers` is set, the parts may also come from other nodes. */
+/**
+ * A request for an image's manifests and blobs. If `peers` is set, they may also come from other
+ * nodes.
+ */
 export type SharedFetch = Fetch & { readonly peers?: PeerReader | undefined }
 
 /**
- * A request to another node that fails only after this many milliseconds counts as a slow failure.
+ * If a request to another node takes this many milliseconds to fail, it counts as a slow failure.
  */
 const SLOW_MS = 2_000
 /**
- * After this many slow failures of other nodes, the registry is tried before the remaining nodes.
+ * After this many slow failures from other nodes, the registry is tried before the remaining nodes.
  */
 const SLOW_MAX = 2
 
@@ -39,7 +42,7 @@ export class ImageSources {
   }
 
   /**
-   * Returns a manifest of the image from another node or the registry. The parameters are those of
+   * Fetches an image manifest from another node or the registry. Takes the same parameters as
    * `Registry.fetchManifest`.
    */
   async fetchManifest(
@@ -55,8 +58,8 @@ export class ImageSources {
       return await this.#registry.fetchManifest(fetch, target)
     } catch (error) {
       if (signal.aborted) throw error
-      // If the registry fails, the other nodes are asked again, because one of them may have
-      // received the image in the meantime.
+      // If the registry fails, retry the other nodes, because one of them may have received the
+      // image in the meantime.
       peers?.reset(isCode(error, 'permission-denied'))
       const late = await peers?.readDocument(digest, signal)
       if (late === undefined) throw error
@@ -65,8 +68,8 @@ export class ImageSources {
   }
 
   /**
-   * Returns a layer or the config of the image from another node or the registry. The parameters
-   * are those of `Registry.openBlob`.
+   * Fetches an image's layer or config from another node or the registry. Takes the same parameters
+   * as `Registry.openBlob`.
    */
   async openBlob(fetch: SharedFetch, digest: string, offset: number): Promise<BlobStream> {
     const { peers, signal } = fetch
@@ -84,10 +87,7 @@ export class ImageSources {
   }
 }
 
-/**
- * Reads the parts of one image from other nodes. A node that fails is not used again for this
- * image.
- */
+/** Reads one image's blobs from other nodes. A node that fails is not used again for this image. */
 export class PeerReader {
   readonly #peers: ImagePeers
   readonly #image: string
@@ -100,11 +100,9 @@ export class PeerReader {
    */
   #isUsed = false
   #isRefused = false
-  /** The number of nodes that have failed only after a long wait. */
+  /** The number of nodes whose requests took a long time to fail. */
   #slowCount = 0
-  /**
-   * Whether to try every node, however long it takes. This is set after the registry has failed.
-   */
+  /** Whether to try every node, no matter how long it takes. Set after the registry has failed. */
   #isPatient = false
   #hasSkipped = false
 
@@ -115,7 +113,7 @@ export class PeerReader {
     this.#log = log
   }
 
-  /** Whether data of the image may have come from other nodes. */
+  /** Whether any of the image's data may have come from other nodes. */
   get isUsed(): boolean {
     return this.#isUsed
   }
@@ -126,8 +124,8 @@ export class PeerReader {
   }
 
   /**
-   * Returns a part of the image from the first node that has it. Returns undefined if no node has
-   * it, or if the registry should be tried before the remaining nodes.
+   * Returns an image blob from the first node that has it. Returns undefined if no node has it, or
+   * if the registry should be tried before the remaining nodes.
    */
   async open(
     digest: string,
@@ -159,8 +157,8 @@ export class PeerReader {
   }
 
   /**
-   * Returns the manifest or index with this digest from another node. If the digest is empty, the
-   * document to which the image's name refers is returned. Returns undefined if no node has it.
+   * Fetches the manifest or index with this digest from another node. An empty digest means the
+   * document that the image's name points to. Returns undefined if no node has it.
    */
   async readDocument(digest: string, signal: AbortSignal): Promise<FetchedManifest | undefined> {
     for (;;) {
@@ -184,7 +182,7 @@ export class PeerReader {
     }
   }
 
-  /** Stops using other nodes for this image, because one of them has sent wrong data. */
+  /** Stops using other nodes for this image, because one of them sent bad data. */
   distrust(): void {
     this.#log.warn({ image: this.#image }, 'another node sent wrong data for an image')
     this.#found = Promise.resolve([])
@@ -192,9 +190,9 @@ export class PeerReader {
   }
 
   /**
-   * Restarts the search among other nodes after the registry has failed, including nodes that
-   * failed or were skipped before. `isRefused` means that the registry rejected the credentials. In
-   * that case, other nodes will not supply images that they pulled with credentials.
+   * Starts over with the other nodes after the registry fails, including nodes that failed or were
+   * skipped before. `isRefused` means that the registry rejected the credentials. In that case,
+   * other nodes will not serve images that they pulled with credentials.
    */
   reset(isRefused: boolean): void {
     this.#isRefused = isRefused
@@ -205,9 +203,9 @@ export class PeerReader {
   }
 
   /**
-   * Passes on the image data that another node sends. If that node fails, it is not used again for
-   * this image. A retriable error is then thrown, so that the download continues from another node
-   * or the registry.
+   * Relays image data from another node. If that node fails, it is not used again for this image,
+   * and a retriable error is thrown so that the download resumes from a different node or the
+   * registry.
    */
   async *#watch(
     peer: ImagePeer,

@@ -1,6 +1,6 @@
 /**
- * Tests how the positions of files in tar archives are found. Some archives are written by tsswarm,
- * some by the system's tar, and some are damaged.
+ * Tests finding file offsets in tar archives. The archives include ones written by tsswarm, ones
+ * written by the system's tar, and corrupt ones.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { open } from 'node:fs/promises'

@@ -1,7 +1,7 @@
 /**
- * Finds the positions of the files in a tar archive, so that they can be read in any order. Only
- * the headers are read (POSIX ustar, pax and GNU long names). Names from the archive are never used
- * as paths on the host.
+ * Indexes the files in a tar archive by offset, so that they can be read in any order. Only the
+ * headers are read (POSIX ustar, pax and GNU long names). Names from the archive are never used as
+ * paths on the host.
  */
 
 import type { FileHandle } from 'node:fs/promises'
@@ -10,8 +10,8 @@ import { SwarmError } from '../../../../lib/errors.ts'
 import { trimEndOf } from '../../../../lib/trim-end.ts'
 
 /**
- * The positions of regular files by their normalised names. For a link, it is the position of the
- * file to which the link refers.
+ * The location of each regular file in a tar archive, by normalised name. A link maps to the
+ * location of its target.
  */
 export type TarIndex = ReadonlyMap<string, TarPlace>
 
@@ -70,7 +70,7 @@ export async function indexTar(file: FileHandle, what: string): Promise<TarIndex
   return places
 }
 
-/** Returns `length` bytes of the file from `offset` on, or fewer at the end of the file. */
+/** Returns `length` bytes starting at `offset`, or fewer at the end of the file. */
 export async function readAt(
   file: FileHandle,
   offset: number,
@@ -105,10 +105,7 @@ function parseHeader(block: Uint8Array, what: string): Header {
   }
 }
 
-/**
- * Parses the size of a file in the archive. The size is written in octal digits, or as a binary
- * number if the first bit is set.
- */
+/** Parses a tar header's size field. It is octal, or binary if the high bit is set. */
 function parseSize(field: Uint8Array, what: string): number {
   const isBinary = ((field[0] ?? 0) & 0x80) !== 0
   const size = isBinary

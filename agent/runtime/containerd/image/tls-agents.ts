@@ -1,8 +1,8 @@
 /**
- * Creates HTTP agents for encrypted connections to registries, with the trusted certificate
- * authorities and the client certificate. Three groups of authorities are trusted: those of
- * Node.js, those of the host (`update-ca-certificates`, as in Docker), and those in the registry's
- * configuration folder (`host-config.ts`).
+ * Creates HTTP agents for TLS connections to registries, configured with the trusted CAs and the
+ * client certificate. Three sets of CAs are trusted: those built into Node.js, the host's
+ * (`update-ca-certificates`, as in Docker), and those in the registry's configuration folder
+ * (`host-config.ts`).
  */
 import { hash } from 'node:crypto'
 import { Agent as PlainAgent } from 'node:http'
@@ -12,8 +12,8 @@ import { SwarmError } from '../../../../lib/errors.ts'
 import type { Certificates } from './host-config.ts'
 
 /**
- * How many HTTP agents are kept for later requests. A new agent is only needed for a new registry
- * or after a change of the certificates.
+ * The maximum number of cached HTTP agents. A new agent is needed only for a new registry or after
+ * a certificate change.
  */
 const AGENTS_MAX = 100
 
@@ -27,10 +27,7 @@ export function plainAgent(proxy: string): PlainAgent | undefined {
 
 export class TlsAgents {
   readonly #agents = new Map<string, Agent>()
-  /**
-   * The certificates of the trusted authorities. They are kept in memory, because reading them is
-   * slow.
-   */
+  /** The trusted CA certificates, cached because reading them is slow. */
   #trusted: readonly string[] | undefined
 
   /**

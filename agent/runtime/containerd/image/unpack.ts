@@ -26,8 +26,8 @@ export type UnpackOptions = {
   readonly leaseId: string
   readonly signal: AbortSignal
   /**
-   * Resolves when the compressed data of this layer is in containerd's store. The function is
-   * absent if the data of all layers is already there.
+   * Resolves when a layer's compressed data is in containerd's store. Omitted if all layers are
+   * already stored.
    */
   readonly whenHere?: (layer: Descriptor) => Promise<void>
 }
@@ -54,7 +54,7 @@ type Work = {
   readonly signal: AbortSignal
 }
 
-/** The label in which containerd's store records the digest of a layer's uncompressed data. */
+/** The containerd content label that holds a layer's uncompressed digest. */
 export const UNCOMPRESSED_LABEL = 'containerd.io/uncompressed'
 
 export class Unpacker {
@@ -190,8 +190,8 @@ export class Unpacker {
 }
 
 /**
- * Returns the error for a layer that could not be unpacked. The layer is invalid or contains
- * something forbidden, but containerd does not say which.
+ * Returns the error for a layer that could not be unpacked. The layer is either invalid or has
+ * forbidden content, but containerd does not say which.
  */
 function unpackable(image: string, cause: SwarmError): SwarmError {
   const message = `a layer of ${image} cannot be unpacked: ${cause.message}`

@@ -17,7 +17,7 @@ const DEFAULTS: readonly string[] = (
 export type CapabilityChoice = {
   readonly add: readonly string[]
   readonly drop: readonly string[]
-  /** The highest capability number that the kernel knows (/proc/sys/kernel/cap_last_cap). */
+  /** The highest capability number that the kernel supports (/proc/sys/kernel/cap_last_cap). */
   readonly lastKnown: number
   /**
    * The capabilities that the host's own processes can have. If a service adds ALL, its containers
@@ -49,8 +49,8 @@ export function listHeldCapabilities(status: string): readonly string[] {
 }
 
 /**
- * Returns the five capability sets of a container's first process. If its user is not root, the
- * process starts without capabilities. It can only get them by running a program that grants them.
+ * Returns the five capability sets for a container's main process. A non-root process starts
+ * without capabilities, and can gain them only by executing a program that grants them.
  */
 export function newCapabilitySets(names: readonly string[], uid: number): OciCapabilities {
   const held = uid === 0 ? names : []

@@ -25,7 +25,7 @@ export type PlannedMount =
       readonly source: string
       readonly readOnly: boolean
       readonly propagation: MountPropagation
-      /** Whether other mounts inside of the source folder are mounted too. */
+      /** Whether the source folder's submounts are mounted too. */
       readonly isRecursive: boolean
       /** Whether the source folder is created on the host if it does not exist. */
       readonly createSource: boolean
@@ -44,10 +44,7 @@ export type PlannedMount =
        * empty.
        */
       readonly copyUp: boolean
-      /**
-       * The path of a folder or file in the volume. Only this part of the volume is mounted. Empty
-       * for the whole volume.
-       */
+      /** The folder or file within the volume to mount. Empty for the whole volume. */
       readonly subpath: string
       /**
        * Labels for the volume. The labels and `options` are only used if the volume does not exist
@@ -66,17 +63,14 @@ export type PlannedMount =
     }
 
 export type MountHost = {
-  /**
-   * Whether this host can mount a folder read-only together with all mounts inside of it. This
-   * needs Linux 5.12 and runc 1.1.
-   */
+  /** Whether this host supports recursive read-only mounts, which need Linux 5.12 and runc 1.1. */
   readonly hasReadOnlyTrees: boolean
 }
 
 const TMPFS_MODE = 0o1777
 
 /**
- * Returns the container's mounts. Mounts of parent folders come first. Throws SwarmError
+ * Returns the container's mounts, with parents before nested mounts. Throws SwarmError
  * `invalid-argument` if a mount is invalid.
  */
 export function planMounts(
@@ -99,8 +93,8 @@ export function planMounts(
 }
 
 /**
- * Returns the mount in the format of the OCI runtime specification. `source` is the path on the
- * host of the mounted folder or volume. It is not used for a tmpfs.
+ * Converts a mount to OCI runtime spec format. `source` is the host path of the folder or volume,
+ * and is ignored for a tmpfs.
  */
 export function newOciMount(mount: PlannedMount, source: string, host: MountHost): OciMount {
   const destination = mount.target
@@ -142,9 +136,9 @@ function accessOf(
 }
 
 /**
- * Returns the mount propagation of the container's root folder. It determines whether new mounts on
- * the host appear in the container, and vice versa. The value depends on the propagation that the
- * container's bind mounts require.
+ * Returns the propagation mode for the container's root mount, based on what its bind mounts
+ * require. The mode determines whether new mounts on the host appear in the container, and vice
+ * versa.
  */
 export function rootPropagation(mounts: readonly PlannedMount[]): string {
   const kinds = mounts.map((mount) => (mount.kind === 'bind' ? mount.propagation : 'rprivate'))

@@ -1,7 +1,6 @@
 /**
- * The types of the OCI runtime specification (1.0.2) that tsswarm uses. They describe a container
- * for runc. The field names are those of the specification, because runc reads this JSON. `spec.ts`
- * creates it.
+ * The OCI runtime spec (1.0.2) types that tsswarm uses to describe a container to runc. The field
+ * names match the specification, because runc reads them as JSON. `spec.ts` builds the spec.
  */
 
 import type { SeccompAction, SeccompOperator } from '../../../../proto/seccomp-profile.ts'
@@ -17,8 +16,8 @@ export type OciSpec = {
 }
 
 /**
- * The OCI hooks: host programs that runc runs at certain stages of a container's life. The key is
- * the name of the stage, such as `createContainer`.
+ * The OCI hooks: host programs that runc runs at certain stages of a container's lifecycle. Keyed
+ * by stage name, such as `createContainer`.
  */
 export type OciHooks = Readonly<Record<string, readonly OciHook[]>>
 
@@ -61,8 +60,8 @@ export type OciCapabilities = {
 }
 
 /**
- * A resource limit of a process. `Infinity` means no limit. `encodeSpec` replaces it with the
- * kernel's number for "no limit".
+ * A process resource limit (rlimit). `Infinity` means unlimited, and `encodeSpec` converts it to
+ * RLIM_INFINITY.
  */
 export type OciRlimit = { readonly type: string; readonly soft: number; readonly hard: number }
 
@@ -100,7 +99,7 @@ export type OciResources = {
   readonly memory?: {
     readonly limit?: number
     readonly reservation?: number
-    /** The limit for memory and swap together, in bytes. Absent if there is none. */
+    /** The combined memory and swap limit, in bytes. Absent if there is no limit. */
     readonly swap?: number
     readonly swappiness?: number
   }
@@ -119,7 +118,7 @@ export type OciResources = {
 export type OciDeviceRule = {
   readonly allow: boolean
   readonly type?: 'a' | 'b' | 'c'
-  /** The device's major number. If it is absent, the rule applies to all numbers. */
+  /** The device's major number. If absent, the rule matches any major number. */
   readonly major?: number
   readonly minor?: number
   readonly access: string
@@ -156,10 +155,7 @@ export function encodeProcess(process: OciProcess): Uint8Array {
   return encodeJson(process)
 }
 
-/**
- * Extracts the settings of the container's main process from an OCI spec that `encodeSpec` has
- * written.
- */
+/** Extracts the main process's settings from an OCI spec encoded by `encodeSpec`. */
 export function decodeProcess(spec: Uint8Array): OciProcess {
   return decodeSpec(spec).process
 }
@@ -170,16 +166,18 @@ export function decodeSpec(spec: Uint8Array): OciSpec {
   )
 }
 
-/** Extracts the mounts from an OCI spec that `encodeSpec` has written. */
+/** Extracts the mounts from an OCI spec encoded by `encodeSpec`. */
 export function decodeMounts(spec: Uint8Array): readonly OciMount[] {
   const read: Pick<OciSpec, 'mounts'> = JSON.parse(new TextDecoder().decode(spec))
   return read.mounts
 }
 
-/** The kernel's number for "no limit", which is 2^64-1. JavaScript rounds it to 2^64. */
+/**
+ * RLIM_INFINITY, the kernel's value for "no limit". It is 2^64-1, which JavaScript rounds to 2^64.
+ */
 const LIMIT_INFINITY = 2 ** 64
 
-/** Returns new resource limits for a running container as JSON. */
+/** Encodes a running container's updated resource limits as JSON. */
 export function encodeLimits(limits: Omit<OciResources, 'devices'>): Uint8Array {
   return new TextEncoder().encode(JSON.stringify(limits))
 }

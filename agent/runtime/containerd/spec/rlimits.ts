@@ -1,8 +1,8 @@
 /**
- * Computes the resource limits (rlimits) of a container's processes: the kernel's defaults, and
- * Docker's default for the number of open files. All limits are set, so that none is inherited from
- * containerd. If the host cannot raise limits (without CAP_SYS_RESOURCE, as in a container), they
- * are reduced to the host's own limits.
+ * Computes the resource limits (rlimits) for a container's processes: the kernel's defaults, plus
+ * Docker's default for open files. Every limit is set explicitly, so that none is inherited from
+ * containerd. If the host cannot raise limits (it lacks CAP_SYS_RESOURCE, as in a container), they
+ * are capped at the host's own limits.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { Ulimit } from '../../../../proto/gen/specs.ts'
@@ -56,8 +56,7 @@ const NAMES: Readonly<Record<string, string>> = {
 }
 
 /**
- * The highest value that the host permits for each type of resource limit. If a type is missing,
- * any value is permitted.
+ * The highest value that the host allows for each rlimit type. A type with no entry has no ceiling.
  */
 export type RlimitCeilings = ReadonlyMap<string, number>
 
@@ -86,8 +85,8 @@ export function parseCeilings(sources: RlimitSources): RlimitCeilings {
 }
 
 /**
- * Returns the resource limits of a container: the default ones, replaced by those that the service
- * sets. Throws SwarmError `invalid-argument` if the host does not permit one of them.
+ * Returns a container's resource limits: the defaults, overridden by any that the service sets.
+ * Throws SwarmError `invalid-argument` if the host does not allow one of them.
  */
 export function listRlimits(
   ceilings: RlimitCeilings,

@@ -1,41 +1,44 @@
 /**
- * The rules of the default seccomp profile: which system calls a container may use, and under which
- * conditions. It has the same effect as Docker's default profile, including the newer restrictions
- * on io_uring and on sockets of AF_ALG and AF_VSOCK. System calls that the host's libseccomp does
- * not know are ignored. `seccomp.ts` selects the rules for a container.
+ * The rules of the default seccomp profile: which system calls a container may use, and under what
+ * conditions. It is equivalent to Docker's default profile, including the newer restrictions on
+ * io_uring and on AF_ALG and AF_VSOCK sockets. System calls that the host's libseccomp does not
+ * recognize are ignored. `seccomp.ts` selects the rules for a container.
  */
 import type { OciSyscallArg } from './oci.ts'
 
-/** A rule for some system calls. It applies only if all of its conditions are true. */
+/** A seccomp rule for a group of system calls. It applies only if all of its conditions are met. */
 export type SeccompRule = {
   readonly names: readonly string[]
-  /** The rule applies only if the container can have at least one of these capabilities. */
+  /**
+   * The rule applies only if the container's bounding set includes at least one of these
+   * capabilities.
+   */
   readonly capabilities?: readonly string[]
-  /** The rule does not apply if the container can have any of these capabilities. */
+  /** The rule does not apply if the container's bounding set includes any of these capabilities. */
   readonly withoutCapabilities?: readonly string[]
   readonly architectures?: readonly string[]
-  /** The rule applies only if the kernel has at least this version. */
+  /** The minimum kernel version for the rule to apply. */
   readonly kernel?: readonly [number, number]
-  /** If this is set, the system call is refused with this error number instead of being allowed. */
+  /** If set, the system call fails with this errno instead of being allowed. */
   readonly errno?: number
   readonly args?: readonly OciSyscallArg[]
 }
 
 const ENOSYS = 38
 /**
- * The socket family of the kernel's cryptography API. It is not allowed, because bugs in this API
- * have given programs more privileges (CVE-2026-31431).
+ * The socket family for the kernel's crypto API. It is blocked, because bugs in this API have
+ * allowed privilege escalation (CVE-2026-31431).
  */
 const AF_ALG = 38
 const AF_VSOCK = 40
 /**
- * The flags of the system call clone that create namespaces: NEWNS, NEWCGROUP, NEWUTS, NEWIPC,
- * NEWUSER, NEWPID and NEWNET.
+ * The clone(2) flags that create namespaces: NEWNS, NEWCGROUP, NEWUTS, NEWIPC, NEWUSER, NEWPID and
+ * NEWNET.
  */
 const CLONE_NAMESPACE_FLAGS = 0x7e020000
 /**
- * The allowed arguments of the system call personality. They are PER_LINUX and PER_LINUX32, each
- * also with UNAME26, and the value that only reads the current personality.
+ * The allowed arguments to personality(2): PER_LINUX and PER_LINUX32, each with or without UNAME26,
+ * and the value that only queries the current personality.
  */
 const PERSONALITIES = [0x0, 0x8, 0x20000, 0x20008, 0xffffffff]
 
@@ -96,8 +99,7 @@ const EVERYBODY: readonly string[] = [
     clock_nanosleep clock_nanosleep_time64 nanosleep adjtimex clock_adjtime clock_adjtime64 getitimer
     setitimer timer_create timer_delete timer_getoverrun timer_gettime timer_gettime64 timer_settime
     timer_settime64`),
-  // System calls for sockets, except the one that creates them, and for communication between
-  // processes (System V and POSIX).
+  // System calls for sockets (except socket creation) and for System V and POSIX IPC.
   ...words(`
     socketpair socketcall bind listen accept accept4 connect shutdown getsockname getpeername
     getsockopt setsockopt send sendto sendmsg sendmmsg recv recvfrom recvmsg recvmmsg
@@ -130,9 +132,8 @@ export const SECCOMP_RULES: readonly SeccompRule[] = [
     architectures: ['arm64'],
   },
 
-  // A container can create threads and processes, but no new namespaces. Seccomp cannot read the
-  // flags of clone3, so this call fails with the error ENOSYS. The C libraries then use clone
-  // instead.
+  // A container can create threads and processes, but not namespaces. Seccomp cannot inspect
+  // clone3's flags, so clone3 fails with ENOSYS, which makes the C library fall back to clone.
   {
     names: ['clone'],
     withoutCapabilities: ['CAP_SYS_ADMIN'],

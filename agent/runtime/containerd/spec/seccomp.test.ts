@@ -1,6 +1,6 @@
 /**
- * Tests the default seccomp profile: which system calls depend on conditions, and which are always
- * refused. Also tests profiles that a service sets.
+ * Tests the default seccomp profile: which system calls are conditionally allowed, and which are
+ * always denied. Also tests a service's custom profile.
  */
 import { expect, test } from 'vitest'
 import { parseSeccompProfile } from '../../../../proto/seccomp-profile.ts'
@@ -124,8 +124,7 @@ test('a rule contains no name twice', () => {
 })
 
 /**
- * Returns the system calls that a container may use because of this rule. The list is empty if the
- * conditions of the rule are not met.
+ * Returns the system calls that this rule allows, or an empty list if its conditions are not met.
  */
 function kept(rule: object, changes: Partial<SeccompFacts> = {}): readonly string[] {
   const syscalls = [{ names: ['x'], action: 'SCMP_ACT_ALLOW', ...rule }]

@@ -1,8 +1,8 @@
 /**
- * Creates the seccomp profile for one container on one host. The profile decides which system calls
- * the container may use. From the default profile (`seccomp-profile.ts`) or the service's own one,
- * this file selects the rules whose conditions are true. With the default profile, all other system
- * calls fail with EPERM.
+ * Builds the seccomp profile for one container on one host. The profile determines which system
+ * calls the container may use. This file takes the default profile (`seccomp-profile.ts`) or the
+ * service's custom profile, and keeps the rules whose conditions are met. With the default profile,
+ * all other system calls fail with EPERM.
  */
 
 import type { SeccompCalls, SeccompProfile } from '../../../../proto/seccomp-profile.ts'
@@ -11,7 +11,7 @@ import type { OciSeccomp, OciSyscall } from './oci.ts'
 import { SECCOMP_RULES, type SeccompRule } from './seccomp-profile.ts'
 
 export type SeccompFacts = {
-  /** The processor architecture with the name that Node.js uses, such as x64 or arm64. */
+  /** The CPU architecture as Node.js names it, such as x64 or arm64. */
   readonly architecture: string
   /** The kernel's release as uname reports it, such as 6.1.0-18-amd64. */
   readonly kernelRelease: string
@@ -32,8 +32,8 @@ const ARCHITECTURES: Readonly<Record<string, readonly string[]>> = {
 }
 
 /**
- * The names of architectures in Docker's seccomp profiles, if they differ from the names that
- * Node.js uses.
+ * The architecture names used in Docker's seccomp profiles, where they differ from the Node.js
+ * names.
  */
 const DOCKER_ARCHITECTURES: Readonly<Record<string, string>> = {
   ...{ x64: 'amd64', ia32: 'x86', ppc64: 'ppc64le' },

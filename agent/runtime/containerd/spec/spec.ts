@@ -27,10 +27,10 @@ import { evaluateProfile, evaluateSeccomp, type SeccompFacts } from './seccomp.t
 import type { ContainerUser } from './user.ts'
 
 export type SpecHost = {
-  /** The processor architecture with the name that Node.js uses, such as x64 or arm64. */
+  /** The CPU architecture as Node.js names it, such as x64 or arm64. */
   readonly architecture: string
   readonly kernelRelease: string
-  /** The highest capability number that the host's kernel has. */
+  /** The highest capability number that the host's kernel supports. */
   readonly capabilityLast: number
   /** The capabilities that the host's own processes can have. */
   readonly capabilitiesHeld: readonly string[]
@@ -56,19 +56,16 @@ export type SpecInput = {
    * network. Empty if it gets a new namespace without network links.
    */
   readonly netnsPath: string | undefined
-  /** The container's mounts. Mounts of parent folders come first. */
+  /** The container's mounts, with parents before nested mounts. */
   readonly mounts: readonly OciMount[]
   readonly rootPropagation: string
-  /**
-   * The path of the host's init program for the container. Undefined if the service does not use
-   * one.
-   */
+  /** The host path of the container's init program. Undefined if the service does not use one. */
   readonly initPath: string | undefined
-  /** The container's devices, and the changes to its settings that they require. */
+  /** The container's devices, and the spec edits that they require. */
   readonly deviceEdits: DeviceEdits
   /**
-   * The paths on the host of the files that are mounted as the container's /etc/hosts,
-   * /etc/hostname and /etc/resolv.conf.
+   * The host paths of the files that are mounted as the container's /etc/hosts, /etc/hostname and
+   * /etc/resolv.conf.
    */
   readonly files: { readonly hosts: string; readonly hostname: string; readonly resolvConf: string }
   /** The settings that only standalone containers have. Undefined for the container of a task. */
@@ -83,20 +80,20 @@ export type LimitsInput = {
 
 const PATH = 'PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 const UMASK = 0o022
-/** The path at which the container sees the init program, as in Docker. */
+/** The init program's path inside the container, the same as in Docker. */
 const INIT = '/sbin/docker-init'
-/** The name of the AppArmor profile of a program that has no restrictions. */
+/** The AppArmor profile name that means no restrictions. */
 const UNCONFINED = 'unconfined'
 const NANO = 1_000_000_000
 /**
- * Values for CPU limits in microseconds: the usual period, the longest period that the kernel
- * allows, and the smallest CPU time per period.
+ * CPU quota constants, in microseconds: the default period, the longest period that the kernel
+ * allows, and the minimum quota per period.
  */
 const CPU_PERIOD_US = 100_000
 const CPU_PERIOD_MAX_US = 1_000_000
 const CPU_QUOTA_MIN_US = 1_000
 
-/** These paths are hidden from containers, because they show or control the whole host. */
+/** These paths are hidden from containers, because they expose or control the whole host. */
 const MASKED_PATHS: readonly string[] = [
   ...['acpi', 'asound', 'interrupts', 'kcore', 'keys', 'latency_stats', 'sched_debug'].map(inProc),
   ...['scsi', 'timer_list', 'timer_stats'].map(inProc),
@@ -106,14 +103,14 @@ const MASKED_PATHS: readonly string[] = [
 
 const READONLY_PATHS: readonly string[] = [
   ...['bus', 'fs', 'irq', 'sys', 'sysrq-trigger'].map(inProc),
-  // Makes the folder /sys/fs/cgroup itself read-only. With cgroup v1, only the controller folders
-  // below it would be read-only otherwise.
+  // Make /sys/fs/cgroup itself read-only. With cgroup v1, only the controller folders below it
+  // would be read-only without this entry.
   '/sys/fs/cgroup',
 ]
 
 /**
- * Rules for access to devices. A container can create every device node, but it can open only the
- * devices that are listed here.
+ * The device cgroup rules. A container can create any device node, but can open only the devices
+ * listed here.
  */
 const DEVICE_RULES: readonly OciDeviceRule[] = [
   { allow: false, access: 'rwm' },
@@ -139,8 +136,8 @@ const SYSTEM_MOUNTS: readonly OciMount[] = [
 ]
 
 /**
- * Kernel parameters for containers with their own network namespace. They let all users of the
- * container send pings and listen on ports below 1024.
+ * Sysctls for containers with their own network namespace. They let any user in the container send
+ * pings and listen on ports below 1024.
  */
 const NETWORK_SYSCTLS: Readonly<Record<string, string>> = {
   'net.ipv4.ip_unprivileged_port_start': '0',
@@ -148,8 +145,8 @@ const NETWORK_SYSCTLS: Readonly<Record<string, string>> = {
 }
 
 /**
- * Returns the OCI runtime spec of a container for runc. Throws SwarmError `invalid-argument` if a
- * setting of the task is invalid on this host.
+ * Returns a container's OCI runtime spec for runc. Throws SwarmError `invalid-argument` if one of
+ * the task's settings is invalid on this host.
  */
 export function newSpec(input: SpecInput): OciSpec {
   const { container, host } = input
