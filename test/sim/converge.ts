@@ -64,10 +64,7 @@ function settle(world: World, workload: Workload, limitMs: number): void {
     world.violation(`${missing}: not converged ${Math.round(limitMs / 1_000)} s after healing`)
 }
 
-/**
- * Returns the first reason why the cluster is not in a correct and stable state, or undefined if it
- * is.
- */
+/** Returns the first reason why the cluster has not converged, or undefined if it has. */
 export function findMissing(world: World): string | undefined {
   const leader = world.findLeader()
   if (leader === undefined) return 'L6: no manager leads'
@@ -89,7 +86,7 @@ function isHealed({ core }: World, id: string): boolean {
   return core === undefined || core.has(id)
 }
 
-/** Checks rule L6: each host is a node of the cluster, and its state and role are correct. */
+/** Checks that each host is a cluster node with the correct state and role (rule L6). */
 function findWrongNode(world: World, view: View, leader: SimNode): string | undefined {
   for (const id of world.nodes.keys())
     if (isHealed(world, id) && view.nodes.get(id) === undefined) return `L6: host ${id} has no node`
@@ -106,8 +103,8 @@ function findWrongNode(world: World, view: View, leader: SimNode): string | unde
 }
 
 /**
- * Checks that a rotation of the root certificate has completed once every node has a certificate
- * from the new root. All nodes must then trust the same roots.
+ * Checks that a root rotation completes once every node has a certificate from the new root, and
+ * that all nodes then trust the same roots.
  */
 function findWrongRoot(world: World, view: View, hosts: readonly SimNode[]): string | undefined {
   const [cluster] = view.clusters.list()
@@ -128,8 +125,8 @@ function findWrongRoot(world: World, view: View, hosts: readonly SimNode[]): str
 }
 
 /**
- * Checks two rules. L2: every container belongs to a task, and containers run only where their
- * tasks should run. H2: all running containers work.
+ * Checks that every container belongs to a task and runs only where that task should run (rule L2),
+ * and that all running containers work (rule H2).
  */
 function findWrongContainer(world: World, view: View, host: SimNode): string | undefined {
   for (const { taskId } of host.runtime.list())
@@ -146,8 +143,8 @@ function findWrongContainer(world: World, view: View, host: SimNode): string | u
 }
 
 /**
- * Checks rule L2: each running task has a container. Nodes that are down or have no host are not
- * checked.
+ * Checks that each running task has a container (rule L2). Skips nodes that are down or have no
+ * host.
  */
 function findLostTask(world: World, view: View): string | undefined {
   const isThere = (nodeId: string): boolean => isHealed(world, nodeId) && world.nodes.has(nodeId)
@@ -162,10 +159,7 @@ function findLostTask(world: World, view: View): string | undefined {
   return lost
 }
 
-/**
- * Checks rule L9: no report of the host is waiting to be sent, and no log entry is waiting to be
- * processed.
- */
+/** Checks that the host has no unsent reports and no unprocessed log entries (rule L9). */
 function findBacklog(host: SimNode): string | undefined {
   const { reportsWaiting = 0 } = host.agent?.status() ?? {}
   if (reportsWaiting > 0) return `L9: ${reportsWaiting} reports wait at ${host.id}`

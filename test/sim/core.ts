@@ -1,7 +1,7 @@
 /**
- * Chooses the core: the nodes that are healed when the faults of a run end, while all others stay
- * broken. It consists of a random quorum of the managers and some workers. The core must be able to
- * make progress alone, so it includes only managers with undamaged logs and is chosen while no
+ * Chooses the core: the nodes that are healed when a run's faults end, while all others stay
+ * broken. The core is a random quorum of managers plus some workers. It must be able to make
+ * progress alone, so it includes only managers with undamaged logs and is chosen while no
  * membership change is pending.
  */
 import type { SeededRandom } from '../../lib/random.ts'
@@ -9,8 +9,8 @@ import type { SimNode } from './sim-node.ts'
 import type { World } from './world.ts'
 
 /**
- * Chooses the nodes that recover permanently when the faults end (the core), and returns their ids.
- * Returns undefined if no suitable choice is possible at the moment.
+ * Returns the ids of the nodes that recover permanently when the faults end (the core), or
+ * undefined if no valid choice exists right now.
  */
 export function chooseCore(world: World, random: SeededRandom): ReadonlySet<string> | undefined {
   const voters = findVoters(world)

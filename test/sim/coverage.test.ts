@@ -1,6 +1,6 @@
 /**
- * Tests the check that a range of simulator seeds has reached every required class of faults and
- * every required event.
+ * Tests the coverage check, which verifies that a range of simulator seeds hits every required
+ * fault class and event.
  */
 import { expect, test } from 'vitest'
 import { Coverage, LANDMARKS, type Line, NOT_REACHED } from './coverage.ts'

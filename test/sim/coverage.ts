@@ -1,12 +1,12 @@
 /**
- * Counts how often a range of simulator seeds has covered each class of faults and each landmark
- * (an important event, such as an election or a snapshot). The range fails if a required count is
- * 0, because passing would then prove little.
+ * Counts how often a range of simulator seeds hit each fault class and each landmark (an important
+ * event, such as an election or a snapshot). The range fails if a required count is 0, because a
+ * pass would then prove little.
  */
 import { FAULT_CLASSES, type FaultClass } from './faults/fault.ts'
 import type { RunOutcome } from './simulator.ts'
 
-/** Landmarks: important events, besides the faults, that a range of seeds must reach. */
+/** Important events other than faults that a range of seeds must hit. */
 export const LANDMARKS = [
   'elections',
   'torn tails',
@@ -33,12 +33,12 @@ export const LANDMARKS = [
 ] as const
 
 /**
- * The name of a line in the coverage table: a class of faults, or an important event that the runs
- * must reach (a landmark).
+ * The name of a row in the coverage table: a fault class or a landmark (an important event that the
+ * runs must hit).
  */
 export type Line = FaultClass | (typeof LANDMARKS)[number]
 
-/** Classes of faults that the simulator does not have to reach, with the reason. */
+/** Fault classes that the simulator does not have to cover, each with the reason. */
 export const NOT_REACHED: ReadonlyMap<FaultClass, string> = new Map([
   ['I4', 'tested with real daemons'],
 ])
@@ -65,8 +65,8 @@ export class Coverage {
   }
 
   /**
-   * Returns the coverage table as text. It has one line for each class of faults and for each
-   * landmark (an important event, such as an election).
+   * Formats the coverage table, with one row for each fault class and each landmark (an important
+   * event, such as an election).
    */
   format(): string {
     const width = Math.max(...[...this.#lines.keys()].map((name) => name.length))
@@ -75,8 +75,8 @@ export class Coverage {
   }
 
   /**
-   * Returns the names of the fault classes and of the landmarks (important events, such as an
-   * election) that occurred in no run.
+   * Returns the fault classes and landmarks (important events, such as an election) that no run
+   * hit.
    */
   missing(): readonly string[] {
     return [...this.#lines].filter(([, count]) => count === 0).map(([name]) => name)

@@ -1,8 +1,8 @@
 /**
- * Tests `--force-new-cluster` in the simulator: the managers permanently lose their quorum, and one
+ * Tests `--force-new-cluster` in the simulator: the managers permanently lose quorum, and one
  * survivor continues alone. Tasks must keep running, and agents must accept the new Raft group.
- * Returning managers of the old group must be excluded. They return either one at a time, or
- * together as an old quorum that serves clients until it learns of the new group.
+ * Managers from the old group must be shut out when they return. They return either one at a time,
+ * or together as an old quorum that serves clients until it learns of the new group.
  */
 import { expect, test } from 'vitest'
 import { localCaller } from '../../manager/manager.ts'
@@ -28,7 +28,7 @@ import type { World } from './world.ts'
 
 const REPLICAS = 8
 
-/** Returns a healthy cluster in which all replicas of a service run. */
+/** Returns a healthy cluster with a service whose replicas are all running. */
 function newWorld(seed: number): World {
   const world = calmCluster(seed)
   const spec: ServiceSpec = {
@@ -59,8 +59,8 @@ function followerOf(world: World): SimNode {
 }
 
 /**
- * Creates a config at this manager. The returned function returns the result of the request, or
- * undefined until the manager has answered.
+ * Creates a config through the given manager. Returns a function that reports the result, or
+ * undefined while the request is pending.
  */
 function writeConfig(world: World, at: SimNode, name: string): () => string | undefined {
   let came: string | undefined
@@ -104,8 +104,8 @@ const SEEDS = [1, 2, 3, 4, 5]
 test.for(SEEDS)('one survivor continues alone and stops no task (seed %s)', (seed) => {
   const world = newWorld(seed)
   const survivor = followerOf(world)
-  // The test waits until the surviving manager has all acknowledged writes. Otherwise some of them
-  // would be lost together with the other managers.
+  // Wait until the surviving manager has all acknowledged writes, so that none are lost with the
+  // other managers.
   until(world, () => survivor.manager?.view().index === world.checkers.reference.view().index)
   const gone = world.listManagers().filter((node) => node !== survivor)
   const before = running(world)
@@ -226,8 +226,8 @@ test.for(SEEDS)(
     until(world, () => world.findLeader() === survivor)
     watchOverRest(world, 1, gone)
 
-    // The node is demoted twice: once before the loss of the quorum, and once by the simulated
-    // operator. Both times, the test promotes it again before it can notice the demotion.
+    // The node is demoted twice: once before quorum is lost, and once by the simulated operator.
+    // Both times, the test promotes it again before it notices the demotion.
     setRole(world, id, { role: 'manager' })
     until(world, () => stored()?.spec?.role === 'manager')
     world.network.heal()

@@ -1,6 +1,6 @@
 /**
- * Runs the same tests with the real and the simulated `Disk`, and then tests the faults of the
- * simulated one.
+ * Runs the same tests against the real and the simulated `Disk`, then tests the simulated disk's
+ * faults.
  */
 import { mkdtempSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -340,8 +340,8 @@ test('SimDisk behaves the same for the same seed', () => {
 })
 
 /**
- * Replaces the contents of a file durably. A crash at any moment leaves the old or the new
- * contents.
+ * Replaces a file's contents atomically and durably. A crash at any point leaves either the old or
+ * the new contents.
  */
 function replaceFile(disk: Disk, path: string, bytes: Uint8Array): void {
   const temporary = `${path}.tmp`

@@ -1,12 +1,12 @@
 /**
  * A simulated disk that keeps files in memory and behaves like faulty hardware. All randomness
  * comes from the seed.
- * - A crash can undo unsynced writes, completely or sector by sector, and can lose the names of new
- *   files.
- * - Reads, writes and syncs fail on request or at a given rate.
- * - Bits flip, and a directory can be reset to an older copy.
- * - As with Linux's page cache, the data of a failed sync is lost at the next crash, even if a
- *   later sync succeeds.
+ * - A crash can undo unsynced writes, entirely or sector by sector, and can lose new directory
+ *   entries.
+ * - Reads, writes and syncs fail on demand or at a given rate.
+ * - Bits can flip, and a directory can be reset to an older copy.
+ * - As with Linux's page cache, data from a failed sync is lost in the next crash, even if a later
+ *   sync succeeds.
  */
 import { assert, defined } from '../../lib/assert.ts'
 import { type Disk, type DiskErrorKind, newDiskError } from '../../lib/disk.ts'
@@ -22,21 +22,19 @@ export type DiskFault = {
   readonly kind: Extract<DiskErrorKind, 'enospc' | 'eio'>
   /** Restricts the fault to paths that contain this text. */
   readonly path?: string
-  /** How many calls that match this fault still succeed before one fails. The default is 0. */
+  /** How many matching calls succeed before one fails. The default is 0. */
   readonly skip?: number
 }
 
 export type SimDiskOptions = {
   readonly random: SeededRandom
-  /** Maximum size of all files together. The default is unlimited. */
+  /** The maximum total size of all files. The default is unlimited. */
   readonly capacityBytes?: number
   /** Called before each operation that modifies the disk, even if the operation then fails. */
   readonly observe?: (operation: DiskOperation, path: string, bytes?: Uint8Array) => void
 }
 
-/**
- * How much of the data that was not synced survives a crash: nothing, a random part or everything.
- */
+/** How much unsynced data survives a crash: none, a random part, or all of it. */
 export type CrashKeep = 'none' | 'some' | 'all'
 
 /**
@@ -53,14 +51,9 @@ class Inode {
   sizeBytes = 0
   /** The file's length at the last sync. */
   syncedSizeBytes = 0
-  /**
-   * The sectors that were written since the last sync, with their old content. A crash may restore
-   * this content.
-   */
+  /** The old contents of each sector written since the last sync. A crash may restore them. */
   readonly dirty = new Map<number, Uint8Array>()
-  /**
-   * The sectors whose sync failed, with their old content. A crash always restores this content.
-   */
+  /** The old contents of each sector whose sync failed. A crash always restores them. */
   readonly lost = new Map<number, Uint8Array>()
 
   constructor(bytes: Uint8Array | undefined) {
@@ -68,7 +61,7 @@ class Inode {
   }
 }
 
-/** A change of directory entries, such as a rename, that has not been synced yet. */
+/** An unsynced change to directory entries, such as a rename. */
 type NameChange = {
   readonly directory: string
   /** Maps each changed path to its new file, or to undefined if the path was removed. */
@@ -82,23 +75,20 @@ export class SimDisk implements Disk {
   readonly #observe: NonNullable<SimDiskOptions['observe']>
   /**
    * Whether disk operations are reported to the `observe` callback. It is false while an injected
-   * fault modifies the disk, because those operations are not the host's own.
+   * fault modifies the disk, because the host did not issue those operations.
    */
   #isObserved = true
   capacityBytes: number
   #names = new Map<string, Inode>()
-  /**
-   * The file names that are guaranteed to be on disk. Changes of file names that are not synced yet
-   * are not included.
-   */
+  /** The directory entries that are guaranteed to be on disk. Unsynced changes are not included. */
   #syncedNames = new Map<string, Inode>()
-  /** Changes of file names that are not synced yet, in the order in which they were made. */
+  /** Unsynced changes to directory entries, oldest first. */
   #changes: NameChange[] = []
   #faults: (DiskFault & { skip: number })[] = []
   #rates: Partial<Record<DiskOperation, number>> = {}
   /**
-   * The number of modifying disk operations left before the simulated process dies. It is infinite
-   * if no crash is planned.
+   * How many more mutating disk operations the simulated process survives. Infinite if no crash is
+   * planned.
    */
   #operationsLeft = Number.POSITIVE_INFINITY
   #isDead = false
@@ -155,7 +145,7 @@ export class SimDisk implements Disk {
     try {
       this.#change('write', path, act, bytes)
     } catch (error) {
-      // A failed write may have written a part of the data.
+      // A failed write may still have written part of the data.
       const sectors = this.#random.integer(Math.ceil(bytes.length / SECTOR_BYTES) + 1)
       const length = Math.min(sectors * SECTOR_BYTES, inode.sizeBytes - offset, bytes.length)
       if (!this.#isDead && length > 0) overwrite(inode, offset, bytes.subarray(0, length))
@@ -246,7 +236,7 @@ export class SimDisk implements Disk {
     this.capacityBytes = used
   }
 
-  /** Ends all injected faults, including random ones, and removes the limit of the disk's size. */
+  /** Clears all injected faults, including random ones, and lifts the capacity limit. */
   heal(): void {
     this.#faults = []
     this.#rates = {}
@@ -254,8 +244,8 @@ export class SimDisk implements Disk {
   }
 
   /**
-   * Kills the process during a later operation that changes the disk, before or after the operation
-   * has taken effect. `count` more operations succeed before that.
+   * Lets `count` more mutating operations succeed, then kills the process during the next one,
+   * either before or after it takes effect.
    */
   dieAfter(count: number): void {
     this.#operationsLeft = count
@@ -266,8 +256,8 @@ export class SimDisk implements Disk {
    * anything was lost.
    */
   crash(keep: CrashKeep): boolean {
-    // Changes of different file names may reach the disk in any order, but changes of the same name
-    // keep their order.
+    // Changes to different file names may reach the disk in any order, but changes to the same name
+    // stay in order.
     const lostNames = new Set<string>()
     for (const { names } of this.#changes) {
       const follows = [...names.keys()].some((path) => lostNames.has(path))
@@ -286,27 +276,27 @@ export class SimDisk implements Disk {
   }
 
   /**
-   * Simulates the death of the process. The simulated machine stays up, so everything written can
-   * still be read.
+   * Simulates a process kill. The machine stays up, so everything that was written remains
+   * readable.
    */
   kill(): void {
     this.#operationsLeft = Number.POSITIVE_INFINITY
     this.#isDead = false
   }
 
-  /** Flips a bit on the disk. No operation reports an error. */
+  /** Silently flips a bit on the disk. */
   flipBit(path: string, bit: number): void {
     const bytes = contentOf(this.#find('flip', path))
     const at = Math.floor(bit / 8)
     bytes[at] = defined(bytes[at], 'a bit of the file') ^ (1 << (bit % 8))
   }
 
-  /** Overwrites bytes on the disk. No operation reports an error. */
+  /** Silently overwrites bytes on the disk. */
   corrupt(path: string, offset: number, bytes: Uint8Array): void {
     contentOf(this.#find('corrupt', path)).set(bytes, offset)
   }
 
-  /** Shortens a file to simulate damage. The simulated disk does not report this as an error. */
+  /** Silently truncates a file to simulate damage. */
   cutOff(path: string, sizeBytes: number): void {
     const inode = this.#find('cut off', path)
     inode.sizeBytes = sizeBytes
@@ -319,7 +309,7 @@ export class SimDisk implements Disk {
     return new Map(files.map((path) => [path, this.read(path, 0, this.size(path))]))
   }
 
-  /** Replaces the content of the directory by these files. The new content survives a crash. */
+  /** Durably replaces the directory's contents with the given files. */
   restore(directory: string, copy: DirectoryCopy): void {
     this.#isObserved = false
     try {
@@ -400,7 +390,7 @@ export class SimDisk implements Disk {
     return keep === 'all' || (keep === 'some' && this.#random.integer(2) === 0)
   }
 
-  /** Undoes writes that were not synced. Returns whether something was lost. */
+  /** Rolls back unsynced writes. Returns whether any data was lost. */
   #forget(inode: Inode, keep: CrashKeep): boolean {
     if (inode.bytes === undefined) return false
     let isLost = inode.lost.size > 0
@@ -437,8 +427,8 @@ function applyNames(
 }
 
 /**
- * Writes the bytes to the file. The old content of each changed sector is kept, because a crash may
- * restore it.
+ * Writes the bytes to the file, saving each changed sector's old contents in case a crash restores
+ * them.
  */
 function overwrite(inode: Inode, offset: number, bytes: Uint8Array): void {
   const end = offset + bytes.length
@@ -463,7 +453,7 @@ function overwrite(inode: Inode, offset: number, bytes: Uint8Array): void {
   inode.sizeBytes = Math.max(inode.sizeBytes, end)
 }
 
-/** Marks the file's content as safely on disk, except for sectors that a failed sync has lost. */
+/** Marks the file's contents as durable, except for sectors lost in a failed sync. */
 function settle(inode: Inode): void {
   inode.dirty.clear()
   inode.syncedSizeBytes = inode.sizeBytes

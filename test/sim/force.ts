@@ -1,9 +1,9 @@
 /**
- * Simulates `--force-new-cluster`, the recovery after a permanent loss of the quorum
- * (docs/disasters.md): one surviving manager continues alone. The simulation uses the same
- * production code as `node/membership/forced-group.ts`. The process may die during the recovery,
- * and then the operator repeats the command. This file also reads the survivor's original log
- * separately, so that the checkers know what the new group must contain.
+ * Simulates `--force-new-cluster`, which recovers from a permanent loss of quorum by letting one
+ * surviving manager continue alone (docs/disasters.md). It uses the same production code as
+ * `node/membership/forced-group.ts`. If the process dies during recovery, the operator reruns the
+ * command. This file also reads the survivor's original log separately, so that the checkers know
+ * what the new group must contain.
  */
 
 import { loadSnapshot } from '../../manager/consensus/persist.ts'
@@ -19,7 +19,7 @@ import type { World } from './world.ts'
 const KEYS = { currentId: 1, keys: new Map([[1, new Uint8Array(32).fill(7)]]) }
 const SEGMENT_BYTES = 32 * 1024
 
-/** The contents of the log of the one manager that survives a loss of the quorum. */
+/** The log contents of the one manager that survives a loss of quorum. */
 export type Surviving = {
   readonly hardState: HardState
   readonly snapshot: Snapshot

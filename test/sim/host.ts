@@ -1,8 +1,7 @@
 /**
  * Describes the simulated hosts as their agents report them. All hosts have the same CPUs and
- * memory. They differ in their processor architecture, rack and generic resources. A generic
- * resource has either named units or only a number of units. The description of a host never
- * changes.
+ * memory, but differ in processor architecture, rack and generic resources. A generic resource is
+ * either a set of named units or a plain count. A host's description never changes.
  */
 import { sha256 } from '../../lib/crypto.ts'
 import type { SeededRandom } from '../../lib/random.ts'
@@ -14,7 +13,7 @@ import {
 } from '../../proto/gen/types.ts'
 import { drawBy } from './workload/draw.ts'
 
-/** Returns the address under which managers see the node. It is derived from the node's id. */
+/** Returns the node's address as seen by the managers. It is derived from the node id. */
 export function addressOfHost(nodeId: string): string {
   return `10.${sha256(new TextEncoder().encode(nodeId)).subarray(0, 3).join('.')}`
 }

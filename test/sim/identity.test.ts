@@ -1,6 +1,5 @@
 /**
- * Tests the identities of nodes in the simulator: two hosts with the same identity, and expired
- * certificates.
+ * Tests node identity in the simulator: two hosts with the same identity, and expired certificates.
  */
 import { expect, test } from 'vitest'
 import { localCaller } from '../../manager/manager.ts'
@@ -38,8 +37,8 @@ function runEverywhere(world: World): void {
 }
 
 /**
- * Runs the simulation for `ms` milliseconds, or until `isSo` returns false. Returns the simulated
- * time at which it returned false, or undefined if it never did.
+ * Runs the simulation for `ms` milliseconds or until `isSo` returns false. Returns the simulated
+ * time when `isSo` became false, or undefined if it never did.
  */
 function runWhile(world: World, ms: number, isSo: () => boolean): number | undefined {
   const endMs = world.schedule.nowMs + ms

@@ -1,9 +1,8 @@
 /**
- * A simulated kernel that keeps the network state of a host in memory. Like Linux, it rejects a
- * change if a link name or VNI is already in use, or if a namespace is missing. It also rejects
- * commands and rulesets that the real tools could not parse. Tests can make the next change of a
- * kind fail (`failNext`), or remove state as other programs on the host might (`flush`,
- * `dropLink`).
+ * A simulated kernel that keeps a host's network state in memory. Like Linux, it rejects a change
+ * if a link name or VNI is already in use or a namespace is missing. It also rejects commands and
+ * rulesets that the real tools could not parse. Tests can make the next change of a given kind fail
+ * (`failNext`), or remove state as other programs on the host might (`flush`, `dropLink`).
  */
 import type { NetworkCommand } from '../../agent/network/command.ts'
 import {
@@ -37,11 +36,11 @@ type SimTask = {
   link: LinkChange | undefined
   readonly tables: Map<string, SimTable>
   /**
-   * Whether the namespace forwards packets. Only the namespace for published ports does (the
-   * ingress sandbox).
+   * Whether the namespace forwards packets. Only the ingress sandbox, which serves published ports,
+   * does.
    */
   isOpen: boolean
-  /** Maps each macvlan network to the task's network link in this network. */
+  /** The task's link in each macvlan network. */
   readonly lans: Map<string, LanLinkChange>
 }
 
@@ -68,8 +67,8 @@ export class SimKernel implements Kernel {
   readonly #tables: Map<string, SimTable> = new Map()
   readonly #gateways: Set<string> = new Set()
   /**
-   * The host's interfaces that can be the parent of a macvlan network, by name. The value is a
-   * group number if the interface was created only for macvlan networks, and otherwise undefined.
+   * The host interfaces that can be a macvlan parent, by name. The value is the interface's group
+   * number if it was created only for macvlan networks, and undefined otherwise.
    */
   readonly #parents: Map<string, number | undefined> = new Map([['uplink', undefined]])
   #isForwarding = false
@@ -85,7 +84,7 @@ export class SimKernel implements Kernel {
     return [...this.#gateways]
   }
 
-  /** Returns the text of an nftables table of the host, or of a namespace. */
+  /** Returns the text of an nftables table on the host or in a namespace. */
   table(name: string, namespace = ''): string | undefined {
     return this.#tablesOf(namespace).get(name)?.text
   }
@@ -112,7 +111,7 @@ export class SimKernel implements Kernel {
     this.#failing = kind
   }
 
-  /** Removes all nftables rules of a namespace or of the host, as another program might. */
+  /** Flushes all nftables rules on the host or in a namespace, as another program might. */
   flush(namespace = ''): void {
     this.#tablesOf(namespace).clear()
   }
@@ -123,14 +122,14 @@ export class SimKernel implements Kernel {
     if (task !== undefined) task.link = undefined
   }
 
-  /** Removes a network link of the host and everything that depends on it. */
+  /** Removes one of the host's network links and everything that depends on it. */
   dropParent(name: string): void {
     this.#parents.delete(name)
     for (const { lans } of this.#tasks.values())
       for (const [id, { network }] of lans) if (network.lan.parent === name) lans.delete(id)
   }
 
-  /** Removes an overlay network's namespace with all network links into it. */
+  /** Removes an overlay network's namespace and all links connected to it. */
   dropSegment(namespace: string): void {
     this.#segments.delete(namespace)
   }
@@ -225,7 +224,7 @@ export class SimKernel implements Kernel {
       try {
         if (change.kind === this.#failing) {
           this.#failing = undefined
-          // A new namespace remains even if the network link for it cannot be created.
+          // A new namespace is left behind even if creating its link fails.
           if (change.kind === 'add-link' && !change.hasNamespace)
             this.#tasks.set(change.namespace, newTask(undefined))
           refuse(`the kernel refused ${change.kind}`)
@@ -375,7 +374,7 @@ export class SimKernel implements Kernel {
   }
 }
 
-/** Returns the commands with which the production code would make this change. */
+/** Returns the commands that the production code would run to make this change. */
 function listCommands(change: NetworkChange): readonly NetworkCommand[] {
   switch (change.kind) {
     case 'add-link':

@@ -1,16 +1,16 @@
 /**
- * Simulates ordered streams between two hosts, like TCP. A message that is lost on a cut link is
- * retransmitted, and later messages wait behind it. If the link stays cut for too long, the stream
- * breaks and delivers nothing more. So a message never arrives before an earlier one.
+ * Simulates ordered, TCP-like streams between two hosts. A message that is lost on a cut link is
+ * retransmitted, and later messages queue behind it, so nothing arrives out of order. If the link
+ * stays cut too long, the stream breaks and delivers nothing more.
  */
 import type { SimNetwork } from './network.ts'
 import type { Schedule } from './schedule.ts'
 
-/** Interval at which a lost message is sent again. */
+/** The retransmission interval for lost messages. */
 const RESEND_MS = 200
 /**
- * If a stream has delivered no message for this time, the simulator breaks it. Both ends have
- * stopped using it by then.
+ * The simulator breaks a stream that delivers nothing for this long. Both ends have stopped using
+ * it by then.
  */
 const GIVEN_UP_MS = 15_000
 
@@ -20,13 +20,13 @@ type Message = { readonly way: Way; readonly deliver: () => void }
 
 type Lane = {
   /**
-   * The simulated time at which the newest message of the stream arrives if no message is lost. The
-   * next message must arrive later.
+   * When the stream's newest message will arrive if nothing is lost, in simulated time. The next
+   * message must arrive later.
    */
   lastMs: number
   /**
-   * The first message that was lost, and all later ones, which must wait until it has arrived.
-   * `sinceMs` is the time at which the first one was lost.
+   * The first lost message, followed by all messages queued behind it. `sinceMs` is when the first
+   * one was lost.
    */
   waiting: Message[]
   sinceMs: number

@@ -1,9 +1,8 @@
 /**
- * Manages the certificate, the role and the Raft membership of a simulated node, and answers the
- * related requests to managers. It mirrors `node/node.ts`, `node/membership/join.ts` and the CA
- * calls of `manager/api/rpc.ts`, and uses their production code for all decisions. A `Life` object
- * lasts as long as the node's process. The data on disk (certificate, Raft id and log) is kept in
- * `SimNode`.
+ * Manages a simulated node's certificate, role and Raft membership, and serves the related manager
+ * requests. It mirrors `node/node.ts`, `node/membership/join.ts` and the CA calls in
+ * `manager/api/rpc.ts`, and uses their production code for all decisions. A `Life` object lives as
+ * long as the node's process. `SimNode` holds the on-disk data (certificate, Raft id and log).
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { SeededRandom } from '../../lib/random.ts'
@@ -43,12 +42,12 @@ export class Life {
     if (node.claims !== undefined) this.#roles.certified(node.claims, random.fraction())
   }
 
-  /** Whether a change of the role, membership or certificate is in progress. */
+  /** Whether a role, membership or certificate change is in progress. */
   get isChanging(): boolean {
     return this.#isBusy
   }
 
-  /** Called when the node's process ends. Answers that arrive later are ignored. */
+  /** Called when the node's process exits. Later responses are ignored. */
   end(): void {
     this.#isOver = true
   }
@@ -59,7 +58,7 @@ export class Life {
   }
 
   /**
-   * Accepts a new set of root certificates only if it can verify the node's own certificate, as a
+   * Accepts a new set of root certificates only if they verify the node's own certificate, as a
    * real daemon does.
    */
   #trust(roots: string): void {
@@ -72,8 +71,8 @@ export class Life {
   }
 
   /**
-   * Starts the next step of a pending change of the node's role, Raft membership or certificate.
-   * Does nothing while an earlier step is in progress. Must be called about once a second.
+   * Starts the next step of a pending role, Raft membership or certificate change. Does nothing
+   * while an earlier step is in progress. Call it about once a second.
    */
   look(): void {
     const { claims } = this.#node
@@ -114,8 +113,8 @@ export class Life {
       case 'forget-member':
         node.raftId = 0
         node.shutOutBy = 0
-        // The process may crash while it removes its Raft log. After a restart, it repeats the
-        // removal.
+        // If the process crashes while deleting its Raft log, it retries the deletion after a
+        // restart.
         node.guard(() => {
           node.removeLog()
           done(true)
@@ -193,8 +192,7 @@ export class Life {
   }
 
   #join(claims: CertificateClaims, done: (isDone: boolean) => void): void {
-    // Any Raft log that the node still has is left over from an earlier membership, so it is
-    // removed before the join.
+    // Any existing Raft log is left over from an earlier membership, so delete it before joining.
     this.#node.guard(() => this.#node.removeLog())
     if (this.#isOver) return
     let epoch = 0
@@ -221,9 +219,8 @@ export class Life {
   }
 
   /**
-   * Asks the known managers one after another until one gives an acceptable answer. If none does,
-   * the result is an error that one of the managers returned. If no manager was reached, the result
-   * is a timeout.
+   * Tries the known managers in turn until one gives an acceptable response. If none does, the
+   * result is one of the managers' errors, or a timeout if no manager was reached.
    */
   #askManagers<T>(
     deadlineMs: number,
@@ -275,8 +272,8 @@ export function admit(
 ): Asker {
   if (at.manager === undefined)
     throw new SwarmError('unavailable', 'no manager here', { retriable: true })
-  // With TLS, a certificate is checked only when a connection begins. In the simulation, every call
-  // has its own connection, so the certificate is checked at each call.
+  // TLS checks a certificate only when a connection is opened. Every simulated call has its own
+  // connection, so the certificate is checked on every call.
   if (!isValidAt(options.claims, at.wallMs()))
     throw new SwarmError('unauthenticated', 'the certificate has expired')
   return authorize(at.manager.view(), options.claims, {

@@ -1,7 +1,7 @@
 /**
- * Tests that a run of the simulator depends only on its seed: not on the machine's time zone,
- * language, working directory or number of threads, nor on how Node compiles the code.
- * docs/simulator.md describes how to compare processors.
+ * Tests that a simulator run depends only on its seed, and not on the machine's time zone, locale,
+ * working directory or thread count, or on how Node compiles the code. docs/simulator.md describes
+ * how to compare runs across processors.
  */
 import { execFile } from 'node:child_process'
 import { tmpdir } from 'node:os'
@@ -13,7 +13,7 @@ import { runSeed } from './simulator.ts'
 const SEED = 7
 const MAIN = fileURLToPath(new URL('main.ts', import.meta.url))
 /**
- * Options for Node.js that disable the optimising compiler and change when garbage is collected.
+ * Node.js options that disable the optimising compiler and change the timing of garbage collection.
  */
 const OTHER_CODE = ['--no-opt', '--max-semi-space-size=1']
 const OTHER_PLACE = { TZ: 'Pacific/Kiritimati', LC_ALL: 'tr_TR.UTF-8', UV_THREADPOOL_SIZE: '1' }

@@ -1,14 +1,14 @@
 /**
  * The simulator's command line, `npm run -s sim -- OPTIONS`:
  * - `--seed S [--trace]` replays one seed.
- * - `--seeds N [--from S]` searches a range for failures on all cores. Every tenth seed runs twice
- *   and must give the same trace. A hash of all traces lets you compare machines.
+ * - `--seeds N [--from S]` searches a range for failures, using all cores. Every tenth seed runs
+ *   twice and must give the same trace. A hash of all traces lets you compare machines.
  * - `--mutant NAME --seeds N [--from S]` and `--mutants [--quick]` search for seeds that detect
  *   planted bugs (`mutants/hunt.ts`).
  * - `--solo` simulates a single leader without Raft (`solo/solo.ts`).
  *
  * The last line is `N passed, N failed`. The exit code is 1 if a seed failed, or if a range of 100
- * seeds or more missed a required class of faults.
+ * or more seeds missed a required fault class.
  */
 import { createHash } from 'node:crypto'
 import { parseArgs } from 'node:util'
@@ -20,8 +20,8 @@ import { runSolo, type SoloOutcome } from './solo/solo.ts'
 
 const TWICE_EVERY = 10
 /**
- * A range with at least this many seeds must cover every required class of faults. Smaller ranges
- * may miss a class by chance.
+ * A range with at least this many seeds must cover every required fault class. Smaller ranges may
+ * miss one by chance.
  */
 const COVERAGE_SEEDS_MIN = 100
 const USAGE =

@@ -1,7 +1,7 @@
 /**
- * Tests nodes and their roles in the simulator: role changes that are too quick for a node to
- * follow, lost answers, and hosts that come and go. Random runs of the simulator found most of
- * these cases.
+ * Tests nodes and their roles in the simulator: role changes that come faster than a node can
+ * follow, lost responses, and hosts that come and go. Most of these cases were found by random
+ * simulator runs.
  */
 import { expect, test } from 'vitest'
 import { calmCluster, leaderOf, until } from './calm.ts'
@@ -59,8 +59,8 @@ test.for([1, 2, 3])(
 test('a node that did not receive its new certificate asks again', () => {
   const world = calmCluster(1)
   setRole(world, 'w1', { role: 'manager' })
-  // The managers have already recorded that the node has a certificate for its new role. The node
-  // then crashes before this certificate reaches it.
+  // The managers have recorded the node's certificate for its new role, but the node crashes before
+  // it receives the certificate.
   until(world, () => stored(world, 'w1')?.certificateRole === 'manager')
   const isLost = nodeOf(world, 'w1').role === 'worker'
   nodeOf(world, 'w1').crash('all')
@@ -169,7 +169,7 @@ test("a manager's agent also finds managers that only its own log names", () => 
   breakAgain()
   world.join('m4', 'manager')
   until(world, () => node.manager?.status().members.length === 4)
-  // Cuts the node off from all managers that it knows from its sessions.
+  // Cut the node off from every manager that it learned about in its sessions.
   for (const other of others) {
     world.network.cut(node.id, other.id)
     world.network.cut(other.id, node.id)
@@ -183,7 +183,7 @@ test("a manager's agent also finds managers that only its own log names", () => 
   expect(world.violations).toEqual([])
 })
 
-/** Cuts all links between these nodes and all others, in both directions. */
+/** Partitions the given nodes from all others, in both directions. */
 function cutOff(world: World, nodes: readonly SimNode[]): void {
   for (const node of nodes)
     for (const other of world.nodes.values()) {
@@ -218,7 +218,7 @@ test('a demoted manager without a session learns of its demotion by asking for i
   cutOff(world, [node])
   setRole(world, node.id, { role: 'worker' })
   until(world, () => stored(world, node.id)?.member === undefined)
-  // The test hangs the container runtime, which keeps the restarted agent from opening a session.
+  // Hang the container runtime, so that the restarted agent cannot open a session.
   node.crash('all')
   node.runtime.hungUntilMs = Number.POSITIVE_INFINITY
   world.restart(node)

@@ -1,6 +1,6 @@
 /**
- * Tests network links that several faults cut at the same time, and clogged links, which hold their
- * messages back until they open again.
+ * Tests network links that are cut by several faults at once, and clogged links, which queue their
+ * messages until they reopen.
  */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'

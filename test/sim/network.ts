@@ -1,10 +1,10 @@
 /**
- * The simulated network. Datagrams (Raft messages) are lost, delayed, duplicated and reordered.
- * Calls (gRPC between managers) can lose the request or the answer and then time out. Streams
- * (sessions) keep the order of their messages. They break when a host dies, and hang silently while
- * the network link is cut in one or both directions. A link can also be clogged, like a connection
- * to a slow receiver: it accepts messages but does not deliver them. Later it either delivers all
- * of them in order, or breaks and loses them. All randomness comes from the seed.
+ * The simulated network. Datagrams (Raft messages) can be lost, delayed, duplicated and reordered.
+ * Calls (gRPC between managers) time out if the request or response is lost. Streams (sessions)
+ * deliver messages in order. They break when a host dies, and hang silently while the link is cut
+ * in either direction. A link can also be clogged, like a connection to a slow receiver: it queues
+ * messages, and later either delivers them all in order or breaks and drops them. All randomness
+ * comes from the seed.
  */
 import type { SeededRandom } from '../../lib/random.ts'
 import type { Schedule } from './schedule.ts'
@@ -19,8 +19,8 @@ export type NetworkRates = {
 }
 
 /**
- * Codes of the faults that happen to messages at random (docs/simulator.md): loss, duplication,
- * reordering and very long delays.
+ * The codes of the random message faults (docs/simulator.md): loss, duplication, reordering and
+ * very long delays.
  */
 export type NetworkEvent = 'N5' | 'N6' | 'N7' | 'N8'
 
@@ -33,16 +33,13 @@ export class SimNetwork {
   #schedule: Schedule
   #random: SeededRandom
   #reached: (event: NetworkEvent) => void
-  /**
-   * Maps each cut network link, written as `from>to`, to the number of faults that currently keep
-   * it cut.
-   */
+  /** How many faults are currently cutting each link, keyed by `from>to`. */
   #cut = new Map<string, number>()
-  /** Maps each clogged network link, written as `from>to`, to the messages that wait in it. */
+  /** The messages queued on each clogged link, keyed by `from>to`. */
   #clogged = new Map<string, Waiting[]>()
   /**
-   * Maps each network link, written as `from>to`, to the latest arrival time of its datagrams so
-   * far. If a later datagram arrives before this time, it counts as reordered.
+   * The latest datagram arrival time on each link, keyed by `from>to`. A datagram that is sent
+   * later but arrives earlier counts as reordered.
    */
   #lastMs = new Map<string, number>()
 
@@ -65,8 +62,8 @@ export class SimNetwork {
   }
 
   /**
-   * Cuts the network link from `from` to `to`. It works again when `mend` has been called as often
-   * as `cut`, or after `heal`.
+   * Cuts the link from `from` to `to`. Cuts are reference-counted: the link works again once each
+   * `cut` has a matching `mend`, or after `heal`.
    */
   cut(from: string, to: string): void {
     const way = `${from}>${to}`
@@ -91,8 +88,8 @@ export class SimNetwork {
   }
 
   /**
-   * Opens a clogged network link. Its waiting messages are delivered at once and in order if
-   * `isDelivered` is true, and otherwise lost.
+   * Reopens a clogged link. Its queued messages are delivered immediately and in order if
+   * `isDelivered` is true, and dropped otherwise.
    */
   unclog(from: string, to: string, isDelivered: boolean): void {
     const way = `${from}>${to}`
@@ -131,8 +128,8 @@ export class SimNetwork {
   }
 
   /**
-   * Sends a message of a call or a stream in one direction. If the network link is cut when the
-   * message is sent or should arrive, the message is lost.
+   * Sends one call or stream message. The message is lost if the link is cut at either send time or
+   * delivery time.
    */
   carry(from: string, to: string, deliver: () => void, lost: () => void): void {
     if (this.isCut(from, to)) {
@@ -164,6 +161,5 @@ export class SimNetwork {
 }
 
 function ignore(): void {
-  // The result of sending a datagram is ignored, because a sender does not learn whether its
-  // datagram has arrived.
+  // Ignore the result, because a sender never learns whether its datagram arrived.
 }

@@ -1,6 +1,6 @@
 /**
- * Tests the simulated operator. It must never remove a manager's log that a quorum needs, and it
- * must let new hosts join through a manager that can serve them.
+ * Tests the simulated operator. It must never delete a manager's log that the quorum depends on,
+ * and it must join new hosts through a manager that can serve them.
  */
 import { expect, test } from 'vitest'
 import { calmCluster, leaderOf, until } from './calm.ts'

@@ -1,7 +1,7 @@
 /**
- * Simulates the operator of a cluster, who promotes and demotes nodes, adds hosts and removes lost
- * ones. Requests are repeated until they are committed, as people would do. `life.ts` then
- * simulates how a node changes its role.
+ * Simulates a cluster operator who promotes and demotes nodes, adds hosts and removes lost ones.
+ * Like a person, it retries each request until it is committed. `life.ts` simulates how the node
+ * then changes its role.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { localCaller } from '../../manager/manager.ts'
@@ -13,7 +13,7 @@ import type { SimNode } from './sim-node.ts'
 import { labelOf } from './workload/specs.ts'
 import type { World } from './world.ts'
 
-/** The maximum number of hosts. More hosts would make a run slower and find no further bugs. */
+/** The maximum number of hosts. More would slow down a run without finding more bugs. */
 const NODES_MAX = 9
 const LOOK_MS = 500
 
@@ -25,8 +25,8 @@ const LOOK_MS = 500
 export function isWhole(world: World, missed?: SimNode): boolean {
   const leader = world.findLeader()
   const voters = findVoters(world) ?? []
-  // While managers are still missing after a loss of the quorum, the survivor may hold the only
-  // copy of the newest state. No further log may be lost then.
+  // While managers are still missing after a loss of quorum, the survivor may hold the only copy of
+  // the newest state, so no other log may be lost.
   if (voters.length < 3 || world.lost.size > 0) return false
   return voters.every(
     (node) =>
@@ -37,31 +37,31 @@ export function isWhole(world: World, missed?: SimNode): boolean {
 }
 
 /**
- * Whether this manager can serve nodes that join: its group has at least three members, and its
- * certificate is still valid.
+ * Whether this manager can serve joining nodes: its group has at least three members, and its
+ * certificate is valid.
  */
 export function isServing({ manager, claims }: SimNode, wallMs: number): boolean {
   if (manager === undefined || claims === undefined) return false
   return manager.status().members.length >= 3 && claims.notAfterMs > wallMs
 }
 
-/** Adds a host. Returns undefined if the cluster already has the maximum number. */
+/** Adds a host. Returns undefined if the cluster is already at its maximum size. */
 export function bringIn(world: World, role: NodeRole): SimNode | undefined {
   if (world.nodes.size >= NODES_MAX) return undefined
   for (let number = 1; ; number++) {
     const id = `${role === 'manager' ? 'm' : 'w'}${number}`
     const isKnown = world.checkers.reference.view().nodes.get(id) !== undefined
     if (isKnown || world.nodes.has(id) || world.retired.has(id)) continue
-    // If only some nodes were healed after the faults (`world.core`), the new host is added to
-    // them, because it is healthy too.
+    // If only some nodes were healed after the faults (`world.core`), add the new host to that set,
+    // because it is healthy too.
     if (world.core !== undefined) world.core = new Set([...world.core, id])
     return world.join(id, role)
   }
 }
 
 /**
- * Requests the role for a node repeatedly, until the node has it. The requests also end if the node
- * is removed or if the role is no longer wanted.
+ * Retries a role change until the node has the role, the node is removed, or the role is no longer
+ * wanted.
  */
 export function setRole(
   world: World,
@@ -94,8 +94,7 @@ export function takeOut(world: World, node: SimNode): void {
   world.nodes.delete(id)
   world.retired.add(id)
   const { history } = world
-  // The operator may request the removal of this node several times, but the clients' history must
-  // contain the removal only once.
+  // The operator may retry the node's removal, but the client history must record it only once.
   let removal: Call | undefined
   const removed = (): void => {
     if (removal === undefined || removal.answeredAt !== undefined) return

@@ -1,6 +1,6 @@
 /**
  * Tests managers whose control port is unreachable while their Raft port stays open. The tests
- * check which manager leads and which states the nodes get.
+ * check which manager becomes the leader and what state each node ends up in.
  */
 import { expect, test } from 'vitest'
 import { calmCluster, leaderOf, until } from './calm.ts'

@@ -38,7 +38,7 @@ const SPEC: ServiceSpec = {
   mode: { kind: 'replicated', replicated: { replicas: REPLICAS } },
 }
 
-/** Returns a healthy cluster in which all replicas run. */
+/** Returns a healthy cluster with all replicas running. */
 function newWorld(seed: number, update: Partial<UpdateConfig>): World {
   const world = calmCluster(seed)
   const config = { ...emptyUpdateConfig, parallelism: 3, monitorMs: 2_000, ...update }

@@ -1,8 +1,8 @@
 /**
- * Rejects firewall rulesets that the program `nft` would reject, for example with an invalid
- * address, an empty set, a duplicate key or a jump to a missing chain. It only knows the statements
- * that tsswarm uses. If tsswarm starts to use another one, it must be added here.
- * `test/e2e/ruleset.test.ts` compares the results with those of the real program.
+ * Rejects firewall rulesets that `nft` would reject, for example because of an invalid address, an
+ * empty set, a duplicate key or a jump to a missing chain. It recognizes only the statements that
+ * tsswarm uses, so new ones must be added here. `test/e2e/ruleset.test.ts` compares the results
+ * with the real `nft`.
  */
 import { findAddress } from '../../lib/cidr.ts'
 
@@ -55,7 +55,7 @@ const PARTS: readonly RegExp[] = [
   'accept|drop|return|masquerade|notrack',
 ].map((part) => new RegExp(`^(?:${part})(?: |$)`))
 
-/** Patterns of valid lines that are not rules, such as declarations of tables and chains. */
+/** Patterns for valid lines that are not rules, such as table and chain declarations. */
 const DECLARATIONS: readonly RegExp[] = [
   'comment "[0-9a-f]+"',
   'type (?:nat|filter) hook (?:prerouting|input|forward|output|postrouting) priority [a-z0-9-]+; policy (?:accept|drop);',

@@ -1,6 +1,6 @@
 /**
- * A worker thread of the simulator's runner. It runs the seeds that it receives one after another
- * and posts each result. Runs share no state.
+ * A worker thread for the simulator's runner. It runs the seeds that it receives one at a time and
+ * posts each result. Runs share no state.
  */
 import { parentPort } from 'node:worker_threads'
 import type { RunOutcome } from './simulator.ts'

@@ -9,14 +9,11 @@ import { Worker } from 'node:worker_threads'
 import type { RunReport } from './runner-worker.ts'
 import type { RunOutcome } from './simulator.ts'
 
-/**
- * If the simulation of one seed uses more CPU time than this, in milliseconds, it is considered
- * stuck.
- */
+/** The CPU time limit for one seed, in milliseconds. A run that exceeds it is considered stuck. */
 const SEED_CPU_MAX_MS = 120_000
 const LOOK_EVERY_MS = 20_000
 /**
- * The size of V8's young generation. Most objects of a run are short-lived, so a large size means
+ * The size of V8's young generation. Most objects in a run are short-lived, so a larger size means
  * that the garbage collector copies fewer of them.
  */
 const NURSERY_MB = 64
@@ -35,12 +32,9 @@ export type SeedResult = {
 export type RangeOptions = {
   /** Returns whether a seed runs twice, so that the two traces can be compared. */
   readonly isTwice: (seed: number) => boolean
-  /** Receives the results in the order of the seeds. If it returns false, no more seeds are run. */
+  /** Receives the results in seed order. Returning false stops the run. */
   readonly onResult: (result: SeedResult) => boolean
-  /**
-   * Command-line options of Node.js for the worker threads that run the seeds, such as an option
-   * that loads a module hook.
-   */
+  /** Node.js options for the worker threads, for example to load a module hook. */
   readonly execArgv?: readonly string[]
   readonly env?: Readonly<Record<string, string>>
 }
@@ -63,11 +57,11 @@ type Run = RunReport | { readonly problem: string }
 class Range {
   #options: RangeOptions
   #seeds: readonly number[]
-  /** Seeds that no worker has begun yet. */
+  /** Seeds that no worker has started yet. */
   #jobs: Job[]
   /**
-   * The finished runs of each seed, until the seed's result is reported. Some seeds run twice, so
-   * that the two runs can be compared.
+   * Buffers each seed's finished runs until its result is reported. Some seeds run twice, so that
+   * the two runs can be compared.
    */
   #runs = new Map<number, { first?: Run; second?: Run }>()
   #reported = 0
@@ -110,8 +104,8 @@ class Range {
   }
 
   /**
-   * Aborts the simulation of a seed that exceeds its time limit. The limit counts CPU time, because
-   * other programs may slow this machine down.
+   * Aborts a seed that exceeds its time limit. The limit is in CPU time, because other programs may
+   * slow down the machine.
    */
   #watch(lane: Lane, worker: Worker): void {
     const { job } = lane
@@ -165,8 +159,8 @@ class Range {
   }
 
   /**
-   * Reports the finished seeds to `onResult`, in order. Returns false if the run is over, because
-   * all seeds were reported or `onResult` has returned false.
+   * Reports finished seeds to `onResult` in order. Returns false once all seeds are reported or
+   * `onResult` returns false.
    */
   #report(): boolean {
     for (;;) {

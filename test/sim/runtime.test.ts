@@ -1,7 +1,7 @@
 /**
- * Tests which pending requests the simulated runtime still completes after its daemon has died. In
- * production, a request may already be on its way to containerd, and the restarted daemon then
- * finds the resulting process.
+ * Tests which pending requests the simulated runtime still completes after its daemon dies. In
+ * production, a request may already be in flight to containerd, and the restarted daemon finds the
+ * resulting process.
  */
 import { expect, test } from 'vitest'
 import type { OperationKind } from '../../agent/task.ts'
@@ -69,7 +69,7 @@ test.each([
 
   end(host)
   runtime.abandon()
-  // Acts as the restarted daemon, which finds a container that was not started and stops it.
+  // Act as the restarted daemon, which finds the unstarted container and stops it.
   operate('stop')
   run(20_000)
 

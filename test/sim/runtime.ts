@@ -1,9 +1,8 @@
 /**
- * Simulates a host's container runtime. Containers take time to be created and stopped, sometimes
- * fail, and end by themselves. They keep running when the daemon ends, but not when the host does.
- * The runtime itself may hang, restart while operations are in progress, or wait for registries.
- * `ailment.ts` simulates health checks. If a task is started twice, that is always reported as a
- * violation.
+ * Simulates a host's container runtime. Containers take time to create and stop, sometimes fail,
+ * and exit on their own. They survive the daemon's death, but not the host's. The runtime itself
+ * may hang, restart with operations in progress, or wait for a registry. `ailment.ts` simulates
+ * health checks. Starting a task twice is always reported as a violation.
  */
 import type { ProbeResult } from '../../agent/health.ts'
 import { listFiles } from '../../agent/runtime/container-files.ts'
@@ -21,35 +20,35 @@ import type { Schedule } from './schedule.ts'
 export type RuntimeRates = {
   readonly prepareFailure: number
   readonly startFailure: number
-  /** Probability that a container ends by itself within a minute. */
+  /** The probability that a container exits on its own within a minute. */
   readonly exitPerMinute: number
   /**
-   * Probability that a container ignores SIGTERM. Such a container is killed with SIGKILL when its
-   * grace period is over.
+   * The probability that a container ignores SIGTERM and is killed with SIGKILL after its grace
+   * period.
    */
   readonly ignoresTerm: number
   readonly ailments: AilmentRates
-  /** Probability that a task of a job fails. */
+  /** The probability that a job task fails. */
   readonly jobFailure: number
-  /** Whether some images contain programs that end right after their start. */
+  /** Whether some images contain programs that exit immediately. */
   readonly hasBrokenImages: boolean
 }
 
-/** The functions of the simulated cluster that a runtime calls. */
+/** The callbacks into the simulated cluster that a runtime needs. */
 export type RuntimeWorld = {
   readonly violation: (message: string) => void
   readonly reached: (name: 'A6' | 'A8') => void
   readonly isCrashLooping: (serviceId: string) => boolean
 }
 
-/** An operation that has not been answered yet. */
+/** An operation in progress. */
 type Underway = {
   readonly kind: OperationKind
   readonly carryOut: () => OperationResult
   readonly done: (result: OperationResult) => void
   /**
-   * Whether the operation was delayed because the runtime hung. It is then unknown whether the
-   * runtime has begun it.
+   * Whether a runtime hang delayed the operation. If so, the runtime may or may not have started
+   * it.
    */
   isHeld: boolean
 }
@@ -67,8 +66,8 @@ const GRACE_MS = 10_000
 const HOST = { hostname: 'simulated', platform: { architecture: 'x86_64', os: 'linux' } }
 const PULL_LOOK_MS = 500
 /**
- * The possible run times of a job's container. Most are short, and some are long enough to overlap
- * with further faults.
+ * The possible run times of a job's container. Most are short, but some are long enough to overlap
+ * with other faults.
  */
 const JOB_MS = [1_000, 4_000, 15_000] as const
 const EPHEMERAL_MIN = 32_768
@@ -92,19 +91,19 @@ export class SimRuntime {
   #containers = new Map<string, SimContainer>()
   #started = new Set<string>()
   #world: RuntimeWorld
-  /** Callbacks of health checks that are still running. */
+  /** The callbacks for health checks in progress. */
   #probes = new Set<(result: ProbeResult) => void>()
   readonly ailments: Ailments
-  /** The overlay networks that the host's kernel currently has. */
+  /** The overlay networks currently set up in the host's kernel. */
   networks: readonly NetworkTable[] = []
   #underway = new Set<Underway>()
-  /** The simulated time until which the runtime hangs and answers nothing. */
+  /** The runtime is unresponsive until this simulated time. */
   hungUntilMs = 0
-  /** The simulated time until which image pulls receive no data. */
+  /** Image pulls receive no data until this simulated time. */
   pullsHungUntilMs = 0
-  /** The simulated time until which no registry can be reached. */
+  /** All registries are unreachable until this simulated time. */
   registryDownUntilMs = 0
-  /** Tells the daemon that a container has ended; undefined while the daemon is not running. */
+  /** Notifies the daemon when a container exits. Undefined while the daemon is down. */
   onExit: ((exit: Exit) => void) | undefined
 
   constructor(options: {
@@ -123,7 +122,7 @@ export class SimRuntime {
     this.#world = options.world
   }
 
-  /** Passes a list of all containers to `listed` as soon as the runtime answers. */
+  /** Calls `listed` with all containers as soon as the runtime responds. */
   whenListed(listed: (list: readonly Container[]) => void): void {
     const leftMs = this.hungUntilMs - this.#schedule.nowMs
     if (leftMs <= 0) listed(this.list())
@@ -157,8 +156,8 @@ export class SimRuntime {
   }
 
   /**
-   * Carries out the operation and then calls `done`, unless the host dies first. The returned
-   * function cancels the operation if it is of the kind `prepare`, and otherwise does nothing.
+   * Runs the operation and then calls `done`, unless the host dies first. The returned function
+   * cancels a `prepare` operation and is a no-op for all others.
    */
   operate(
     operation: Operation,
@@ -193,8 +192,8 @@ export class SimRuntime {
   }
 
   /**
-   * Determines the result of a health check. If the simulated container runtime hangs, this happens
-   * only after the hang.
+   * Determines the result of a health check. If the simulated runtime is hung, waits until it
+   * recovers.
    */
   #look(taskId: string, timeoutMs: number, answer: (result: ProbeResult) => void): void {
     const { nowMs } = this.#schedule
@@ -225,17 +224,17 @@ export class SimRuntime {
   }
 
   /**
-   * Called when the daemon has died. It cancels image pulls and drops the operations that the
-   * runtime has not begun. A leftover start could otherwise run after the restarted daemon has
-   * stopped the container.
+   * Called when the daemon dies. Cancels image pulls and drops the operations that the runtime has
+   * not started, so that a leftover start cannot run after the restarted daemon has stopped the
+   * container.
    */
   abandon(): void {
     this.#probes.clear()
     this.ailments.forgotten()
     const isHung = this.#schedule.nowMs < this.hungUntilMs
     for (const underway of [...this.#underway]) {
-      // An operation that was delayed because the runtime hung may not have begun yet, even if the
-      // runtime works again.
+      // An operation that a runtime hang delayed may not have started yet, even if the runtime has
+      // recovered.
       const isBegun = !isHung && !underway.isHeld && underway.kind !== 'prepare'
       if (!isBegun) this.#underway.delete(underway)
     }
@@ -251,8 +250,8 @@ export class SimRuntime {
   }
 
   /**
-   * Allows a task to start a second time, because the managers have lost its assignment and may
-   * assign it again. Called just before the agent forgets the task.
+   * Allows a task to start a second time, because the managers lost its assignment and may assign
+   * it again. Called just before the agent forgets the task.
    */
   startLost(taskId: string): void {
     this.#started.delete(taskId)
@@ -266,7 +265,7 @@ export class SimRuntime {
     this.registryDownUntilMs = 0
   }
 
-  /** Adds a container that no agent has created. */
+  /** Adds a container that no agent created. */
   addOrphan(taskId: string): void {
     const task = { ...emptyTask, id: taskId, serviceId: 'of no service', nodeId: this.nodeId }
     this.#containers.set(taskId, { task, hostPorts: [], state: 'running', exit: undefined })
@@ -290,8 +289,8 @@ export class SimRuntime {
   }
 
   /**
-   * Completes the operation. If the simulated container runtime hangs, the operation is completed
-   * only after the hang. The pull of an image also waits while the registry sends no data.
+   * Completes the operation once the simulated runtime is not hung. An image pull also waits until
+   * the registry sends data.
    */
   #finish(underway: Underway): void {
     if (!this.#underway.has(underway)) return
@@ -329,7 +328,7 @@ export class SimRuntime {
     }
   }
 
-  /** Simulates a power cut of the host. All running containers end without an exit code. */
+  /** Simulates a power failure on the host. All running containers die without an exit code. */
   powerCut(): void {
     for (const [taskId, container] of this.#containers) {
       if (container.state !== 'running') continue
@@ -347,8 +346,8 @@ export class SimRuntime {
 
   /**
    * Replaces the host's containers with an older copy, as if the machine had been restored from a
-   * backup. Tasks that were started after the backup are missing in the copy. They may start again,
-   * unless the managers know that they were started (`isStartKnown`).
+   * backup. Tasks that started after the backup are missing from the copy. They may start again,
+   * unless the managers know that they started (`isStartKnown`).
    */
   restoreContainers(copy: ContainersCopy, isStartKnown: (taskId: string) => boolean): void {
     this.#containers = new Map([...copy].map(([taskId, container]) => [taskId, { ...container }]))
@@ -361,7 +360,7 @@ export class SimRuntime {
 
   #epoch = 0
 
-  /** Whether this host has started the container of the task. */
+  /** Whether this host has started the task's container. */
   wasStarted(taskId: string): boolean {
     return this.#started.has(taskId)
   }
@@ -434,7 +433,7 @@ export class SimRuntime {
     })
   }
 
-  /** Decides at random when the container of a job ends, and whether it succeeds. */
+  /** Randomly decides when a job's container exits and whether it succeeds. */
   #planWork(taskId: string): void {
     const epoch = this.#epoch
     const longestMs = JOB_MS[this.#jobRandom.integer(JOB_MS.length)] ?? 0
@@ -444,7 +443,7 @@ export class SimRuntime {
     })
   }
 
-  /** Once a minute, decides at random whether the container ends by itself. */
+  /** Once a minute, randomly decides whether the container exits on its own. */
   #plan(taskId: string): void {
     this.#after(0, 60_000, () => {
       const container = this.#containers.get(taskId)

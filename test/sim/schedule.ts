@@ -1,6 +1,6 @@
 /**
- * The clock of the simulated cluster: a queue of events, ordered by their time and then by their
- * creation. The simulator only uses this clock and never really waits.
+ * The simulated cluster's clock: an event queue ordered by time, then by insertion order. The
+ * simulator uses only this clock and never actually sleeps.
  */
 import { assert } from '../../lib/assert.ts'
 
@@ -22,7 +22,7 @@ export class Schedule {
     this.#push({ atMs: this.#nowMs + delayMs, sequence: this.#sequence++, run })
   }
 
-  /** Runs the next event. Returns false if no event is due up to `untilMs`. */
+  /** Runs the next event. Returns false if no event is due by `untilMs`. */
   step(untilMs: number): boolean {
     const next = this.#heap[0]
     if (next === undefined || next.atMs > untilMs) {

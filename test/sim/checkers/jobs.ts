@@ -15,9 +15,8 @@ import type { Step, StepChecker } from './step.ts'
 import { isWanted, stateOf } from './task-facts.ts'
 
 /**
- * When a job is rerun, the leader must shut down the previous run's tasks. It is late only after
- * both this much time and a set number of log entries, because a stalled leader lets time pass
- * without writing entries.
+ * How long the leader has to shut down the old tasks when a job is rerun. A violation also requires
+ * `ENDING_ENTRIES` log entries, because a stalled leader lets time pass without writing any.
  */
 const ENDING_MS = 5_000
 const ENDING_ENTRIES = 20

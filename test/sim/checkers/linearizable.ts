@@ -1,14 +1,13 @@
 /**
- * Decides whether the history of one object is linearizable: whether each operation could have
- * taken effect atomically at some moment between its invocation and its answer.
+ * Decides whether one object's history is linearizable: whether each operation could have taken
+ * effect atomically at some point between its invocation and its response.
  *
  * The algorithm is just-in-time linearization. It processes the events in order and tracks all
- * possible configurations. A configuration is a state of the object plus the pending operations
- * that have already taken effect. Operations are ordered only when an answer requires it, and equal
- * configurations are merged.
+ * possible configurations: an object state plus the pending operations that already took effect.
+ * Operations are ordered only when a response requires it, and equal configurations are merged.
  *
  * An unanswered operation may take effect at any later time, or never. So a configuration is
- * dropped if another one differs only by having used a subset of its unanswered operations.
+ * dropped if an otherwise equal one applied only a subset of its unanswered operations.
  */
 export type Operation<S extends string> = {
   readonly invokedAt: number

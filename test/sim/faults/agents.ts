@@ -1,7 +1,7 @@
 /**
- * Faults of agents, their runtimes and their sessions (class A in docs/simulator.md). Two faults of
+ * Faults in agents, their runtimes and their sessions (class A in docs/simulator.md). Two faults in
  * this class need no code here: every restarted daemon adopts the running containers (A3), and
- * containers ignore SIGTERM at a rate that the seed chooses (A8).
+ * containers ignore SIGTERM at a rate set by the seed (A8).
  */
 import { wasStarted } from '../../../agent/task.ts'
 import { decodeAgentState, type KnownTask } from '../../../proto/gen/agent.ts'
@@ -15,7 +15,9 @@ import { crash } from './process.ts'
  * as in `node/node.ts`.
  */
 const RETURN_MS = 60_000
-/** Time after which a node without heartbeats counts as down: five heartbeat periods. */
+/**
+ * How long a node can go without heartbeats before it is marked as down: five heartbeat periods.
+ */
 const DOWN_AFTER_MS = 10_000
 
 export const agentFaults: readonly Fault[] = [
@@ -34,7 +36,7 @@ export const agentFaults: readonly Fault[] = [
   { name: 'all sessions break', classes: ['A12'], weight: 0.5, act: breakAll },
 ]
 
-/** Cuts the host's power, which ends the daemon and its containers. */
+/** Cuts the host's power, which kills the daemon and its containers. */
 function cutPower(context: FaultContext, node: SimNode): boolean {
   if (!crash(context, node)) return false
   node.runtime.powerCut()
@@ -42,8 +44,8 @@ function cutPower(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Stops the daemon with SIGTERM. The daemon announces when it will return, and starts again before
- * or after that time.
+ * Stops the daemon with SIGTERM. The daemon announces when it will be back, and restarts either
+ * before or after that deadline.
  */
 function stop({ world, random, later }: FaultContext, node: SimNode): boolean {
   if (!node.isUp) return false
@@ -89,9 +91,9 @@ function loseState({ world }: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Replaces the agent's saved state by a copy from just before a task was started, so that the
- * managers know more than the agent. In half of the cases, the host's containers are reset as well,
- * as when a virtual machine returns to a snapshot.
+ * Rolls the agent's saved state back to just before a task started, so that the managers know more
+ * than the agent. Half of the time, the host's containers are rolled back too, as when a VM is
+ * restored from a snapshot.
  */
 function setBack({ world, random, later }: FaultContext, node: SimNode): boolean {
   if (!node.isUp) return false
@@ -129,8 +131,8 @@ function restartRuntime(_: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Leaves a container that no daemon knows, as if the daemon had died while it created the
- * container. The next daemon finds the container at its start.
+ * Leaves an orphaned container behind, as if the daemon had died while creating it. The next daemon
+ * finds the container at startup.
  */
 function leaveOrphan({ world, random }: FaultContext, node: SimNode): boolean {
   if (!node.isUp) return false
@@ -140,7 +142,7 @@ function leaveOrphan({ world, random }: FaultContext, node: SimNode): boolean {
   return true
 }
 
-/** Makes the registry unreachable for all nodes, or makes all image pulls of one node hang. */
+/** Makes the registry unreachable for all nodes, or makes all image pulls on one node hang. */
 function breakRegistry({ world, random }: FaultContext, node: SimNode): boolean {
   const untilMs = world.schedule.nowMs + 1_000 + random.integer(60_000)
   if (random.integer(2) === 0) node.runtime.pullsHungUntilMs = untilMs
@@ -149,8 +151,8 @@ function breakRegistry({ world, random }: FaultContext, node: SimNode): boolean 
 }
 
 /**
- * Cuts the leader off from the other managers, while agents can still reach it. For a while, it
- * does not notice that it is no longer the leader.
+ * Partitions the leader from the other managers while agents can still reach it. For a while, it
+ * still believes that it is the leader.
  */
 function cutOffLeader({ world, random, later }: FaultContext): boolean {
   const leader = world.findLeader()
@@ -174,7 +176,7 @@ function breakInSet(_: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Delays the agent's messages by several seconds, so that they arrive when the agent already has a
+ * Delays the agent's messages by several seconds, so that they arrive after the agent has opened a
  * new session.
  */
 function delayStatuses({ world, random }: FaultContext, node: SimNode): boolean {
@@ -187,7 +189,7 @@ function delayStatuses({ world, random }: FaultContext, node: SimNode): boolean 
   return true
 }
 
-/** Breaks all sessions, half of the time together with a change of leader. */
+/** Breaks all sessions. Half of the time, it also forces a leader change. */
 function breakAll(context: FaultContext, node: SimNode): boolean {
   const { world, random } = context
   if (random.integer(2) === 0) crash(context, world.findLeader() ?? node)

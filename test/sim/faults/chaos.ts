@@ -1,7 +1,7 @@
 /**
- * Injects the faults of a simulated run and counts them. The seed decides which faults are enabled
- * and how frequent each one is, so that each run has a different mix. The method `heal` ends all
- * faults, so that the cluster can recover.
+ * Injects and counts the faults in a simulated run. The seed determines which faults are enabled
+ * and how often each occurs, so every run has a different mix. `heal` ends all faults so that the
+ * cluster can recover.
  */
 import type { SeededRandom } from '../../../lib/random.ts'
 import type { SimNode } from '../sim-node.ts'
@@ -33,18 +33,15 @@ export const allFaults: readonly Fault[] = [
   ...quorumFaults,
 ]
 
-/** The fraction of the kinds of faults that is enabled in each run. */
+/** The fraction of fault types that are enabled in each run. */
 const SHARE_ON = 0.7
-/**
- * The maximum number of attempts to draw a fault that can be injected in the cluster's current
- * state.
- */
+/** The maximum number of attempts to pick a fault that applies to the cluster's current state. */
 const TRIES = 10
-/** Interval for checking whether a stopping process has ended. */
+/** The polling interval while waiting for a process to exit. */
 const LOOK_MS = 500
 
 export class Chaos {
-  /** Maps the name of each fault to the number of times that it was injected. */
+  /** How many times each fault was injected, by name. */
   readonly counts: Map<string, number> = new Map()
   #world: World
   #random: SeededRandom
@@ -81,8 +78,8 @@ export class Chaos {
   }
 
   /**
-   * Ends all faults. In most runs, all nodes recover for good. In some runs, only a chosen group of
-   * nodes recovers (the core), and all others stay down or cut off.
+   * Ends all faults. In most runs, all nodes recover permanently. In some runs, only a chosen
+   * subset (the core) recovers, and the other nodes stay down or partitioned.
    */
   heal(): void {
     const { core, network, rates, nodes } = this.#world
@@ -101,8 +98,8 @@ export class Chaos {
   }
 
   /**
-   * Leaves the node broken for the rest of the run. It is cut off from the nodes in `core`, which
-   * recover, and in half of the cases its daemon is killed too.
+   * Leaves the node broken for the rest of the run. It is partitioned from the recovering nodes in
+   * `core`, and half of the time its daemon is killed too.
    */
   #breakNode(node: SimNode, core: ReadonlySet<string>): void {
     for (const id of core) {
@@ -131,7 +128,7 @@ export class Chaos {
     this.#start(node)
   }
 
-  /** Starts the node. If it is still stopping, it starts after its process has ended. */
+  /** Starts the node. If the node is still stopping, waits for its process to exit first. */
   #start(node: SimNode): void {
     if (!node.isUp) this.#world.restart(node)
     else if (node.isStopping) this.#world.schedule.after(LOOK_MS, () => this.#start(node))

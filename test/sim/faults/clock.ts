@@ -1,6 +1,6 @@
 /**
- * Clock faults (class C): the wall clock of a node jumps by seconds to days in either direction,
- * once or repeatedly, and clocks of nodes run at different speeds.
+ * Clock faults (class C in docs/simulator.md). A node's wall clock jumps forward or back by seconds
+ * to days, once or repeatedly, and node clocks run at different speeds.
  */
 import { DAY_MS } from '../../../lib/clock.ts'
 import type { SimNode } from '../sim-node.ts'
@@ -8,13 +8,13 @@ import type { Fault, FaultContext } from './fault.ts'
 import { age } from './identity.ts'
 
 /**
- * The base-10 logarithm of the longest clock jump in seconds, which is almost five days. Jumps are
- * drawn log-uniformly, from one second upwards.
+ * The longest clock jump (almost five days), as log10 of its length in seconds. Jumps are drawn
+ * log-uniformly, starting at one second.
  */
 const JUMP_DECADES = 5.6
 /**
- * The maximum drift of a clock, as a fraction of its speed. tsswarm's design assumes that working
- * clocks drift less than this.
+ * The maximum clock drift, as a fraction of the clock's rate. tsswarm assumes that working clocks
+ * drift less than this.
  */
 const DRIFT_MAX = 0.1
 
@@ -30,7 +30,7 @@ function jump(context: FaultContext, node: SimNode): boolean {
   return true
 }
 
-/** Makes the wall clock of a node show a wrong time for a while. */
+/** Temporarily skews a node's wall clock. */
 function setWrong(context: FaultContext, node: SimNode, offsetMs: number): void {
   node.wallOffsetMs = offsetMs
   context.later(2_000 + context.random.integer(40_000), () => {
@@ -43,7 +43,7 @@ function drift({ random }: FaultContext, node: SimNode): boolean {
   return true
 }
 
-/** Switches the node's clock between the right and a wrong time, several times a second. */
+/** Toggles the node's clock between the correct time and a wrong one several times a second. */
 function strobe(context: FaultContext, node: SimNode): boolean {
   const offsetMs = drawJumpMs(context)
   let left = 10 + context.random.integer(40)
@@ -57,19 +57,19 @@ function strobe(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Shifts the clock of the leader, or of every manager, by days while a node needs a new
+ * Shifts the leader's clock, or every manager's clock, by days while a node needs a new
  * certificate.
  */
 function signWrong(context: FaultContext, node: SimNode): boolean {
   const { world, random } = context
   const leader = world.findLeader()
   if (leader === undefined || leader === node || !age(context, node)) return false
-  // The wrong clock is usually ahead. A certificate that is signed with it is then not yet valid
-  // for nodes with the correct time.
+  // The skewed clock is usually ahead, so nodes with the correct time see the new certificate as
+  // not yet valid.
   const sizeMs = DAY_MS + random.integer(4 * DAY_MS)
   const offsetMs = random.integer(4) > 0 ? sizeMs : eitherWay(context, sizeMs)
-  // Any manager can sign a node's certificate, so a wrong clock on the leader alone may have no
-  // effect. In half of the cases, the clocks of all managers are therefore shifted.
+  // Any manager can sign a node's certificate, so skewing only the leader's clock may have no
+  // effect. Half of the time, skew all managers' clocks.
   const others = random.integer(2) === 0 ? [...world.nodes.values()] : []
   for (const signer of new Set([leader, ...others.filter(({ manager }) => manager !== undefined)]))
     setWrong(context, signer, offsetMs)
@@ -77,8 +77,8 @@ function signWrong(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Returns a random clock jump in milliseconds, negative for a jump backwards. Backward jumps are
- * limited, because managers sign certificates with this clock.
+ * Returns a random clock jump in milliseconds, negative for a backward jump. Backward jumps are
+ * limited, because managers use this clock to sign certificates.
  */
 function drawJumpMs(context: FaultContext): number {
   const decades = context.random.fraction() * JUMP_DECADES
@@ -86,10 +86,10 @@ function drawJumpMs(context: FaultContext): number {
 }
 
 /**
- * Returns a clock jump of this size in a random direction. Backward jumps are limited to half the
- * lifetime of certificates. After a longer one, a cluster's only manager could issue itself a
- * certificate that is already expired in real time, and that would be refused once the clock is
- * corrected (docs/certificates.md).
+ * Returns a clock jump of the given size in a random direction. Backward jumps are capped at half
+ * the certificate lifetime. After a longer jump, a lone manager could issue itself a certificate
+ * that has already expired in real time and would be refused once the clock is corrected
+ * (docs/certificates.md).
  */
 function eitherWay({ world, random }: FaultContext, sizeMs: number): number {
   if (random.integer(2) === 0) return sizeMs

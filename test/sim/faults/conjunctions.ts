@@ -1,7 +1,7 @@
 /**
  * Combinations of faults that are harmful only together and would rarely coincide by chance. Each
- * one tests a safeguard in the design. For example, a proposal is valid only in the term in which
- * it was made, and an agent's complete task list is never older than the committed state.
+ * one tests a safeguard in the design, for example that a proposal is valid only in its own term,
+ * or that an agent's complete task list is never older than the committed state.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Message } from '../../../manager/raft/message.ts'
@@ -15,8 +15,8 @@ import type { World } from '../world.ts'
 import type { Fault, FaultContext } from './fault.ts'
 
 /**
- * How long the leader's main thread stalls while the leadership is transferred to another manager
- * and back. The stall alone is too short to cost the leader its role.
+ * How long the leader's main thread stalls while leadership moves to another manager and back. The
+ * stall alone is too short to depose the leader.
  */
 const LONG_ROUND_MS = 2_800
 /**
@@ -31,23 +31,24 @@ const DISKS_HANG_MS = 13_000
 const DEPOSED_MS = 3_000
 const READ_EVERY_MS = 50
 /**
- * How long a manager is kept from receiving log entries, before an agent that has lost its saved
- * state is forced to connect to it (fault `forgetAtLaggard`).
+ * How long a manager is starved of log entries before an agent that lost its saved state is forced
+ * to connect to it (the `forgetAtLaggard` fault).
  */
 const LAG_MS = 8_000
 /**
- * How long a host with a fenced task (one that must never run twice) is cut off. By the end of this
- * time, the node is down, its agent must have stopped the task, and a replacement runs elsewhere.
+ * How long a host with a fenced task (one that must never run twice) is partitioned. By then, the
+ * node is marked as down, its agent must have stopped the task, and a replacement is running
+ * elsewhere.
  */
 const FENCED_MS = 80_000
 /**
- * The interval at which a fault cuts its network links again, because another fault may restore
- * them when it ends.
+ * How often a fault cuts its network links again, because another fault may restore them when it
+ * ends.
  */
 const CUT_AGAIN_MS = 500
 /**
- * Interval and number of attempts to find a host that runs a task with a fence. The agent stops
- * such a task when it loses contact with the managers.
+ * The polling interval and attempt limit for finding a host with a fenced task (one that the agent
+ * stops when it loses contact with the managers).
  */
 const FENCE_LOOK_MS = 10_000
 const FENCE_TRIES = 4
@@ -68,8 +69,8 @@ export const conjunctionFaults: readonly Fault[] = [
 ]
 
 /**
- * Delays a proposal on its way from the leader's main thread to its consensus thread. Meanwhile,
- * the node loses the leadership and regains it in a later term.
+ * Delays a proposal between the leader's main thread and its consensus thread. Meanwhile, the node
+ * loses leadership and regains it in a later term.
  */
 function loseAndWin({ world, later }: FaultContext): boolean {
   const leader = world.findLeader()
@@ -80,8 +81,8 @@ function loseAndWin({ world, later }: FaultContext): boolean {
     if (now === undefined || (now === leader && leader.stallAtProposalMs > 0)) return
     now.consensus?.step({ kind: 'transfer' })
   }
-  // The leadership is transferred only after the main thread has begun to stall. The stall begins
-  // with the main thread's next proposal.
+  // Wait for the main thread to stall before transferring leadership. The stall starts with the
+  // main thread's next proposal.
   const wait = (leftMs: number): void => {
     if (leader.stallAtProposalMs > 0 && leftMs > 0) later(50, () => wait(leftMs - 50))
     else if (leader.stallAtProposalMs > 0) leader.stallAtProposalMs = 0
@@ -95,7 +96,7 @@ function countVoters(node: SimNode): number {
   return (node.manager?.status().members ?? []).filter((member) => member.isVoter).length
 }
 
-/** Delivers the agent's next complete task list a second time, after newer lists. */
+/** Replays the agent's next complete task list after newer lists have arrived. */
 function repeatSet({ random }: FaultContext, node: SimNode): boolean {
   if (!node.isUp) return false
   node.repeatSetMs = 500 + random.integer(8_000)
@@ -104,15 +105,14 @@ function repeatSet({ random }: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Makes an agent lose its saved state and then connect to a lagging manager. That manager has
- * contact with its leader, but has missed the log entries about the agent's recent work.
+ * Makes an agent lose its saved state and then connect to a lagging manager. That manager is in
+ * contact with the leader but has missed the log entries about the agent's recent work.
  */
 function forgetAtLaggard({ world, random, later }: FaultContext): boolean {
   const leader = world.findLeader()
   const laggards = world.listManagers().filter((node) => node !== leader)
   const laggard = laggards[random.integer(Math.max(1, laggards.length))]
-  // The agent that loses its state must be on a worker. On a manager, the crash could cost the Raft
-  // group its quorum.
+  // Pick a worker, because crashing a manager could cost the Raft group its quorum.
   const workers = [...world.nodes.values()].filter((node) => node.role === 'worker')
   const worker = workers[random.integer(Math.max(1, workers.length))]
   if (leader === undefined || laggard === undefined || worker?.isUp !== true) return false
@@ -135,9 +135,10 @@ function forgetAtLaggard({ world, random, later }: FaultContext): boolean {
 }
 
 /**
- * Restarts the daemon of a host that is cut off from the managers and runs a fenced task. Such a
- * task must stop when its agent loses contact with the managers, even if an earlier process of the
- * agent has received the task. If there is no such host, a service with a fenced task is created.
+ * Restarts the daemon on a host that is partitioned from the managers and runs a fenced task. A
+ * fenced task must stop when its agent loses contact with the managers, even if the agent has
+ * restarted since it received the task. If there is no such host, creates a service with a fenced
+ * task.
  */
 function restartCutOff(context: FaultContext): boolean {
   if (restartFencedHost(context)) return true
@@ -155,8 +156,8 @@ function restartCutOff(context: FaultContext): boolean {
 }
 
 function restartFencedHost({ world, random, later }: FaultContext): boolean {
-  // This fault needs a task that gets a replacement on another node when its own node is lost.
-  // Tasks of global services get none.
+  // This fault needs a task that is replaced elsewhere when its node is lost, which rules out
+  // global services.
   const isReplaced = (task: Task): boolean => task.slot > 0 && isFenced(task)
   const hosts = [...world.nodes.values()].filter(
     (node) => node.isUp && node.role === 'worker' && node.runtime.listRunning().some(isReplaced),
@@ -178,8 +179,7 @@ function restartFencedHost({ world, random, later }: FaultContext): boolean {
 
 /**
  * Hangs the managers' disks and makes all agents open new sessions. The managers cannot register
- * the nodes until the disks recover, which takes longer than the timeout for marking a node as
- * down.
+ * the nodes until the disks recover, which takes longer than the heartbeat timeout.
  */
 function delayRegistrations({ world, random, later }: FaultContext): boolean {
   if (world.findLeader() === undefined) return false
@@ -214,21 +214,21 @@ function readAt(world: World, node: SimNode): void {
 }
 
 /**
- * Lets two clients create a service with the same name at the same time. The second client must be
- * refused, but only after the service of the first one is committed.
+ * Makes two clients race to create a service with the same name. The second client must be refused,
+ * but only after the first client's service is committed.
  */
 function writeTwice({ world, random }: FaultContext): boolean {
   const leader = world.findLeader()
   if (leader === undefined) return false
   const name = `twice-${random.integer(2 ** 32)}`
   const onRefused = ({ code }: SwarmError): void => {
-    // The refusal `already-exists` is valid if a service with this name was ever committed, even if
-    // that service was removed before the refusal arrived.
+    // An `already-exists` error is valid if a service with this name was ever committed, even if it
+    // was removed before the error arrived.
     if (code === 'already-exists' && !world.checkers.wasThere(name))
       world.violation(`S10: ${name} was refused for a service that nobody has committed`)
   }
-  // Sends two requests to create a service with the same name. If the leader changes before it has
-  // handled them, either of them may succeed.
+  // Send two create requests with the same service name. If the leader changes before it processes
+  // them, either one may succeed.
   for (let copy = 0; copy < 2; copy++) {
     const label = world.history.newLabel()
     const creation = newCreation(drawServiceSpec(name, label, random), label)

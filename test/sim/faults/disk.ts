@@ -1,7 +1,7 @@
 /**
- * Disk faults (class D in docs/simulator.md). Each crash can leave an incomplete record at the
- * log's end or lose data that was not synced (D1, D2). Logs are damaged (D5, D6, D7, D9) only if
- * `atlas.ts` allows it.
+ * Disk faults (class D in docs/simulator.md). Any crash can leave a torn record at the end of the
+ * log or lose unsynced data (D1, D2). Logs are damaged (D5, D6, D7, D9) only when `atlas.ts`
+ * determines that the cluster can recover.
  */
 import { newSeededRandom } from '../../../lib/random.ts'
 import { openWal } from '../../../manager/wal/wal.ts'
@@ -37,8 +37,8 @@ export const diskFaults: readonly Fault[] = [
 
 type File = readonly [path: string, bytes: Uint8Array]
 /**
- * Damages the file and returns a description of the damage. Returns undefined if this kind of
- * damage is not possible.
+ * Damages the file and returns a description of the damage, or undefined if this kind of damage
+ * does not apply.
  */
 type Damage = (path: string, bytes: Uint8Array) => string | undefined
 
@@ -69,8 +69,8 @@ function failWrite({ random }: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Makes a disk read fail during the daemon's next start, so that the daemon exits. The following
- * start succeeds.
+ * Makes a disk read fail during the daemon's next startup, so that the daemon exits. The startup
+ * after that succeeds.
  */
 function failRead({ world, random }: FaultContext, node: SimNode): boolean {
   if (node.manager === undefined) return false
@@ -90,9 +90,9 @@ function slowDown(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Damages a manager's log, if the Raft group can do without it. The manager is stopped first, and
- * the log is damaged only once the leader has noticed that the manager is down. Without this wait,
- * another member could be demoted while the damaged one still counts towards the quorum.
+ * Damages a manager's log if the Raft group can survive without it. The manager is stopped first,
+ * and the damage waits until the leader notices that it is down. Otherwise another member could be
+ * demoted while the damaged one still counts toward the quorum.
  */
 function damageLog(
   context: FaultContext,
@@ -124,8 +124,8 @@ function whenSpared({ world, later }: FaultContext, node: SimNode, act: () => vo
 }
 
 /**
- * Flips a bit in the used part of a segment or snapshot. Half of the flips are in the last record,
- * because damage there could be mistaken for an incomplete write.
+ * Flips a bit in the used part of a segment or snapshot. Half of the flips hit the last record,
+ * because damage there could be mistaken for a torn write.
  */
 function rot(context: FaultContext, node: SimNode): boolean {
   const { random } = context
@@ -140,7 +140,7 @@ function rot(context: FaultContext, node: SimNode): boolean {
   return damageLog(context, node, damage, isTail ? lastSegment : undefined)
 }
 
-/** Returns the newest segment (file of the log) that contains data. */
+/** Returns the newest log segment that contains data. */
 function lastSegment(files: readonly File[]): File | undefined {
   return files
     .filter(([path, bytes]) => path.endsWith('.segment') && usedBytes(bytes) > 0)
@@ -158,8 +158,8 @@ function cutOff(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Simulates a misdirected write by overwriting one block with another. Blocks of zeros are not
- * used, because in the last record they are indistinguishable from a torn write (docs/log.md).
+ * Simulates a misdirected write by overwriting one block with another. All-zero blocks are not
+ * used, because in the last record they look like a torn write (docs/log.md).
  */
 function misdirect(context: FaultContext, node: SimNode): boolean {
   return damageLog(context, node, (path, bytes) => {
@@ -174,11 +174,10 @@ function misdirect(context: FaultContext, node: SimNode): boolean {
   })
 }
 
-/** Copies a manager's log, so that the fault `restoreLog` can later bring the copy back. */
+/** Copies a manager's log so that the `restoreLog` fault can restore it later. */
 function copyLog(_: FaultContext, node: SimNode): boolean {
-  // The log of a manager that is the only member of its Raft group is not copied. If such a copy
-  // were restored after other members had joined, the manager would not know them and would lead
-  // alone again.
+  // Do not copy the log of a Raft group's only member. If that copy were restored after others had
+  // joined, the manager would not know about them and would lead alone again.
   const isAlone = (node.consensus?.confState.voters.length ?? 0) < 2
   if (node.manager === undefined || isAlone) return false
   copies.set(node, { raftId: node.raftId, copy: node.disk.snapshotDirectory(LOG) })
@@ -188,8 +187,8 @@ function copyLog(_: FaultContext, node: SimNode): boolean {
 const copies = new WeakMap<SimNode, { readonly raftId: number; readonly copy: DirectoryCopy }>()
 
 /**
- * Replaces the manager's log by the copy that `copyLog` has made earlier. If the node has left the
- * cluster and joined again in the meantime, the copy belongs to its earlier membership.
+ * Replaces the manager's log with the copy that `copyLog` made earlier. If the node has left and
+ * rejoined the cluster since then, the copy is from its earlier membership.
  */
 function restoreLog(context: FaultContext, node: SimNode): boolean {
   const backup = copies.get(node)
@@ -201,7 +200,7 @@ function restoreLog(context: FaultContext, node: SimNode): boolean {
   })
 }
 
-/** Replaces a segment of the log by a segment of another cluster. */
+/** Replaces a log segment with one from another cluster. */
 function bringForeignFile(context: FaultContext, node: SimNode): boolean {
   return damageLog(context, node, (path) => {
     if (!path.endsWith('.segment')) return undefined
@@ -213,8 +212,8 @@ function bringForeignFile(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Returns the log files of another cluster. Their encryption key is the byte `key` repeated, so 7
- * gives the same key that the simulated cluster uses.
+ * Returns another cluster's log files, encrypted with a key that repeats the byte `key`. Passing 7
+ * gives the simulated cluster's own key.
  */
 function foreignLog(key: number): DirectoryCopy {
   const random = newSeededRandom('foreign')
@@ -228,9 +227,7 @@ function foreignLog(key: number): DirectoryCopy {
   return disk.snapshotDirectory(LOG)
 }
 
-/**
- * Returns the length of the file without the zeros at its end. New segments are filled with zeros.
- */
+/** Returns the file's length without trailing zeros. New segments are zero-filled. */
 function usedBytes(bytes: Uint8Array): number {
   let length = bytes.length
   while (length > 0 && bytes[length - 1] === 0) length--

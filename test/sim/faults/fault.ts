@@ -1,8 +1,8 @@
 /**
- * Defines the type of a simulator fault, which has an action and a relative frequency, and the
- * classes by which faults are counted (docs/simulator.md). `chaos.ts` decides which faults a run
- * has, and when they happen. Situations that arise by themselves, such as an update during an
- * update, are counted with `World.reached` where they are detected.
+ * Defines a simulator fault, which has an action and a relative frequency, and the classes used to
+ * count faults (docs/simulator.md). `chaos.ts` decides which faults occur in a run, and when.
+ * Situations that arise naturally, such as overlapping updates, are counted with `World.reached`
+ * wherever they are detected.
  */
 import type { SeededRandom } from '../../../lib/random.ts'
 import type { SimNode } from '../sim-node.ts'
@@ -11,8 +11,8 @@ import type { World } from '../world.ts'
 type Digit = '1' | '2' | '3' | '4' | '5' | '6' | '7' | '8' | '9'
 
 /**
- * Codes of the classes of faults. The letters stand for network, process, disk, clock, membership,
- * identity, agents and orchestration.
+ * The fault class codes. The letters stand for network, process, disk, clock, membership, identity,
+ * agents and orchestration.
  */
 export type FaultClass =
   | `${'N' | 'P' | 'D' | 'C' | 'M' | 'I' | 'A' | 'O'}${Digit}`
@@ -33,32 +33,29 @@ export const FAULT_CLASSES: readonly FaultClass[] = [
   ...(['O1', 'O2', 'O3', 'O4', 'O5', 'O6', 'O7', 'O8', 'O9'] as const),
 ]
 
-/** The simulated cluster, and the functions with which a fault changes it. */
+/** The simulated cluster and the functions that a fault uses to change it. */
 export type FaultContext = {
   readonly world: World
   readonly random: SeededRandom
   /**
    * Returns whether the run's fault phase is over. After that, a fault must do no further harm. It
-   * need not undo its effects, because the simulator repairs the nodes itself.
+   * does not have to undo its effects, because the simulator repairs the nodes.
    */
   readonly isHealed: () => boolean
-  /** Runs `work` after `ms` milliseconds, unless the phase of faults ends earlier. */
+  /** Runs `work` after `ms` milliseconds, unless the fault phase ends first. */
   readonly later: (ms: number, work: () => void) => void
 }
 
 export type Fault = {
   /** Name of the fault in the trace and in the summary. */
   readonly name: string
-  /**
-   * The classes to which the fault belongs, such as `C1`. The simulator counts how often it has
-   * injected faults of each class.
-   */
+  /** The fault's classes, such as `C1`. The simulator counts injected faults by class. */
   readonly classes: readonly FaultClass[]
   /** The relative frequency of this fault. Each seed varies it. */
   readonly weight: number
   /**
-   * Injects the fault. Some faults affect the given node, and others choose nodes themselves.
-   * Returns false if the fault is not possible at the moment.
+   * Injects the fault. Some faults target the given node, and others pick their own. Returns false
+   * if the fault cannot be injected right now.
    */
   readonly act: (context: FaultContext, node: SimNode) => boolean
 }

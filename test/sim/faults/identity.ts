@@ -25,8 +25,7 @@ export const identityFaults: readonly Fault[] = [
 ]
 
 /**
- * Lets the node's certificate expire. All managers refuse the node, so its host joins again as a
- * new node.
+ * Expires the node's certificate. All managers refuse the node, so its host rejoins as a new node.
  */
 function expire(context: FaultContext, node: SimNode): boolean {
   const { world, random, isHealed } = context
@@ -38,14 +37,14 @@ function expire(context: FaultContext, node: SimNode): boolean {
   const { epoch } = world.checkers
   world.schedule.after(10_000 + random.integer(30_000), () => {
     if (world.nodes.get(node.id) !== node) return
-    // A manager whose clock is behind may have accepted the expired certificate and renewed it. The
-    // node then still belongs to the cluster and must not be replaced.
+    // A manager whose clock is behind may have accepted and renewed the expired certificate. In
+    // that case the node is still a member and must not be replaced.
     if (node.claims !== undefined && node.claims.notAfterMs > world.wallMs()) return
     // Normally, the simulated operator replaces a node whose certificate has expired. If the fault
-    // phase is over or the quorum was lost, the node simply gets a valid certificate instead.
+    // phase is over or quorum was lost, the node just gets a valid certificate instead.
     const isMissed = world.lost.size > 0 || world.checkers.epoch !== epoch
-    // A manager that may be needed for the quorum also gets a valid certificate instead of being
-    // replaced. It may be needed if another manager was demoted in the meantime.
+    // If the quorum may depend on this manager, for example because another one was demoted in the
+    // meantime, give it a valid certificate instead of replacing it.
     const isSpared = (node.role === 'worker' && node.raftId === 0) || isWhole(world, node)
     if (isHealed() || isMissed || !isSpared) setAnew(world, node)
     else replace(world, node)
@@ -77,8 +76,8 @@ function setAnew(world: World, node: SimNode): void {
 }
 
 /**
- * Makes the node's certificate older, as if the node had been away for most of the certificate's
- * lifetime. The node must renew the certificate after its restart.
+ * Ages the node's certificate, as if the node had been offline for most of its validity period. The
+ * node must renew the certificate after it restarts.
  */
 export function age({ world }: FaultContext, node: SimNode): boolean {
   const { claims } = node
@@ -95,8 +94,8 @@ export function age({ world }: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Rotates the join tokens while a node joins. The node has either joined with the old token by
- * then, or reads the new one for its next attempt.
+ * Rotates the join tokens while a node is joining. The node either has already joined with the old
+ * token or picks up the new one on its next attempt.
  */
 function rotateTokens({ world, random }: FaultContext): boolean {
   if (bringIn(world, random.integer(2) === 0 ? 'manager' : 'worker') === undefined) return false
@@ -116,7 +115,7 @@ function rotateRootIn({ world, random }: FaultContext): boolean {
   return true
 }
 
-/** Lets an administrator request a rotation of the root CA once, at any manager. */
+/** Sends a single root CA rotation request to any manager, as an administrator would. */
 export function rotateRoot(world: World): void {
   updateCluster(
     world,
@@ -155,7 +154,9 @@ function updateCluster(
     )
 }
 
-/** Starts a clone, a second host with a copy of a worker's disk, and ends it after a while. */
+/**
+ * Starts a clone (a second host with a copy of a worker's disk) and shuts it down after a while.
+ */
 function clone({ world, random }: FaultContext, node: SimNode): boolean {
   const isKnown = world.checkers.reference.view().nodes.get(node.id) !== undefined
   const isWorker = node.role === 'worker' && node.raftId === 0
@@ -171,16 +172,16 @@ function clone({ world, random }: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * After a clone (a second host with the same identity) has ended, the original host needs this much
- * contact with the managers to correct the clone's task reports.
+ * How long a host must be in contact with the managers to correct the task reports of its clone (a
+ * second host with the same identity) after the clone is gone.
  */
 const CLONE_SETTLES_MS = 30_000
 const LOOK_MS = 1_000
 
 /**
- * Clears a node's mark as cloned after its clone (a second host with the same identity) has ended.
- * It first waits until the original host has been in contact with the managers for long enough to
- * correct the clone's reports.
+ * Clears a node's cloned flag after its clone (a second host with the same identity) is gone. It
+ * first waits until the original host has been in contact with the managers long enough to correct
+ * the clone's reports.
  */
 export function settleLater(world: World, node: SimNode, toldMs = 0): void {
   if (toldMs >= CLONE_SETTLES_MS) {

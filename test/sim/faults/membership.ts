@@ -1,7 +1,7 @@
 /**
- * Membership faults (class M in docs/simulator.md): managers that join and leave at bad moments,
- * and the snapshots that new managers receive. Only one manager's log is lost at a time, and only
- * when no other log is at risk.
+ * Membership faults (class M in docs/simulator.md): managers join and leave at the worst moments,
+ * including while a new manager is receiving a snapshot. Only one manager's log is lost at a time,
+ * and only when no other log is at risk.
  */
 import { localCaller } from '../../../manager/manager.ts'
 import { bringIn, isServing, isWhole, setRole, takeOut } from '../operator.ts'
@@ -51,9 +51,9 @@ function loseLog(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Crashes the node and waits until the leader has noticed the crash. Then calls `act` if all other
- * members are healthy. Without the wait, another member could be demoted while the leader still
- * counts the crashed node for the quorum.
+ * Crashes the node, waits until the leader notices, and then calls `act` if all other members are
+ * healthy. Without the wait, another member could be demoted while the leader still counts the
+ * crashed node toward the quorum.
  */
 function whenMissed({ world, later }: FaultContext, node: SimNode, act: () => void): void {
   node.crash('none')
@@ -65,8 +65,8 @@ function whenMissed({ world, later }: FaultContext, node: SimNode, act: () => vo
 }
 
 /**
- * Requests a change of the node's role: a worker becomes a manager, and a manager becomes a worker.
- * The request is sent only once, and is refused if the node has changed in the meantime.
+ * Promotes the node if it is a worker, and demotes it if it is a manager. The request is sent only
+ * once, and is refused if the node changed in the meantime.
  */
 function changeRole({ world }: FaultContext, node: SimNode): boolean {
   const stored = world.checkers.reference.view().nodes.get(node.id)
@@ -88,9 +88,7 @@ function changeRole({ world }: FaultContext, node: SimNode): boolean {
   return true
 }
 
-/**
- * Lets another manager join, leave or be replaced while one manager is cut off from the network.
- */
+/** Adds, removes or replaces a manager while another manager is partitioned. */
 function changeInPartition(context: FaultContext, node: SimNode): boolean {
   const { world, random } = context
   if (world.listManagers().length < 3) return false
@@ -124,7 +122,9 @@ function cutOneOff({ world, random, later }: FaultContext): void {
   })
 }
 
-/** Demotes the leader and later promotes it again, so that the cluster keeps its managers. */
+/**
+ * Demotes the leader and promotes it again later, so that the cluster does not run out of managers.
+ */
 function demoteLeader({ world, random }: FaultContext): boolean {
   const leader = world.findLeader()
   if (leader === undefined || world.listManagers().length < 2) return false
@@ -151,8 +151,8 @@ function join({ world, random }: FaultContext): boolean {
 }
 
 /**
- * Lets the node leave the cluster. The node first stops its tasks and reports this, and is then
- * removed.
+ * Makes the node leave the cluster. The node stops its tasks, reports that they stopped, and is
+ * then removed.
  */
 function leave({ world }: FaultContext, node: SimNode): boolean {
   const isKnown = world.checkers.reference.view().nodes.get(node.id) !== undefined

@@ -1,7 +1,7 @@
 /**
- * Network faults (class N in docs/simulator.md). In each run, messages are lost, duplicated,
- * reordered and delayed at rates that the seed chooses (N5 to N8). This file raises these rates for
- * a while and cuts links. `SimNetwork` counts the effects.
+ * Network faults (class N in docs/simulator.md). In every run, messages are lost, duplicated,
+ * reordered and delayed at rates set by the seed (N5 to N8). This file temporarily raises those
+ * rates and cuts links. `SimNetwork` counts the effects.
  */
 import type { SimNode } from '../sim-node.ts'
 import type { Fault, FaultContext } from './fault.ts'
@@ -92,7 +92,7 @@ function cutLeaderOneWay(context: FaultContext): boolean {
   return cutFor(context, ways, durationMs(context))
 }
 
-/** Cuts the link between two managers. Both still reach the others. */
+/** Cuts the link between two managers. Both can still reach the others. */
 function cutPair(context: FaultContext): boolean {
   const managers = context.world.listManagers()
   const a = managers[context.random.integer(Math.max(1, managers.length))]
@@ -119,7 +119,7 @@ function flap(context: FaultContext, a: SimNode): boolean {
   return true
 }
 
-/** Raises the network's rates of loss, duplication and delay for a while. */
+/** Temporarily raises the network's loss, duplication and delay rates. */
 function worsen(context: FaultContext): boolean {
   const { network, rates } = context.world
   const { random } = context
@@ -148,8 +148,8 @@ function clog(context: FaultContext, from: SimNode): boolean {
 }
 
 /**
- * Cuts or clogs the network links of one node after another, and then restores them in a different
- * order. A clogged link holds its messages back.
+ * Cuts or clogs the network links of one node after another, then restores them in a different
+ * order. A clogged link queues its messages.
  */
 function swizzle(context: FaultContext): boolean {
   const { world, random } = context

@@ -1,7 +1,7 @@
 /**
- * Orchestration faults (class O in docs/simulator.md): users' actions and faults that coincide with
- * the work of the control loops, for example with an update. Most of them happen by chance, and
- * `checkers/happenings.ts` counts them. This file contains those that need a precise moment.
+ * Orchestration faults (class O in docs/simulator.md): user actions and failures that coincide with
+ * control loop activity, such as an update. Most happen by chance, and `checkers/happenings.ts`
+ * counts them. This file contains the ones that need precise timing.
  */
 import { emptyServiceUpdate, type WriteReply } from '../../../proto/gen/control.ts'
 import type { Node, Service } from '../../../proto/gen/objects.ts'
@@ -14,7 +14,10 @@ import type { World } from '../world.ts'
 import type { Fault, FaultContext } from './fault.ts'
 import { crash } from './process.ts'
 
-/** Faults that need a precise moment poll for it at this interval, and give up after `WAIT_MS`. */
+/**
+ * Faults that need precise timing poll for their trigger at this interval, and give up after
+ * `WAIT_MS`.
+ */
 const LOOK_MS = 20
 const WAIT_MS = 20_000
 
@@ -27,8 +30,8 @@ export const orchestrationFaults: readonly Fault[] = [
 ]
 
 /**
- * Starts a rolling update and kills the leader during it, right after a random number of its new
- * tasks have started.
+ * Starts a rolling update and kills the leader right after a random number of new tasks have
+ * started.
  */
 function killLeaderInUpdate(context: FaultContext): boolean {
   const { world, random } = context
@@ -48,7 +51,7 @@ function killLeaderInUpdate(context: FaultContext): boolean {
   return true
 }
 
-/** Drains a node on which a task of an update has just started. */
+/** Drains a node where an update has just started a task. */
 function drainInUpdate(context: FaultContext): boolean {
   const { world } = context
   const service = beginUpdate(context)
@@ -71,8 +74,8 @@ function drainInUpdate(context: FaultContext): boolean {
 function drain(world: World, node: Node): void {
   if (node.spec === undefined) return
   const from = labelOf(node)
-  // Each write stores a unique label in the object, prefixed with the label from the object's
-  // creation. Clients do not create nodes, so a node's id serves as its prefix.
+  // Each write stores a unique label in the object, prefixed with the object's creation label.
+  // Clients do not create nodes, so the node id serves as the prefix.
   const to = world.history.nextLabel(from === '' ? node.id : from)
   const annotations = withLabel(node.spec.annotations, to)
   const spec = { ...node.spec, annotations, availability: 'drain' as const }
@@ -87,8 +90,8 @@ function drain(world: World, node: Node): void {
 }
 
 /**
- * For a while, makes the containers of a service exit right after their start. This may coincide
- * with an update of the service.
+ * Puts a service's containers into a temporary crash loop, which may coincide with an update of the
+ * service.
  */
 function loopService(context: FaultContext): boolean {
   const { world, random } = context
@@ -190,7 +193,7 @@ function countUpdated(world: World, serviceId: string): number {
   return count
 }
 
-/** Calls `isDone` repeatedly until it returns true or the maximum time is up. */
+/** Polls `isDone` until it returns true or the wait times out. */
 function wait({ world, later }: FaultContext, isDone: () => boolean): void {
   const untilMs = world.schedule.nowMs + WAIT_MS
   const look = (): void => {
@@ -199,7 +202,7 @@ function wait({ world, later }: FaultContext, isDone: () => boolean): void {
   look()
 }
 
-/** Sends the request to any manager, as a client does, and records it in the clients' history. */
+/** Sends the request to any manager, as a client would, and records it in the client history. */
 function ask(
   world: World,
   write: Write,

@@ -1,7 +1,7 @@
 /**
- * Process faults (class P in docs/simulator.md). A daemon is killed, at any moment or at a critical
- * one, or it is paused for a while. Its main thread may also stall. All managers may fail together,
- * and nodes may run different versions.
+ * Process faults (class P in docs/simulator.md). A daemon is killed at a random or critical moment,
+ * is paused, or has its main thread stalled. All managers may fail together, and nodes may run
+ * different versions.
  */
 import { CLUSTER_VERSION } from '../../../manager/model/cluster-version.ts'
 import { CRASH_POINTS, type SimNode } from '../sim-node.ts'
@@ -32,15 +32,12 @@ const PAUSE_SHORT_MS = 500
 const STALL_MIN_MS = 100
 const STALL_MAX_MS = 30_000
 /**
- * The maximum number of disk operations that a process survives before a planned crash. For
- * comparison, a snapshot takes about 20 operations.
+ * The maximum number of disk operations before a planned crash. For comparison, writing a snapshot
+ * takes about 20.
  */
 const OPERATIONS_MAX = 40
 
-/**
- * Kills the daemon with SIGKILL and restarts it some time later. Data that was not synced may be
- * lost, partly or completely.
- */
+/** Kills the daemon with SIGKILL and restarts it later. Some or all unsynced data may be lost. */
 export function crash(context: FaultContext, node: SimNode): boolean {
   const { world, random } = context
   if (!node.isUp) return false
@@ -56,8 +53,8 @@ function crashLeader(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Kills the process during one of its next disk operations. The data of this operation may or may
- * not be synced.
+ * Kills the process during one of its next disk operations. That operation's data may or may not be
+ * synced.
  */
 function dieInWrite({ random }: FaultContext, node: SimNode): boolean {
   if (!node.isUp) return false
@@ -83,7 +80,7 @@ function pause({ world, random }: FaultContext, node: SimNode): boolean {
   return true
 }
 
-/** Stalls the main thread. Some stalls are so long that a leader loses its leadership. */
+/** Stalls the main thread, sometimes long enough to depose a leader. */
 function stall({ world, random }: FaultContext, node: SimNode): boolean {
   if (!node.isUp) return false
   const ms = STALL_MIN_MS * (STALL_MAX_MS / STALL_MIN_MS) ** random.fraction()
@@ -92,8 +89,8 @@ function stall({ world, random }: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Simulates a lack of memory: the process is busy with garbage collection, and then the kernel
- * kills the process.
+ * Simulates running out of memory: the process thrashes in garbage collection until the kernel
+ * kills it.
  */
 function exhaustMemory(context: FaultContext, node: SimNode): boolean {
   const { world, random } = context
@@ -108,7 +105,7 @@ function exhaustMemory(context: FaultContext, node: SimNode): boolean {
   return true
 }
 
-/** Cuts the power of all managers at once. */
+/** Cuts power to all managers at once. */
 function crashAll(context: FaultContext): boolean {
   const managers = context.world.listManagers()
   for (const node of managers) crash(context, node)

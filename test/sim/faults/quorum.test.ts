@@ -1,7 +1,7 @@
 /**
  * Tests how the simulated operator brings back the old managers after `--force-new-cluster`
- * (docs/disasters.md). Two of them would form a quorum of the old Raft group. So they never run at
- * the same time, unless one has already learned that it is excluded.
+ * (docs/disasters.md). Two of them would form a quorum of the old Raft group, so they never run at
+ * the same time unless one already knows that it is excluded.
  */
 import { expect, test } from 'vitest'
 import { calmCluster, leaderOf, until } from '../calm.ts'
@@ -11,7 +11,7 @@ import type { SimNode } from '../sim-node.ts'
 import type { World } from '../world.ts'
 import { bringBack } from './quorum.ts'
 
-/** Makes a cluster lose its quorum for good and lets one manager continue alone. */
+/** Makes a cluster lose quorum permanently and lets one manager continue alone. */
 function newDisaster(seed: number): {
   readonly world: World
   readonly survivor: SimNode

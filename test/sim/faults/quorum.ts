@@ -1,9 +1,9 @@
 /**
- * Simulates a permanent loss of the quorum (fault M10 in docs/simulator.md). One survivor continues
+ * Simulates a permanent loss of quorum (fault M10 in docs/simulator.md). One survivor continues
  * alone as a new Raft group, and the other managers return later (docs/disasters.md). The simulated
  * operator brings them back one at a time, so that they never form a quorum of the old group. Each
- * one is then rebuilt, demoted to a worker, or demoted and promoted again. A node that knows no
- * member of the new group is removed and joins again.
+ * one is then rebuilt, demoted to a worker, or demoted and promoted again. A node that does not
+ * know any member of the new group is removed and rejoins.
  */
 import { findVoters } from '../core.ts'
 import { forceNewCluster } from '../force.ts'
@@ -14,21 +14,18 @@ import type { World } from '../world.ts'
 import type { Fault, FaultContext } from './fault.ts'
 
 /**
- * After the quorum was lost, the simulated operator waits at least this long before deciding that
- * the lost managers will not return.
+ * The minimum time after a loss of quorum before the simulated operator gives up on the lost
+ * managers.
  */
 const DECIDE_MS = 3_000
 const DECIDE_SPREAD_MS = 10_000
-/**
- * The maximum time for which the surviving manager is kept from receiving log entries before the
- * quorum is lost.
- */
+/** The maximum time that the surviving manager is starved of log entries before quorum is lost. */
 const LAG_MAX_MS = 3_000
 const LOOK_MS = 500
 const RETURN_SPREAD_MS = 20_000
 /**
- * An old manager that knows no member of the new Raft group cannot learn that it is excluded. After
- * this time, the simulated operator steps in and joins it to the new group.
+ * An old manager that does not know any member of the new Raft group cannot learn that it is
+ * excluded. After this timeout, the simulated operator adds it to the new group.
  */
 const STRANGER_MS = 10_000
 
@@ -46,8 +43,8 @@ function loseQuorum({ world, random }: FaultContext): boolean {
   const isLagging = random.integer(2) === 0
   const lagMs = isLagging ? random.integer(LAG_MAX_MS) : 0
   if (isLagging) starve(world, survivor, lagMs + DECIDE_MS)
-  // Chooses the managers that will be lost for good. From now on, the simulator does not restart
-  // them after a crash.
+  // Choose the managers to lose permanently. From now on, the simulator does not restart them after
+  // a crash.
   const enough = voters.length - Math.floor(voters.length / 2)
   const others = voters.filter((node) => node !== survivor)
   const count = enough + random.integer(others.length - enough + 1)
@@ -56,8 +53,8 @@ function loseQuorum({ world, random }: FaultContext): boolean {
   for (const node of gone) world.lost.add(node.id)
   const decideMs = DECIDE_MS + random.integer(DECIDE_SPREAD_MS)
   world.schedule.after(lagMs, () => {
-    // The fault is called off if the membership has changed meanwhile, because the remaining
-    // managers might still be a quorum.
+    // Cancel the fault if the membership changed in the meantime, because the remaining managers
+    // might still form a quorum.
     if (!isSame(voters, findVoters(world) ?? [])) {
       for (const node of gone) {
         world.lost.delete(node.id)
@@ -83,10 +80,7 @@ function isSame(before: readonly SimNode[], now: readonly SimNode[]): boolean {
   return before.length === now.length && before.every((node) => now.includes(node))
 }
 
-/**
- * Keeps the node from receiving log entries for a while, although it stays in contact with its
- * leader.
- */
+/** Temporarily withholds log entries from the node while it stays in contact with its leader. */
 function starve(world: World, node: SimNode, ms: number): void {
   const { raftId } = node
   const drops: World['drops'] = ({ to, type }) =>
@@ -98,8 +92,8 @@ function starve(world: World, node: SimNode, ms: number): void {
 }
 
 /**
- * Starts the next lost manager as soon as no other member of the former group is running or may
- * start by itself.
+ * Starts the next lost manager once no other member of the former Raft group is running or could
+ * start on its own.
  */
 export function bringBack(world: World, gone: readonly SimNode[]): void {
   const [next, ...rest] = gone
@@ -118,9 +112,9 @@ export function bringBack(world: World, gone: readonly SimNode[]): void {
 }
 
 /**
- * Whether the node may still act as a manager of an old Raft group, now or after its next start. It
- * may until it learns that a newer group has excluded it. Nodes that stay down or unreachable until
- * the end of the run do not count.
+ * Whether the node may still act as a manager of an old Raft group, now or after a restart. This is
+ * possible until it learns that a newer group has excluded it. Nodes that stay down or unreachable
+ * for the rest of the run do not count.
  */
 function mayReturn(world: World, node: SimNode): boolean {
   if (world.lost.has(node.id) || world.core?.has(node.id) === false) return false
@@ -132,9 +126,9 @@ function isOld(world: World, { raftId, epoch }: SimNode): boolean {
 }
 
 /**
- * Watches the nodes of the former Raft group until they have learned that the new group excludes
- * them. This includes nodes that were already removed from the former group but have not noticed
- * it. The nodes in `gone` have not returned yet and are not watched.
+ * Watches the nodes of the former Raft group until they learn that the new group excludes them.
+ * This includes nodes that were removed from the former group without noticing. The nodes in `gone`
+ * have not returned yet and are not watched.
  */
 export function watchOverRest(world: World, epoch: number, gone: readonly SimNode[]): void {
   for (const node of world.nodes.values())
@@ -142,8 +136,8 @@ export function watchOverRest(world: World, epoch: number, gone: readonly SimNod
 }
 
 /**
- * Waits until the node has learned that a new Raft group excludes it. Then makes the node a member
- * of the new group or a worker.
+ * Waits until the node learns that a new Raft group excludes it, then adds it to the new group or
+ * demotes it to a worker.
  */
 function watchOver(world: World, node: SimNode, strangeMs = 0): void {
   if (world.nodes.get(node.id) !== node || !isOld(world, node)) return
@@ -166,9 +160,8 @@ function watchOver(world: World, node: SimNode, strangeMs = 0): void {
 }
 
 /**
- * Whether this running manager cannot find the newest Raft group, which was created after the
- * quorum was lost. This is the case if neither its Raft log nor its agent contains the address of a
- * member of that group.
+ * Whether this running manager has no way to find the Raft group that was created after quorum was
+ * lost, because neither its Raft log nor its agent has a member's address.
  */
 function isStranger(world: World, node: SimNode): boolean {
   const { manager, shutOutBy } = node
@@ -180,8 +173,8 @@ function isStranger(world: World, node: SimNode): boolean {
 }
 
 /**
- * Demotes the manager to a worker, so that it removes its Raft log. In half of all cases, it is
- * promoted to a manager again afterwards.
+ * Demotes the manager to a worker, so that it deletes its Raft log. Half of the time, it is
+ * promoted again afterward.
  */
 function demote(world: World, node: SimNode): void {
   const isPromoted = world.random.integer(2) === 0
@@ -191,8 +184,8 @@ function demote(world: World, node: SimNode): void {
     if (world.nodes.get(node.id) !== node) return
     if (isOld(world, node)) {
       world.schedule.after(LOOK_MS, look)
-      // A node removes its log when it notices its demotion. If it is promoted again before that,
-      // it keeps the log and must be demoted once more.
+      // A node deletes its log when it notices its demotion. If it is promoted before that, it
+      // keeps the log and must be demoted again.
       setRole(world, node.id, { role: 'worker', isWanted: () => asking === asked })
     } else if (isPromoted) setRole(world, node.id, { role: 'manager' })
   }

@@ -1,11 +1,11 @@
 /**
- * Faults that leave the members' logs with unusual tails, which random faults rarely produce. For
- * example, only one member has some entries, or all members have them but none knows that they are
- * committed. These faults test four rules of Raft:
+ * Faults that leave unusual tails in the members' logs, which random faults rarely produce. For
+ * example, some entries exist on only one member, or exist on all members but none knows that they
+ * are committed. These faults test four Raft rules:
  * - An append must match the preceding entry.
  * - A log write supersedes an earlier one that is still waiting for the disk.
- * - A new leader starts by appending an entry of its own term.
- * - A candidate must have applied the committed membership changes.
+ * - A new leader starts by appending an entry from its own term.
+ * - A candidate must have applied all committed membership changes.
  */
 import type { Message } from '../../../manager/raft/message.ts'
 import { emptyAnnotations, emptyConfigSpec } from '../../../proto/gen/specs.ts'
@@ -17,9 +17,7 @@ import { cut } from './conjunctions.ts'
 import type { Fault, FaultContext } from './fault.ts'
 import { crash } from './process.ts'
 
-/**
- * The number of entries that these faults make a leader propose before any of them is committed.
- */
+/** How many uncommitted entries these faults make a leader propose. */
 const WRITES = 4
 const WRITE_EVERY_MS = 60
 const WRITE_BYTES = 500
@@ -27,20 +25,19 @@ const WRITE_BYTES = 500
 const WRITTEN_MS = 500
 /** How long the leader stays down before it restarts. */
 const AWAY_MS = 200
-/** How long a member is cut off or has a slow disk. Two elections are possible in this time. */
-const TAIL_MS = 8_000
 /**
- * A member that was cut off is connected again after this time at the latest, even if the expected
- * leader was not elected.
+ * How long a member stays partitioned or has a slow disk. This is long enough for two elections.
  */
+const TAIL_MS = 8_000
+/** The maximum time that a member stays partitioned, even if the expected leader is not elected. */
 const PARTED_MS = 5_000
 const LOOK_MS = 20
 /**
- * The maximum time for which a member's main thread is stalled. It is short enough that the member
- * can still be elected.
+ * The maximum stall of a member's main thread. It is short enough that the member can still be
+ * elected.
  */
 const STALL_MS = 2_800
-/** Time after which a demoted manager is promoted again. */
+/** How long to wait before promoting a demoted manager again. */
 const DEMOTED_MS = 8_000
 const CHANGE_MAX_MS = 6_000
 
@@ -63,10 +60,10 @@ export const tailFaults: readonly Fault[] = [
 /**
  * Gives a follower with a slow disk some log entries that no other member will ever have, and that
  * a new leader then overwrites. This covers two cases:
- * - The new leader's log ends before these entries. The slow disk then writes the old entries and
- *   their replacements together.
- * - The new leader has other entries at the same indexes. The follower then first rejects the
- *   leader's append, and this rejection has to wait for the slow disk.
+ * - The new leader's log ends before these entries. The slow disk writes the old entries and their
+ *   replacements together.
+ * - The new leader has different entries at the same indexes. The follower rejects the leader's
+ *   first append, and the rejection has to wait for the slow disk.
  */
 function leaveTail(context: FaultContext): boolean {
   const { world, later } = context
@@ -94,9 +91,8 @@ function leaveTail(context: FaultContext): boolean {
 }
 
 /**
- * Calls `done` when one of the nodes becomes the leader. In half of the cases, it waits for a
- * second leader, to which the first one hands over. After a timeout of a few seconds, it calls
- * `done` anyway.
+ * Calls `done` when one of the nodes becomes the leader. Half of the time, it also waits for that
+ * leader to hand over to a second one. After a timeout of a few seconds, it calls `done` anyway.
  */
 function whenLed(
   { world, random, later }: FaultContext,
@@ -141,9 +137,9 @@ function dieUncommitted(context: FaultContext): boolean {
 }
 
 /**
- * Removes one member from the Raft group. Another member that knows of this change is then
- * restarted with a slow main thread and without contact to the others. Its election timer may
- * expire before it has applied its whole log.
+ * Removes one member from the Raft group, then restarts another member that knows of the removal,
+ * with a slow main thread and no contact with the others. Its election timer may expire before it
+ * has applied its whole log.
  */
 function returnBehindChange(context: FaultContext): boolean {
   const { world, random, later } = context
@@ -163,8 +159,8 @@ function returnBehindChange(context: FaultContext): boolean {
     if (world.schedule.nowMs > untilMs) return
     if (JSON.stringify(leader.consensus?.confState) === before) later(LOOK_MS, look)
     else {
-      // The member learns only from the leader's next log entry that the membership change is
-      // committed. Therefore, another entry is written now.
+      // Write another entry, because the member learns that the membership change is committed only
+      // from the leader's next entry.
       writeAt(context, leader)
       later(WRITTEN_MS, () => restartAlone(context, node))
     }
@@ -188,7 +184,10 @@ function restartAlone({ world, later }: FaultContext, node: SimNode): void {
   world.restart(node)
 }
 
-/** Returns the leader of at least three voters, one of its followers, and the other followers. */
+/**
+ * Returns the leader, one of its followers, and the remaining followers. The group must have at
+ * least three voters.
+ */
 function findGroup({
   world,
   random,

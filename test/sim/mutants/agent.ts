@@ -1,6 +1,6 @@
 /**
- * Mutants (bugs planted on purpose) in the communication between managers and agents: sessions, the
- * detection of dead nodes, task assignments and how an agent processes them.
+ * Mutants (deliberately planted bugs) in manager-agent communication: sessions, failure detection,
+ * and how task assignments are sent and processed.
  */
 import type { Mutant } from './mutant.ts'
 

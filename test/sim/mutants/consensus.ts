@@ -1,7 +1,6 @@
 /**
- * Mutants (bugs planted on purpose) between Raft and the store: the checks with which the consensus
- * thread rejects outdated proposals, group commit, cluster time, linearizable reads and the
- * identity of members.
+ * Mutants (deliberately planted bugs) in the layer between Raft and the store: rejection of stale
+ * proposals, group commit, cluster time, linearizable reads and member identity.
  */
 import type { Mutant } from './mutant.ts'
 

@@ -1,7 +1,7 @@
 /**
- * Mutants (bugs planted on purpose) in the handling of unreachable nodes: when their tasks count as
- * lost, which tasks an agent stops by itself, and whether the original task or its replacement
- * stays.
+ * Mutants (deliberately planted bugs) in the handling of unreachable nodes: when their tasks count
+ * as lost, which tasks an agent stops on its own, and whether the original task or its replacement
+ * survives.
  */
 import type { Mutant } from './mutant.ts'
 

@@ -1,7 +1,4 @@
-/**
- * Mutants (bugs planted on purpose) in the events that users receive: missing events and wrong
- * content.
- */
+/** Mutants (deliberately planted bugs) that drop or corrupt the events that users receive. */
 import type { Mutant } from './mutant.ts'
 
 const LOG = 'manager/api/event-log.ts'

@@ -1,7 +1,7 @@
 /**
- * A module load hook for Node's option `--import`. It plants a bug (mutant) in a source file while
- * Node loads the file, before types are stripped. An environment variable names the mutant. Threads
- * without this hook run the unchanged code, so one process can compare runs with and without the
+ * A module load hook for Node's `--import` option. It plants a bug (mutant) in a source file as
+ * Node loads it, before types are stripped. An environment variable names the mutant. Threads
+ * without this hook run the original code, so one process can compare runs with and without the
  * bug.
  */
 import { readFileSync } from 'node:fs'
@@ -14,8 +14,8 @@ const name = process.env[MUTANT_VARIABLE]
 if (name === undefined) throw new Error(`no mutant is named in ${MUTANT_VARIABLE}`)
 const mutant = getMutant(name)
 const url = urlOf(mutant)
-// The bug is planted right away, not when the file is loaded. So a mutant that no longer matches
-// the code fails at once, even if its file is never loaded.
+// Plant the bug eagerly, so that a mutant that no longer matches the code fails immediately, even
+// if its file is never loaded.
 const source = plant(mutant, readFileSync(new URL(url), 'utf8'))
 
 registerHooks({

@@ -1,8 +1,8 @@
 /**
- * Counts how many seeds the simulator needs to find a planted bug. A seed finds the bug if its run
- * fails with the bug and passes without it. Seeds that fail in both cases prove nothing and are
- * listed separately. The worker threads plant the bug when they load the code (`hook.ts`), and run
- * seeds in parallel.
+ * Counts how many seeds the simulator needs to find a planted bug. A seed finds the bug if it fails
+ * with the bug and passes without it. Seeds that fail either way prove nothing and are listed
+ * separately. Worker threads plant the bug as they load the code (`hook.ts`) and run the seeds in
+ * parallel.
  */
 import { runRange, type SeedResult } from '../runner.ts'
 import { allMutants, getMutant } from './list.ts'
@@ -21,17 +21,11 @@ export type Seeds = { readonly from: number; readonly count: number }
 export type Hunt = {
   readonly found: SeedResult | undefined
   readonly tried: number
-  /**
-   * Seeds whose runs fail even without the planted bug. Such a failure does not show that the
-   * simulator finds the bug.
-   */
+  /** Seeds that fail even without the planted bug, and so prove nothing about it. */
   readonly spoilt: readonly number[]
 }
 
-/**
- * Runs the simulator with the planted bug, for one seed after another. Ends when a run has found
- * the bug, or when all seeds were tried.
- */
+/** Runs seeds with the planted bug until one finds it or all seeds have been tried. */
 export async function huntMutant(mutant: Mutant, { from, count }: Seeds): Promise<Hunt> {
   const spoilt: number[] = []
   for (let next = from; next < from + count; ) {
@@ -68,8 +62,8 @@ export async function findFailure(
 }
 
 /**
- * Caches whether each seed passes without a planted bug, because the searches for all planted bugs
- * start with the same seeds.
+ * Caches whether each seed passes without a planted bug, because every mutant search starts with
+ * the same seeds.
  */
 const passed = new Map<number, boolean>()
 
@@ -89,8 +83,8 @@ async function passesWithout(seed: number): Promise<boolean> {
 }
 
 /**
- * Runs the option `--mutant NAME --seeds N [--from S]`. Prints the seed that found the mutant and
- * the command that runs it again. Returns whether the mutant was found.
+ * Implements `--mutant NAME --seeds N [--from S]`. Prints the seed that found the mutant and the
+ * command to replay it. Returns whether the mutant was found.
  */
 export async function huntOne(name: string, seeds: Seeds): Promise<boolean> {
   const mutant = getMutant(name)
@@ -106,8 +100,8 @@ export async function huntOne(name: string, seeds: Seeds): Promise<boolean> {
 }
 
 /**
- * Runs the option `--mutants`. Prints one line for each planted bug, and the number of bugs that
- * were found. Returns whether all were found.
+ * Implements `--mutants`. Prints one line per planted bug and the number of bugs found. Returns
+ * whether all were found.
  */
 export async function huntAll(seeds: Seeds, isQuick: boolean): Promise<boolean> {
   const mutants = isQuick ? QUICK.map(getMutant) : allMutants
@@ -124,8 +118,8 @@ export async function huntAll(seeds: Seeds, isQuick: boolean): Promise<boolean> 
 }
 
 /**
- * Returns the command line with which a developer can run this seed again with the same planted bug
- * (mutant). Its option `--import` loads the code that plants the bug.
+ * Returns the command that replays this seed with the same planted bug (mutant). Its `--import`
+ * option loads the hook that plants the bug.
  */
 function replayOf({ name }: Mutant, seed: number): string {
   const hook = './test/sim/mutants/hook.ts'

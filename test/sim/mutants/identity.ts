@@ -1,6 +1,6 @@
 /**
- * Mutants (bugs planted on purpose) of certificates: their lifetime with wrong clocks, and the
- * roots that verify them.
+ * Mutants (deliberately planted bugs) in certificate handling: lifetimes under clock skew, and
+ * trusted roots.
  */
 import type { Mutant } from './mutant.ts'
 

@@ -1,7 +1,4 @@
-/**
- * Mutants (bugs planted on purpose) of jobs: the number of tasks, their repetition and their
- * placement.
- */
+/** Mutants (deliberately planted bugs) in job handling: task counts, reruns and placement. */
 import type { Mutant } from './mutant.ts'
 
 export const jobMutants: readonly Mutant[] = [

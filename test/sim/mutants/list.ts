@@ -1,6 +1,5 @@
 /**
- * Lists all mutants (bugs planted on purpose), in the order in which the simulator searches for
- * them.
+ * Lists all mutants (deliberately planted bugs), in the order that the simulator searches for them.
  */
 import { agentMutants } from './agent.ts'
 import { consensusMutants } from './consensus.ts'
@@ -34,8 +33,8 @@ export const allMutants: readonly Mutant[] = [
 ]
 
 /**
- * Returns the mutant with this name. Throws an error that lists all names if there is no such
- * mutant.
+ * Returns the mutant with the given name. If there is none, throws an error that lists the valid
+ * names.
  */
 export function getMutant(name: string): Mutant {
   const mutant = allMutants.find((candidate) => candidate.name === name)

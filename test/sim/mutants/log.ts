@@ -1,6 +1,6 @@
 /**
- * Mutants (bugs planted on purpose) of the write-ahead log: durability, the distinction between
- * incomplete writes and damage, and nonces.
+ * Mutants (deliberately planted bugs) in the write-ahead log: durability, telling torn writes from
+ * damage, and nonces.
  */
 import type { Mutant } from './mutant.ts'
 

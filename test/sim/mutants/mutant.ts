@@ -1,8 +1,8 @@
 /**
- * A mutant is a bug that is planted on purpose, to prove that the simulator finds it. It replaces
- * text in one source file while Node loads the file (`hook.ts`), so production code contains no
- * switch for it. The search text must match exactly once. Otherwise the code has changed, and the
- * mutant must be adapted.
+ * A mutant is a bug that is planted deliberately to prove that the simulator finds it. It replaces
+ * text in one source file as Node loads the file (`hook.ts`), so the production code needs no
+ * switch for it. The search text must match exactly once. If it does not, the code has changed and
+ * the mutant must be updated.
  */
 import { assert } from '../../../lib/assert.ts'
 
@@ -16,13 +16,10 @@ export type Mutant = Edit & {
   readonly name: string
   /** Path of the source file, relative to the root of the repository. */
   readonly file: string
-  /**
-   * Further replacements in the same source file, if one replacement is not enough to create the
-   * bug.
-   */
+  /** Additional replacements in the same file, for bugs that need more than one. */
   readonly also?: readonly Edit[]
   /**
-   * What should detect the bug: the code of a rule in docs/simulator.md, or an assertion in
+   * The check that should catch the bug: a rule code from docs/simulator.md, or an assertion in the
    * production code.
    */
   readonly caughtBy: string
@@ -31,8 +28,7 @@ export type Mutant = Edit & {
 }
 
 /**
- * Returns the source code with the planted bug. Throws an error unless each text that the bug
- * replaces occurs exactly once in the source code.
+ * Returns the source code with the bug planted. Throws unless each search text occurs exactly once.
  */
 export function plant(mutant: Mutant, source: string): string {
   return [mutant, ...(mutant.also ?? [])].reduce((text, { search, replacement }) => {

@@ -1,5 +1,5 @@
 /**
- * Tests that each mutant (a bug planted on purpose) still applies to the code: its search text
+ * Tests that each mutant (a deliberately planted bug) still applies to the code: its search text
  * matches once, and the result is valid TypeScript. The last test checks that the simulator finds
  * one mutant. `npm run -s sim -- --mutants` checks all of them.
  */

@@ -1,6 +1,6 @@
 /**
- * Mutants (bugs planted on purpose) of overlay networks: the assignment of addresses, and the
- * tables that nodes receive.
+ * Mutants (deliberately planted bugs) in overlay networking: address allocation, and the tables
+ * that nodes receive.
  */
 import type { Mutant } from './mutant.ts'
 

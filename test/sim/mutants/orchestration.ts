@@ -1,5 +1,5 @@
 /**
- * Mutants (bugs planted on purpose) of the control loops: placement, slots, restarts and updates.
+ * Mutants (deliberately planted bugs) in the control loops: placement, slots, restarts and updates.
  */
 import type { Mutant } from './mutant.ts'
 

@@ -1,6 +1,4 @@
-/**
- * Mutants (bugs planted on purpose) of the scheduler: generic resources and affinities.
- */
+/** Mutants (deliberately planted bugs) in the scheduler: generic resources and affinities. */
 import type { Mutant } from './mutant.ts'
 
 export const placementMutants: readonly Mutant[] = [

@@ -1,6 +1,6 @@
 /**
- * Mutants (bugs planted on purpose) of the Raft core: elections, replication, commit, reads and
- * membership. Each one breaks a rule of the Raft thesis.
+ * Mutants (deliberately planted bugs) in the Raft core: elections, replication, commit, reads and
+ * membership. Each one breaks a rule from the Raft thesis.
  */
 import type { Mutant } from './mutant.ts'
 

@@ -1,4 +1,4 @@
-/** Mutants (bugs planted on purpose) of the order in which the services of a stack start. */
+/** Mutants (deliberately planted bugs) in the start order of a stack's services. */
 import type { Mutant } from './mutant.ts'
 
 export const stackMutants: readonly Mutant[] = [

@@ -1,6 +1,6 @@
 /**
- * Mutants (bugs planted on purpose) of updates and rollbacks: monitoring, counting of failures, and
- * transitions.
+ * Mutants (deliberately planted bugs) in updates and rollbacks: monitoring, failure counting and
+ * state transitions.
  */
 import type { Mutant } from './mutant.ts'
 
