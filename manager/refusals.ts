@@ -5,7 +5,7 @@
 import { SwarmError } from '../lib/errors.ts'
 
 /**
- * The error for a request that another manager has forwarded here, although this manager is not the
+ * The error for a request that another manager forwarded here although this manager is not the
  * leader.
  */
 export function newNotLeader(): SwarmError {
@@ -13,8 +13,8 @@ export function newNotLeader(): SwarmError {
 }
 
 /**
- * The error for a request while there is no leader. The message begins with the text of Docker
- * Swarm, which some clients recognise, and then explains what the user can do.
+ * The error for a request made while there is no leader. The message starts with Docker Swarm's
+ * wording, which some clients recognise, and then explains what the user can do.
  */
 export function newNoLeader(): SwarmError {
   return new SwarmError(
@@ -26,8 +26,8 @@ export function newNoLeader(): SwarmError {
 }
 
 /**
- * The error for a request during which the leadership was lost. The request may have been carried
- * out.
+ * The error for a request that was in progress when leadership was lost. The request may have taken
+ * effect.
  */
 export function newLeaderChanged(): SwarmError {
   return new SwarmError(
@@ -37,15 +37,16 @@ export function newLeaderChanged(): SwarmError {
 }
 
 /**
- * The error for a request that arrives while this manager is about to stop or to become a worker.
+ * The error for a request that arrives while this manager is about to stop or be demoted to a
+ * worker.
  */
 export function newStopping(): SwarmError {
   return new SwarmError('unavailable', 'this node stops being a manager', { retriable: true })
 }
 
 /**
- * The error for a write that was forwarded to the leader and had no answer when this manager
- * stopped. The write may have been carried out.
+ * The error for a write that was forwarded to the leader and was still unanswered when this manager
+ * stopped. The write may have taken effect.
  */
 export function newStopped(): SwarmError {
   return new SwarmError(

@@ -1,9 +1,8 @@
 /**
- * Replica contains this manager's copy of the replicated state and keeps it up to date. It applies
- * all committed log entries in order. If a snapshot arrives from the leader, it replaces the whole
- * state. This manager's own snapshots are saved in small steps, one in each round of the main loop.
- * `manager.ts` informs other parts about the changes, and acts if the copies of two managers
- * differ.
+ * Replica holds this manager's copy of the replicated state and keeps it up to date by applying
+ * committed log entries in order. A snapshot from the leader replaces the whole state. This
+ * manager's own snapshots are saved incrementally, one step per main loop iteration. `manager.ts`
+ * notifies other components of the changes, and reacts if two managers' copies diverge.
  */
 import { assert } from '../lib/assert.ts'
 import { decodeStoreEntry, emptyStoreEntry } from '../proto/gen/store.ts'
@@ -19,7 +18,7 @@ type ToConsensus = Extract<ManagerOutput, { readonly kind: 'consensus' }>
 export type Applied = {
   readonly changes: readonly Change[]
   /**
-   * The log index at which the leader's state differs from this manager's state. Undefined if no
+   * The log index where this manager's state differs from the leader's, or undefined if no
    * difference was found.
    */
   readonly differsAt: number | undefined
@@ -47,7 +46,7 @@ export class Replica {
     }
   }
 
-  /** Replaces the state with that of a snapshot. */
+  /** Replaces the state with a snapshot's contents. */
   install(index: number, bytes: Uint8Array): void {
     this.store.replaceBy(restoreStore(index, bytes))
     this.#snapshot = undefined
@@ -58,9 +57,9 @@ export class Replica {
   }
 
   /**
-   * Encodes the next part of the snapshot, until the time budget of this round of the main loop is
-   * spent. Returns the finished snapshot for the consensus thread to write to disk, or undefined if
-   * it is not finished yet.
+   * Encodes more of the snapshot, until the time budget for this main loop iteration is spent.
+   * Returns the finished snapshot for the consensus thread to write to disk, or undefined if it is
+   * not finished yet.
    */
   saveSnapshot(isOver: () => boolean): ToConsensus | undefined {
     const store = this.#snapshot?.run(isOver)
@@ -71,8 +70,8 @@ export class Replica {
   }
 
   /**
-   * Returns the cluster's settings for the log and for snapshots, which the consensus thread needs.
-   * Returns undefined if there is no cluster object yet.
+   * Returns the cluster's log and snapshot settings for the consensus thread, or undefined if there
+   * is no cluster object yet.
    */
   settings(): ToConsensus | undefined {
     const [cluster] = this.store.view().clusters.list()

@@ -1,8 +1,7 @@
 /**
  * Saves and restores snapshots of the store on the main thread. A snapshot is saved in small steps,
- * because a large store would otherwise block the thread for too long. When a snapshot is restored,
- * a new store is created, which then replaces the old one. `compaction.ts` decides when a snapshot
- * is necessary.
+ * because a large store would otherwise block the thread for too long. Restoring a snapshot creates
+ * a new store, which replaces the old one. `compaction.ts` decides when a snapshot is needed.
  */
 import { joinBytes } from '../lib/bytes.ts'
 import { emptyStoreEntry } from '../proto/gen/store.ts'
@@ -10,8 +9,8 @@ import { SnapshotReader, saveSnapshot } from './store/snapshot.ts'
 import { Store } from './store/store.ts'
 
 /**
- * Saves a snapshot of the store in small steps. The snapshot contains the state that the store had
- * when the SnapshotJob was created.
+ * Saves a snapshot of the store in small steps. It captures the state as of the SnapshotJob's
+ * creation.
  */
 export class SnapshotJob {
   /** The log index of the saved state. */
@@ -25,8 +24,8 @@ export class SnapshotJob {
   }
 
   /**
-   * Saves the next part of the snapshot, until the time budget of this round of the main loop is
-   * spent. Returns the whole snapshot when it is complete, and undefined before that.
+   * Saves more of the snapshot, until the time budget for this main loop iteration is spent.
+   * Returns the whole snapshot once it is complete, and undefined until then.
    */
   run(isOver: () => boolean): Uint8Array | undefined {
     do {

@@ -1,11 +1,10 @@
 /**
  * BranchRanking chooses nodes for tasks with spread preferences or affinities. A preference names a
- * label, such as the zone of a node. The nodes form a tree with one level for each preference and
- * one branch for each value of its label. Nodes without the label are in a branch of their own. On
- * each level, the branch with the fewest tasks of the service is chosen. If several branches have
- * equally few, the first one in alphabetical order is chosen. In the last branch, the best node is
- * chosen. This distributes the tasks evenly on each level, as in Docker Swarm. Branches in which no
- * node can be used are skipped.
+ * node label, such as the zone. The nodes form a tree with one level per preference and one branch
+ * per label value. Nodes without the label get a branch of their own. At each level, the branch
+ * with the fewest of the service's tasks is chosen, and ties are broken alphabetically. At the
+ * bottom, the best node is chosen. This spreads tasks evenly at each level, as in Docker Swarm.
+ * Branches with no usable node are skipped.
  */
 import { defined } from '../../lib/assert.ts'
 import { findLabel } from '../model/constraint.ts'
@@ -22,8 +21,8 @@ type Branch = {
    */
   taskCount: number
   /**
-   * The nodes of this branch (for example, one rack) that can take new tasks, with the best one
-   * first. Filled only on the lowest level of the tree of spread preferences.
+   * The nodes in this branch (for example, one rack) that can take new tasks, best first. Filled
+   * only at the lowest level of the spread tree.
    */
   nodes: Heap<NodeInfo>
   /**
@@ -34,8 +33,8 @@ type Branch = {
 }
 
 /**
- * A branch of the tree of nodes while the tree is being built. It contains the nodes that have the
- * same value of a label, for example the same zone.
+ * A branch of the spread tree while the tree is being built. It holds the nodes that share a label
+ * value, such as a zone.
  */
 type Growing = {
   readonly value: string
@@ -49,19 +48,19 @@ export class BranchRanking implements Ranking {
   readonly #root: Branch
   readonly #touched: NodeInfo[] = []
   /**
-   * The branches (for example, zone and rack) on the path from the root of the tree to the node
-   * that `next` returned last.
+   * The path of branches (for example, zone and rack) from the root of the tree to the node that
+   * `next` last returned.
    */
   #path: readonly Branch[] = []
 
   /**
-   * Builds a tree of the nodes with one level for each spread preference. `labels` contains the
-   * node labels that the preferences name, starting with the top level.
+   * Builds a tree of nodes with one level per spread preference. `labels` lists the preferences'
+   * node labels, top level first.
    */
   constructor(candidates: Candidates, labels: readonly string[], all: readonly NodeInfo[]) {
     this.#candidates = candidates
     // Spread preferences need all nodes, because the service's tasks are counted in each branch of
-    // the tree. Without spread preferences, the nodes that the affinities permit are enough.
+    // the tree. Without them, only the nodes that satisfy the affinities are needed.
     const nodes = labels.length === 0 ? (candidates.affine ?? all) : all
     this.#root = this.#ripen(grow(candidates, labels, nodes), labels.length)
   }

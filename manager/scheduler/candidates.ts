@@ -1,12 +1,11 @@
 /**
- * Candidates decides which nodes may run a group of identical tasks, and in which order they are
- * chosen. It starts from the pool, the cached and ordered list of nodes that meet the tasks'
- * requirements (`pool.ts`). It adds the rules that depend on other tasks: replicas per node,
- * affinities and anti-affinities.
+ * Candidates decides which nodes may run a group of identical tasks, and ranks them. It starts from
+ * the pool, a cached, ordered list of the nodes that meet the tasks' requirements (`pool.ts`). It
+ * adds the rules that depend on other tasks: replicas per node, affinities and anti-affinities.
  *
- * Nodes on which the service's tasks have failed too often come last. With the strategy `spread`,
- * nodes with fewer tasks of the service come first. Ties are broken by the order of the pool, and
- * then by node id. `ranking.ts` and `branches.ts` use this order.
+ * Nodes where the service's tasks have failed too often come last. With the `spread` strategy,
+ * nodes with fewer of the service's tasks come first. Ties are broken by pool order, and then by
+ * node id. `ranking.ts` and `branches.ts` use this order.
  */
 import type { Task } from '../../proto/gen/objects.ts'
 import type { ServiceAffinity } from '../../proto/gen/specs.ts'
@@ -18,21 +17,22 @@ import type { Pool } from './pool.ts'
 import { type Group, listFailing, type ServiceState } from './service-state.ts'
 
 /**
- * Information about other tasks and services that is needed to choose nodes for a group of tasks.
+ * The information about other tasks and services that the scheduler needs to choose nodes for a
+ * group of tasks.
  */
 export type Surroundings = {
   readonly nodes: Nodes
   /** The cluster time, in milliseconds. */
   readonly now: number
-  /** Returns the nodes on which tasks of the service with this name run or will run. */
+  /** Returns the nodes where the named service's tasks run or will run. */
   readonly findTasks: (name: string) => readonly NodeInfo[]
   /**
-   * Returns whether any task has an anti-affinity, which means that it must not run on the same
-   * node as another service.
+   * Returns whether any task has an anti-affinity, that is, must not share a node with some
+   * service.
    */
   readonly isAnyShunning: () => boolean
   /**
-   * Returns the nodes on which the service with this name must not run, because a task there has an
+   * Returns the nodes where the named service must not run, because a task there has an
    * anti-affinity to it.
    */
   readonly findShunning: (name: string) => readonly NodeInfo[]
@@ -42,13 +42,11 @@ export class Candidates {
   readonly pool: Pool
   readonly service: ServiceState
   /**
-   * Nodes on which the tasks have failed too often, with the number of failures. These nodes are
-   * chosen last.
+   * Nodes where the tasks have failed too often, with their failure counts. These nodes are chosen
+   * last.
    */
   readonly failing: ReadonlyMap<NodeInfo, number>
-  /**
-   * The nodes that the affinities to other services permit. Undefined if all nodes are permitted.
-   */
+  /** The nodes that satisfy the affinities to other services, or undefined if all nodes do. */
   readonly affine: ReadonlySet<NodeInfo> | undefined
   /**
    * Whether the service has an affinity to itself but no task yet. Its first task can go to any
@@ -66,9 +64,9 @@ export class Candidates {
   readonly #leaving: ReadonlyMap<NodeInfo, number>
 
   /**
-   * `group` contains the tasks to place, which have the same spec, and `task` is any one of them.
-   * `leaving` gives, for each node, the number of old tasks that the new ones will replace. These
-   * old tasks are not counted when tasks are spread over the nodes.
+   * `group` contains the tasks to place, which all have the same spec, and `task` is any one of
+   * them. `leaving` gives the number of old tasks on each node that the new ones will replace.
+   * These old tasks are ignored when spreading.
    */
   constructor(
     group: Group,
@@ -106,7 +104,7 @@ export class Candidates {
 
   /**
    * Returns why the tasks already on this node rule it out for the new tasks, or undefined if they
-   * do not. The node's own properties have been checked earlier, in `pool.ts`.
+   * do not. `pool.ts` has already checked the node's own properties.
    */
   reasonOf(info: NodeInfo): Reason | undefined {
     if (this.#maxReplicas > 0 && this.countOn(info) >= this.#maxReplicas) return 'max-replicas'
@@ -115,7 +113,7 @@ export class Candidates {
     return isAvoided ? 'anti-affinity' : undefined
   }
 
-  /** Returns whether the node can get another one of the tasks that are being placed. */
+  /** Returns whether the node can take another of the tasks being placed. */
   isUsable(info: NodeInfo): boolean {
     return !info.isGone && this.pool.isFit(info) && this.reasonOf(info) === undefined
   }
@@ -125,17 +123,17 @@ export class Candidates {
   }
 
   /**
-   * Returns the number of the service's tasks on the node. Tasks that will end soon because they
-   * are being replaced are not counted.
+   * Returns the number of the service's tasks on the node, excluding those that are about to be
+   * replaced.
    */
   countStaying(info: NodeInfo): number {
     return this.countOn(info) - (this.#leaving.get(info) ?? 0)
   }
 
   /**
-   * Returns the nodes that need a special rank for this group of tasks, for example because they
-   * already run tasks of the service. All other nodes keep their rank in the cached order that
-   * services with the same requirements share.
+   * Returns the nodes that must be ranked separately for this group of tasks, for example because
+   * they already run the service's tasks. All other nodes keep their rank in the pool, the cached
+   * order shared by services with the same requirements.
    */
   listApart(): NodeInfo[] {
     const { counts } = this.service
@@ -151,9 +149,9 @@ export class Candidates {
   }
 
   /**
-   * Returns whether this node needs a special rank for this service, instead of its rank in the
-   * cached order that services with the same requirements share. It does if the service's tasks
-   * have failed there, must not run there or, with the strategy `spread`, already run there.
+   * Returns whether this node must be ranked separately for this service, instead of by the cached
+   * order shared by services with the same requirements. It must if the service's tasks have failed
+   * there, may not run there, or (with the `spread` strategy) already run there.
    */
   isApart(info: NodeInfo): boolean {
     return (
@@ -172,7 +170,7 @@ export class Candidates {
     return byKey !== 0 ? byKey < 0 : a.ordinal < b.ordinal
   }
 
-  /** Returns the text that explains to the user why no node can be used. */
+  /** Returns a user-facing explanation of why no node can be used. */
   explain(): string {
     const reasons = this.pool.countReasons()
     const known = new Set([
@@ -193,9 +191,9 @@ export class Candidates {
 }
 
 /**
- * Returns the nodes that satisfy the task's affinities, which are those with tasks of every service
- * in `near`. Returns undefined if all nodes are permitted, for example for the first task of a
- * service that has an affinity only to itself.
+ * Returns the nodes that satisfy the task's affinities: those with tasks of every service in
+ * `near`. Returns undefined if all nodes do, for example for the first task of a service whose only
+ * affinity is to itself.
  */
 function listAffine(
   near: readonly ServiceAffinity[],

@@ -1,8 +1,8 @@
 /**
- * ClusterIndex contains the data that the scheduler keeps between its runs: the nodes with their
- * used resources, the services with the locations of their tasks, and the tasks that wait for a
- * node. It is computed from the replicated store and updated after each change. In a new leader,
- * reading all objects takes several steps. Changes that arrive in the meantime are applied too.
+ * ClusterIndex holds the data that the scheduler keeps between runs: the nodes and their resource
+ * usage, the services and where their tasks run, and the tasks waiting for a node. It is derived
+ * from the replicated store and updated after each change. A new leader loads it in several steps,
+ * and also applies any changes that arrive in the meantime.
  */
 import { assert } from '../../lib/assert.ts'
 import { IdTable } from '../../lib/id-table.ts'
@@ -30,8 +30,8 @@ import {
 } from './service-state.ts'
 
 /**
- * The progress of a new leader's initial scan of the store: the objects that are still to be read,
- * and the ids of those that have changed during the scan.
+ * The progress of a new leader's initial scan of the store: the objects left to read, and the ids
+ * of those that changed during the scan.
  */
 type Loading = {
   readonly nodes: Iterator<Node>
@@ -40,7 +40,7 @@ type Loading = {
   readonly changed: Set<string>
 }
 
-/** The node and the service for which a task is counted. */
+/** The node and the service that a task is counted under. */
 type At = { readonly info: NodeInfo; readonly service: ServiceState }
 
 export class ClusterIndex {
@@ -48,8 +48,8 @@ export class ClusterIndex {
   readonly #tasks: IdTable<Known> = new IdTable(({ task }) => task.id)
   readonly #services: IdTable<ServiceState> = new IdTable(({ id }) => id)
   /**
-   * Maps the name of each service to the nodes that have tasks with an anti-affinity to it. Such
-   * tasks must not run on the same node as the service.
+   * Maps each service name to the nodes that it must avoid because they have tasks with an
+   * anti-affinity to it.
    */
   readonly #shunning: Map<string, NodeCounts> = new Map()
   /**
@@ -97,8 +97,8 @@ export class ClusterIndex {
   }
 
   /**
-   * Returns the groups of pending tasks that have appeared since the last call. The caller must
-   * queue all of them, because they are already marked as queued.
+   * Returns the groups of pending tasks that appeared since the last call. They are already marked
+   * as queued, so the caller must queue all of them.
    */
   takeFresh(): readonly Group[] {
     const fresh = this.#fresh
@@ -106,7 +106,7 @@ export class ClusterIndex {
     return fresh
   }
 
-  /** Updates the index for all objects that have changed since the last run of the scheduler. */
+  /** Updates the index for all objects that changed since the scheduler's last run. */
   observe(view: View, { ids }: Changed): void {
     for (const id of ids.nodes) this.#observeNode(id, view)
     for (const id of ids.tasks) {
@@ -127,9 +127,8 @@ export class ClusterIndex {
   }
 
   /**
-   * Removes a group of tasks, because none of them waits for a node any more. A group contains the
-   * waiting tasks of one service with the same version of its spec. It is created again when
-   * another such task is added.
+   * Removes a group once none of its tasks is waiting for a node. A group holds one service's
+   * pending tasks with the same spec version, and is recreated when another such task appears.
    */
   drop(group: Group): void {
     const { service } = group
@@ -138,21 +137,18 @@ export class ClusterIndex {
     this.#forget(service)
   }
 
-  /** Returns the nodes on which tasks of the service run or will run. */
+  /** Returns the nodes where the service's tasks run or will run. */
   nodesOf(serviceId: string | undefined): readonly NodeInfo[] {
     return listThere(this.#services.get(serviceId ?? '')?.counts)
   }
 
-  /**
-   * Whether any task has an anti-affinity, which means that it must not run on the same node as
-   * another service.
-   */
+  /** Whether any task has an anti-affinity, that is, must not share a node with some service. */
   get isAnyShunning(): boolean {
     return this.#shunning.size > 0
   }
 
   /**
-   * Returns the nodes on which the service with this name must not run, because a task there has an
+   * Returns the nodes where the named service must not run, because a task there has an
    * anti-affinity to it.
    */
   shunning(name: string): readonly NodeInfo[] {
@@ -271,8 +267,8 @@ const NOWHERE: readonly NodeInfo[] = []
 const NO_GROUPS: readonly Group[] = []
 
 /**
- * Returns whether the index's record of a task is still correct after the task has changed. Only
- * the states need comparing, because a task's spec and node never change.
+ * Returns whether the index's record of a task is still correct after the task changed. Only the
+ * states need to be compared, because a task's spec and node never change.
  */
 function isSame({ isWaiting, info, service }: Known, task: Task): boolean {
   if (isWaiting) return task.status?.state === 'pending' && isWanted(task.desiredState)

@@ -1,11 +1,10 @@
 /**
- * Filters determine whether a node meets the requirements of a task, and the reason if it does not.
- * Tasks with the same requirements share one Requirement object, so that constraints are parsed
- * only once. The reasons have the same wording and order as in Docker Swarm, because some clients
- * evaluate them.
+ * Filters determine whether a node meets a task's requirements, and if not, why. Tasks with the
+ * same requirements share one Requirement object, so constraints are parsed only once. The reasons
+ * have the same wording and order as in Docker Swarm, because some clients parse them.
  *
- * The limit for replicas per node and the affinities depend on other tasks, so `candidates.ts`
- * checks them. Unlike Docker Swarm, this scheduler does not check volume drivers, log drivers and
+ * The limit on replicas per node and the affinities depend on other tasks, so `candidates.ts`
+ * checks them. Unlike Docker Swarm, this scheduler does not check volume drivers, log drivers or
  * CSI volumes, because specs that require them are refused earlier.
  */
 import type { Task } from '../../proto/gen/objects.ts'
@@ -29,8 +28,8 @@ export type Reason =
   | 'anti-affinity'
 
 /**
- * The reasons why a node cannot be used, in the order in which they are checked. The last three
- * depend on other tasks and are checked in `candidates.ts`.
+ * The reasons why a node cannot be used, in the order they are checked. The last three depend on
+ * other tasks and are checked in `candidates.ts`.
  */
 export const REASONS: readonly Reason[] = [
   'not-ready',
@@ -48,8 +47,7 @@ export const REASONS: readonly Reason[] = [
 ]
 
 /**
- * All requirements of a task that a node must meet. If two tasks have the same `key`, they have the
- * same requirements.
+ * Everything that a task requires of a node. Tasks with the same `key` have the same requirements.
  */
 export type Requirement = Demands & {
   readonly key: string
@@ -85,8 +83,8 @@ export function newRequirement(
 }
 
 /**
- * Returns a string that is the same for all tasks with the same requirements. Creating this string
- * is faster than creating the requirements.
+ * Returns a key that is the same for all tasks with the same requirements. The key is cheaper to
+ * build than the requirements themselves.
  */
 export function requirementKey(task: Task, demands: readonly NetworkDemand[]): string {
   const reserved = task.spec?.resources?.reservations
@@ -121,7 +119,7 @@ export function findReason(
   return undefined
 }
 
-/** Returns whether the node has enough free resources. A reservation of 0 is always possible. */
+/** Returns whether the node has enough free resources. A reservation of 0 always fits. */
 function hasRoom(wanted: Requirement, info: NodeInfo): boolean {
   const { nanoCpus, memoryBytes, generic } = wanted
   if (nanoCpus === 0 && memoryBytes === 0 && generic.length === 0) return true

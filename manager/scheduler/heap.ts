@@ -1,6 +1,6 @@
 /**
- * Heap is a priority queue, which returns its items in a given order. The rank of an item must not
- * change while it is in the heap. To change it, remove the item, change it and add it again.
+ * Heap is a priority queue with a caller-supplied order. An item's priority must not change while
+ * it is in the heap. To change it, remove the item and add it again afterwards.
  */
 import { defined } from '../../lib/assert.ts'
 
@@ -9,8 +9,8 @@ export class Heap<T> {
   readonly #items: T[]
 
   /**
-   * Builds the heap from these items, which takes linear time. The heap continues to use the array,
-   * so the caller must not change it afterwards.
+   * Builds the heap from these items in linear time. The heap takes ownership of the array, so the
+   * caller must not modify it afterwards.
    */
   constructor(isBefore: (a: T, b: T) => boolean, items: T[] = []) {
     this.#isBefore = isBefore

@@ -1,8 +1,8 @@
 /**
- * NodeCounts contains a number for each node, for example how many tasks of a service run there. In
- * clusters with many services, most services have tasks on only one node. A Map for each of them
- * would use most of the scheduler's memory. So the number is stored without a Map as long as there
- * is only one node.
+ * NodeCounts holds a count per node, such as how many of a service's tasks run there. In clusters
+ * with many services, most services have tasks on only one node, and a Map for each would take up
+ * most of the scheduler's memory. The count is therefore stored inline until there is a second
+ * node.
  */
 import { assert } from '../../lib/assert.ts'
 import { adjust, type NodeInfo } from './node-info.ts'

@@ -1,8 +1,7 @@
 /**
- * NodeInfo contains the scheduler's data about a node: the node's object in the store, its used
- * resources, its number of tasks, and its used host ports. These values are sums over all tasks of
- * the node. When a task ends, its part is subtracted again. A new leader computes the same values
- * from the store.
+ * NodeInfo holds the scheduler's data about a node: its object in the store, its resource usage,
+ * its task count, and the host ports in use. The totals are summed over the node's tasks, and a
+ * task's share is subtracted when it ends. A new leader recomputes the same values from the store.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Node, Task } from '../../proto/gen/objects.ts'
@@ -14,10 +13,7 @@ import { nameKey } from '../store/schema.ts'
 
 export type NodeInfo = {
   node: Node
-  /**
-   * The position of the node in the list of all nodes, which is sorted by id. -1 while the position
-   * is not known.
-   */
+  /** The node's position in the list of all nodes, sorted by id, or -1 if not known yet. */
   ordinal: number
   /**
    * Whether the node was removed from the cluster. Its tasks and services may still refer to this
@@ -32,13 +28,13 @@ export type NodeInfo = {
   memoryBytes: number
   claims: Claims
   /**
-   * The number of tasks that run or will run on this node. The strategy `spread` prefers nodes with
+   * The number of tasks that run or will run on this node. The `spread` strategy prefers nodes with
    * fewer tasks.
    */
   taskCount: number
   /**
-   * For each host port, such as `tcp/80`, the number of this node's tasks that publish it in the
-   * mode `host`.
+   * For each host port, such as `tcp/80`, the number of this node's tasks that publish it in host
+   * mode.
    */
   readonly hostPorts: Map<string, number>
 }
@@ -57,9 +53,9 @@ export function newNodeInfo(node: Node): NodeInfo {
 }
 
 /**
- * Returns whether the task counts towards the node's number of tasks. This is the case if it should
- * run and has not ended. A task that was ordered to end is not counted, but it uses ports and
- * resources until it has ended.
+ * Returns whether the task is included in its node's task count, which it is if it should run and
+ * has not ended. A task that was told to stop is not counted, but holds its ports and resources
+ * until it ends.
  */
 export function isCounted(task: Task): boolean {
   return isActive(task.desiredState, task.status?.state ?? 'new')
@@ -69,8 +65,8 @@ export function isCounted(task: Task): boolean {
 export type Charge = { readonly task: Task; readonly claimed: readonly GenericResource[] }
 
 /**
- * Adds the resources and ports of a task to the sums of its node (`sign` 1) or subtracts them
- * (`sign` -1). The node's number of tasks does not change.
+ * Adds a task's resources and ports to its node's totals (`sign` 1) or subtracts them (`sign` -1).
+ * The node's task count does not change.
  */
 export function charge(info: NodeInfo, { task, claimed }: Charge, sign: 1 | -1): void {
   const reserved = task.spec?.resources?.reservations

@@ -1,8 +1,7 @@
 /**
- * Nodes contains the scheduler's list of all nodes, sorted by id, and a change log of the nodes
- * whose data or used resources have changed. The scheduler caches lists of suitable nodes
- * (`pool.ts`). Each of these caches remembers how far it has read the change log, so that it can
- * catch up lazily when it is next used.
+ * Nodes holds the scheduler's list of all nodes, sorted by id, and a log of changes to their data
+ * or resource usage. The scheduler caches lists of suitable nodes (`pool.ts`). Each cache remembers
+ * how far it has read the change log, so that it can catch up lazily when it is next used.
  */
 import type { Node } from '../../proto/gen/objects.ts'
 import { type NodeInfo, newNodeInfo } from './node-info.ts'
@@ -16,13 +15,13 @@ export class Nodes {
   #ordered: readonly NodeInfo[] = []
   #isOrdered = true
   /**
-   * This number increases when the positions of nodes in the sorted list change. All data that
-   * refers to the old positions is then invalid.
+   * Incremented whenever node positions in the sorted list change, which invalidates all data that
+   * refers to the old positions.
    */
   #generation = 0
   /**
-   * The change log of the nodes, oldest change first. Each item is the position of the changed node
-   * in the sorted list. Changes before the version `#logStart` have been discarded.
+   * The log of node changes, oldest first. Each item is the changed node's position in the sorted
+   * list. Changes before version `#logStart` have been discarded.
    */
   #log: number[] = []
   #logStart = 0
@@ -68,7 +67,7 @@ export class Nodes {
     return this.#ordered
   }
 
-  /** Records that the node's object or its used resources have changed. */
+  /** Records a change to the node's object or resource usage. */
   touch(info: NodeInfo): void {
     if (info.isGone || !this.#isOrdered) return
     // Discard the change log once it is much longer than the list of nodes, because rechecking
@@ -86,7 +85,7 @@ export class Nodes {
     for (let at = version - this.#logStart; at < this.#log.length; at++) yield this.#log[at] ?? 0
   }
 
-  /** Returns whether the change log of the nodes still reaches back to `version`. */
+  /** Returns whether the log of node changes still reaches back to `version`. */
   remembers(version: number): boolean {
     return version >= this.#logStart
   }

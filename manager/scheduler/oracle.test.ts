@@ -1,8 +1,8 @@
 /**
- * Compares the scheduler with a simple implementation that checks all nodes again for each task.
- * Both receive random clusters, specs and events. They must choose the same node for each task, or
- * give the same reason why the task has to wait. After every event, all nodes must have enough
- * resources for their tasks, and a new scheduler must find nothing left to do.
+ * Compares the scheduler with a naive implementation that rechecks every node for each task. Both
+ * get the same random clusters, specs and events. They must choose the same node for each task, or
+ * give the same reason why it has to wait. After every event, all nodes must have enough resources
+ * for their tasks, and a new scheduler must find nothing left to do.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
@@ -27,8 +27,8 @@ const MINUTE_MS = 60_000
 type World = { nodes: readonly Node[]; tasks: readonly Task[] }
 
 /**
- * A naive reference scheduler against which the real one is checked. It caches nothing and recounts
- * everything for each decision.
+ * A naive reference scheduler for checking the real one. It caches nothing and recounts everything
+ * for each decision.
  */
 class Naive {
   readonly #world: World
@@ -97,8 +97,8 @@ class Naive {
   }
 
   /**
-   * Chooses a label value for each spread preference, one level after another. Then chooses the
-   * best node with these label values.
+   * Chooses a label value for each spread preference, level by level, and then the best node with
+   * those values.
    */
   #pick(wanted: Task, usable: readonly Node[], labels: readonly string[]): Node {
     const [label, ...rest] = labels
@@ -287,8 +287,8 @@ function nodeOf(number: number, host: Host): Node {
 }
 
 /**
- * A test cluster. The real scheduler receives all changes of the cluster, and the simple scheduler
- * checks each of its decisions.
+ * A test cluster. The real scheduler receives every change, and the reference scheduler checks each
+ * of its decisions.
  */
 class Play {
   readonly store: Store
@@ -414,8 +414,8 @@ class Play {
       }
       if (outcome.changes.length === 0 && outcome.nextMs === undefined) break
       all = false
-      // In some runs, the scheduler's next call gets the changes that the scheduler has made
-      // itself, and in others it does not. The scheduler must work correctly in both cases.
+      // In some runs, the scheduler's own changes are fed back to it in the next call, and in
+      // others they are not. It must work correctly either way.
       changes = this.#isToldOwn ? outcome.changes : []
     }
     const anew = new Scheduler()
@@ -441,8 +441,8 @@ class Play {
   }
 
   /**
-   * Checks a decision of the real scheduler: a second, much simpler scheduler must make the same
-   * decision in the current state.
+   * Checks that the naive reference scheduler makes the same decision as the real one in the
+   * current state.
    */
   #check(change: Change): void {
     if (change.kind !== 'update' || change.table !== 'tasks') throw new Error('no update of a task')

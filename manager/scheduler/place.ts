@@ -1,8 +1,8 @@
 /**
  * Assigns nodes to one group of pending tasks with the same spec. Tasks of global services already
- * have a node, so they are either admitted there or get a reason why they must wait. The other
- * tasks get the best nodes, lowest slot first, until no node fits. Generic resources are also
- * assigned here. `scheduler.ts` chooses the next group and limits the amount of work in one run.
+ * have a node, so they are either admitted there or given a reason why they must wait. Other tasks
+ * get the best nodes, lowest slot first, until no node fits. Generic resources are also assigned
+ * here. `scheduler.ts` chooses the next group and limits the work per run.
  */
 import type { Task } from '../../proto/gen/objects.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
@@ -24,15 +24,14 @@ const ASSIGNED = 'scheduler assigned task to node'
 const CONFIRMED = 'scheduler confirmed task can run on preassigned node'
 const PENDING = 'pending task scheduling'
 /**
- * Each run of the scheduler has a work budget, measured in placed tasks. Checking this many nodes
- * costs as much of the budget as placing one task.
+ * Each scheduler run has a work budget, measured in placed tasks. Checking this many nodes costs
+ * the same as placing one task.
  */
 const NODES_PER_WORK = 64
 
 /**
- * Which tasks of a group still need a node after an attempt to place them. `untried`: some tasks
- * were not tried yet. `waiting`: there are tasks for which no node fits now. `none`: no task is
- * left.
+ * The state of a group of tasks after a placement attempt. `untried`: some tasks were not tried
+ * yet. `waiting`: some tasks fit on no node right now. `none`: no task is left.
  */
 export type Rest = 'untried' | 'waiting' | 'none'
 
@@ -66,9 +65,9 @@ export function newWork(round: Round, index: ClusterIndex, pools: Pools, left: n
 }
 
 /**
- * Assigns nodes to as many tasks of the group as possible, and adds these changes to
- * `work.changes`. A group contains the waiting tasks of one service with the same spec. Returns
- * whether some tasks of the group still need a node.
+ * Assigns nodes to as many tasks in the group as possible, and adds the changes to `work.changes`.
+ * A group holds one service's pending tasks with the same spec. Returns whether any of them still
+ * need a node.
  */
 export function placeGroup(group: Group, work: Work): Rest {
   work.left -= 1
@@ -83,7 +82,7 @@ export function placeGroup(group: Group, work: Work): Rest {
 
 /**
  * Checks tasks whose node is predetermined, such as those of global services. Each task is either
- * admitted to its node or gets the reason why it must wait.
+ * admitted to its node or given a reason why it must wait.
  */
 function confirmFixed(group: Group, first: Task, work: Work): Rest {
   const candidates = new Candidates(
@@ -117,8 +116,7 @@ function confirm(known: Known, candidates: Candidates, work: Work): void {
 }
 
 /**
- * Chooses nodes for tasks that have none, one task after another. Each task gets the node that is
- * the best one at that moment.
+ * Chooses nodes for unassigned tasks, one at a time. Each task gets the best node at that moment.
  */
 function placeFree(group: Group, first: Task, work: Work): Rest {
   const candidates = new Candidates(
@@ -169,8 +167,8 @@ function countLeaving({ free }: Group, { round, index }: Work): ReadonlyMap<Node
 }
 
 /**
- * Removes the first `count` tasks from `group.free`, the list of tasks that wait for a node. These
- * tasks have a node now, or no longer need one.
+ * Removes the first `count` tasks from `group.free`, the list of tasks waiting for a node. These
+ * tasks now have a node or no longer need one.
  */
 function dropTried(group: Group, count: number): void {
   group.free = count === group.free.length ? NONE : group.free.slice(count)
@@ -206,7 +204,7 @@ function assign(known: Known, at: Assignment, work: Work): void {
   work.index.place(known, assignment.generic, at)
 }
 
-/** Writes into the status of each remaining task of the group why no node fits it. */
+/** Sets the status of each task left in the group to the reason why no node fits. */
 function refuseAll(group: Group, candidates: Candidates, work: Work): Rest {
   const error = candidates.explain()
   for (const known of group.free) {
@@ -219,7 +217,7 @@ function refuseAll(group: Group, candidates: Candidates, work: Work): Rest {
 }
 
 /**
- * Writes into the task's status why it cannot be scheduled, unless the status already gives this
+ * Records in the task's status why it cannot be scheduled, unless the status already gives that
  * reason.
  */
 function refuse(known: Known, error: string, { round, changes }: Work): void {
@@ -232,9 +230,8 @@ function refuse(known: Known, error: string, { round, changes }: Work): void {
 }
 
 /**
- * Sorts `group.free`, the list of tasks that wait for a node, by the slots of the tasks. Tasks that
- * no longer wait are removed from the list. Does nothing if no tasks were added since the last
- * call.
+ * Sorts `group.free`, the list of tasks waiting for a node, by slot, and drops tasks that are no
+ * longer waiting. Does nothing if no tasks were added since the last call.
  */
 function sortFree(group: Group): void {
   if (group.sortedCount === group.free.length) return

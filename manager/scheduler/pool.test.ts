@@ -1,6 +1,6 @@
 /**
- * Tests which services share a pool, which is the list of suitable nodes, and when unused pools are
- * removed.
+ * Tests which services share a pool (a cached list of suitable nodes), and when unused pools are
+ * evicted.
  */
 import { expect, test } from 'vitest'
 import { network, node, storeWith, task } from '../../test/build.ts'

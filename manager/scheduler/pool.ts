@@ -1,9 +1,9 @@
 /**
  * A Pool caches the result of checking all nodes against one set of requirements: which nodes are
- * suitable, in which order they are chosen, and why the others are unsuitable. All services with
- * the same requirements share a pool. The pool is kept between runs of the scheduler, and is
- * refreshed when it is next used. While the tasks of one service are placed, `ranking.ts`
- * temporarily removes some nodes from the pool's order.
+ * suitable, how they rank, and why the others are unsuitable. All services with the same
+ * requirements share a pool. It is kept between scheduler runs and refreshed on its next use. While
+ * a service's tasks are being placed, `ranking.ts` temporarily takes some nodes out of the pool's
+ * ranking.
  */
 import { emptyNetwork, type Node, type Task } from '../../proto/gen/objects.ts'
 import { findUnmetDemand, listNetworkDemands, type NetworkDemand } from '../model/demands.ts'
@@ -23,9 +23,7 @@ import { Tournament } from './tournament.ts'
 export class Pool {
   readonly requirement: Requirement
   readonly generation: number
-  /**
-   * The cluster time at which the scheduler last used this pool of suitable nodes, in milliseconds.
-   */
+  /** When the scheduler last used this pool of suitable nodes, as cluster time in milliseconds. */
   askedMs = 0
   readonly #nodes: Nodes
   readonly #infos: readonly NodeInfo[]
@@ -46,13 +44,13 @@ export class Pool {
   readonly #fixed: Uint8Array
   readonly #judged: (Node | undefined)[]
   /**
-   * The first element is the number of suitable nodes. Each further element is the number of nodes
-   * that are unsuitable for one of the `REASONS`, in the same order.
+   * Node counts by outcome. The first element counts the suitable nodes, and the rest count the
+   * unsuitable ones for each of the `REASONS`, in order.
    */
   readonly #counts: Int32Array
   /**
-   * The value of `Nodes.version` when this pool was last updated. It shows which changes of nodes
-   * the pool still has to process.
+   * The value of `Nodes.version` when this pool was last updated. Later node changes have yet to be
+   * processed.
    */
   #version: number
 
@@ -94,8 +92,8 @@ export class Pool {
   }
 
   /**
-   * Returns the suitable node that should be chosen first, or undefined if there is none. Nodes
-   * that `ranking.ts` has temporarily taken out of the order are skipped.
+   * Returns the best suitable node, or undefined if there is none. Nodes that `ranking.ts` has
+   * temporarily set aside are skipped.
    */
   first(): NodeInfo | undefined {
     const ordinal = this.#seats.first()
@@ -106,10 +104,7 @@ export class Pool {
     return this.#reasons[info.ordinal] === 0
   }
 
-  /**
-   * Returns the reason why the node was not suitable at the last check. Returns undefined if it was
-   * suitable.
-   */
+  /** Returns why the node was unsuitable at the last check, or undefined if it was suitable. */
   reasonOf(info: NodeInfo): Reason | undefined {
     return REASONS[(this.#reasons[info.ordinal] ?? 0) - 1]
   }
@@ -164,9 +159,9 @@ export class Pool {
   }
 
   /**
-   * Returns the node's sort key, where lower is better. The strategy `spread` prefers the node with
-   * the fewest tasks. `binpack` prefers the node with the smallest share of free resources, and
-   * breaks ties by the most tasks.
+   * Returns the node's sort key, where lower is better. The `spread` strategy prefers the node with
+   * the fewest tasks. `binpack` prefers the node with the smallest share of free resources, and on
+   * a tie the one with more tasks.
    */
   keyOf(info: NodeInfo): number {
     return this.requirement.strategy === 'spread' ? info.taskCount : packKeyOf(info)
@@ -209,16 +204,15 @@ export class Pool {
  */
 const CLIMB = 8
 /**
- * Shares of a node's resources are stored in millionths, so `SHARE` stands for 100 %. In a node's
- * sort key, its number of tasks is capped at `TASKS_MAX`.
+ * Shares of a node's resources are stored in millionths, so `SHARE` is 100%. A node's task count is
+ * capped at `TASKS_MAX` in its sort key.
  */
 const SHARE = 1_000_000
 const TASKS_MAX = 2 ** 20 - 1
 
 /**
- * Returns the rank of a node for the strategy `binpack`. The lowest rank is the best. The rank
- * depends mainly on the average free share of CPUs and memory. If it is equal for several nodes,
- * the node with more tasks has a lower rank.
+ * Returns a node's sort key for the `binpack` strategy, where lower is better. Nodes are ordered by
+ * their average free share of CPU and memory. On a tie, the node with more tasks wins.
  */
 function packKeyOf({ node, nanoCpus, memoryBytes, taskCount }: NodeInfo): number {
   const total = node.description?.resources
@@ -238,10 +232,7 @@ function shareOf(used: number, total: number): number {
  */
 export class Pools {
   readonly #nodes: Nodes
-  /**
-   * The cached lists of suitable nodes, by the key of their requirements. The least recently used
-   * one comes first.
-   */
+  /** The cached lists of suitable nodes, by requirements key, least recently used first. */
   readonly #pools: Map<string, Pool> = new Map()
   /** The cluster time of the current run, in milliseconds. */
   #nowMs = 0
@@ -265,7 +256,7 @@ export class Pools {
   }
 
   /**
-   * Must be called when a run of the scheduler begins. Removes the pools (lists of suitable nodes)
+   * Must be called at the start of each scheduler run. Evicts the pools (lists of suitable nodes)
    * that have not been used for a minute. `nowMs` is the cluster time.
    */
   begin(nowMs: number): void {
@@ -277,10 +268,7 @@ export class Pools {
     }
   }
 
-  /**
-   * Returns the pool for the task's requirements, which contains all nodes that meet them. The pool
-   * is up to date.
-   */
+  /** Returns the up-to-date pool of nodes that meet the task's requirements. */
   get(task: Task, { networks }: Pick<View, 'networks'>): Pool {
     const demands =
       task.networks.length === 0
@@ -306,8 +294,8 @@ export class Pools {
   }
 
   /**
-   * Returns the key of the task's requirements. The last key is cached, because it takes relatively
-   * long to create a key, and successive tasks often share the same spec object.
+   * Returns the key for the task's requirements. The last key is cached, because keys are fairly
+   * expensive to build and successive tasks often share the same spec object.
    */
   #keyOf(task: Task, demands: readonly NetworkDemand[]): string {
     const isBare = task.networks.length === 0 && (task.endpoint?.ports.length ?? 0) === 0
@@ -338,8 +326,8 @@ export class Pools {
 const BYTES_MAX = 128 * 2 ** 20
 const BYTES_PER_NODE = 48
 /**
- * The estimated memory of a pool in bytes, without the part that depends on the number of nodes. A
- * pool lists the nodes that are suitable for one set of requirements.
+ * A pool's estimated fixed memory overhead in bytes, excluding the per-node part. A pool lists the
+ * nodes that are suitable for one set of requirements.
  */
 const BYTES_PER_POOL = 4_096
 const UNUSED_MS = 60_000

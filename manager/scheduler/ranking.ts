@@ -35,8 +35,8 @@ export class PoolRanking implements Ranking {
    */
   #heap: Heap<NodeInfo> | undefined
   /**
-   * The node that received the last task. It is reordered lazily, when the next node is requested,
-   * because often no further task follows.
+   * The node that received the last task. It is re-ranked lazily, when the next node is requested,
+   * because there is often no next task.
    */
   #last: NodeInfo | undefined
 

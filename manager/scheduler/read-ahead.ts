@@ -13,7 +13,7 @@ export const AHEAD = 32
 
 export class ReadAhead {
   /**
-   * The sum of all values that were read. It only prevents the compiler from removing the reads.
+   * The sum of all values read. It exists only to keep the compiler from optimizing the reads away.
    */
   #sum = 0
 

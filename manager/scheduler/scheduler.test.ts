@@ -1,8 +1,8 @@
 /**
- * Tests the scheduler: each reason for which a node is excluded, the order in which nodes are
- * chosen, and groups of equal tasks. Other tests use random clusters. After every run, the tasks
- * must respect the capacity, ports and constraints of their nodes. The data that the scheduler
- * keeps must be the same as the data that a new scheduler computes from the store.
+ * Tests the scheduler: each reason for excluding a node, the order in which nodes are chosen, and
+ * groups of identical tasks. Other tests use random clusters. After every run, the tasks must
+ * respect their nodes' capacity, ports and constraints, and the scheduler's cached data must match
+ * what a new scheduler computes from the store.
  */
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
@@ -539,8 +539,8 @@ test('scheduler keeps capacity, ports and constraints in random clusters, and is
               table: 'tasks',
               object: pending(`t${at}-${slot}`, {
                 serviceId: service,
-                // The scheduler assumes that all tasks of a service with the same spec version are
-                // equal. So each different spec must get a version of its own.
+                // The scheduler assumes that a service's tasks with the same spec version are
+                // identical, so each distinct spec needs its own version.
                 specVersion:
                   cpus +
                   3 * port +

@@ -2,12 +2,12 @@
  * Scheduler assigns nodes to pending tasks (docs/scheduler.md). Tasks with the same spec are
  * handled as a group, and each run handles a limited number of tasks. Tasks of global services
  * already have a node, so the scheduler only checks whether they may run there. If no node fits,
- * the task stays pending and its status gives the reason. The scheduler tries again when the nodes
- * or their used resources change.
+ * the task stays pending and its status gives the reason. The scheduler retries when nodes or their
+ * resource usage change.
  *
- * The scheduler keeps an index of all nodes and tasks between its runs. A new leader builds this
- * index in several steps. The scheduler records its own changes in the index at once, so they need
- * not be fed back to it (`Loop.knowsOwn`).
+ * Between runs, the scheduler keeps an index of all nodes and tasks, which a new leader builds in
+ * several steps. The scheduler records its own changes in the index at once, so they need not be
+ * fed back to it (`Loop.knowsOwn`).
  */
 import type { Outcome, Problem, Round } from '../store/round.ts'
 import { ClusterIndex } from './cluster-index.ts'
@@ -38,20 +38,14 @@ type State = { readonly index: ClusterIndex; readonly pools: Pools }
 export class Scheduler {
   readonly #limits: Limits
   #state: State | undefined
-  /**
-   * The groups of equal tasks that need a node. The groups before the position `#queueNext` are
-   * done.
-   */
+  /** The groups of identical tasks that need a node. Those before `#queueNext` are done. */
   #queue: Group[] = []
   #queueNext = 0
-  /**
-   * Groups of tasks with the same spec for which no suitable node was found. The scheduler tries to
-   * place them again when nodes change.
-   */
+  /** Groups of identical tasks that fit on no node. They are retried when nodes change. */
   #waiting: Group[] = []
   /**
-   * The nodes' change counter at the last attempt to place the tasks that fit no node. These tasks
-   * are retried when the counter has changed.
+   * The value of the node change counter when the unschedulable tasks were last tried. They are
+   * retried when the counter changes.
    */
   #seenVersion = -1
   readonly #ahead: ReadAhead = new ReadAhead()
@@ -73,8 +67,8 @@ export class Scheduler {
       try {
         this.#keep(group, placeGroup(group, work), index)
       } catch (error) {
-        // If an exception occurs while nodes are chosen for a group of tasks, the scheduler does
-        // not try this group again until the group gets another task.
+        // If placing a group of tasks throws an exception, the group is not retried until it gets
+        // another task.
         const reason = error instanceof Error ? error.message : String(error)
         problems.push({ table: 'services', id: group.service.id, reason })
       }
@@ -104,7 +98,7 @@ export class Scheduler {
   }
 
   /**
-   * Returns the next group of tasks to place. Once the queue is empty, groups that fitted no node
+   * Returns the next group of tasks to place. Once the queue is empty, groups that fit on no node
    * are retried if any node has changed since their last attempt.
    */
   #nextGroup({ nodes }: ClusterIndex): Group | undefined {

@@ -1,7 +1,7 @@
 /**
- * ServiceState contains the scheduler's data about a service: the number of its tasks on each node,
- * the tasks that wait for a node, and the tasks that have failed. The data is computed from the
- * service's tasks. It exists only while the service has such tasks.
+ * ServiceState holds the scheduler's data about a service: its task count on each node, its tasks
+ * waiting for a node, and its failed tasks. The data is derived from the service's tasks, and is
+ * dropped when there are none left to track.
  */
 import type { Task } from '../../proto/gen/objects.ts'
 import type { GenericResource } from '../../proto/gen/types.ts'
@@ -20,23 +20,19 @@ const FAILURE_WINDOW_MS: number = 5 * 60_000
 export type ServiceState = {
   readonly id: string
   /**
-   * The number of the service's tasks on each node. Tasks that have ended or were ordered to end
-   * are not counted. Nodes that were removed from the cluster are included. Undefined if there are
-   * no such tasks.
+   * The number of the service's tasks on each node, including removed nodes. Tasks that ended or
+   * were told to stop are not counted. Undefined if there are no tasks to count.
    */
   counts: NodeCounts | undefined
-  /**
-   * The service's tasks that wait for a node. Each group contains the tasks with the same version
-   * of the spec.
-   */
+  /** The service's tasks that are waiting for a node, grouped by spec version. */
   groups: readonly Group[]
   /** The service's failed tasks by task id. Undefined if there are none. */
   failures: Map<string, Failure> | undefined
 }
 
 /**
- * A task that is relevant for the scheduler, because it waits for a node, uses resources of its
- * node, or has failed.
+ * A task that the scheduler tracks because it is waiting for a node, holds resources on its node,
+ * or has failed.
  */
 export type Known = {
   /**
@@ -45,9 +41,9 @@ export type Known = {
    */
   task: Task
   isWaiting: boolean
-  /** The generic resources that the task has got on its node. */
+  /** The generic resources assigned to the task on its node. */
   claimed: readonly GenericResource[]
-  /** The node on which the task uses resources. Undefined if the task uses none. */
+  /** The node where the task holds resources, or undefined if it holds none. */
   info: NodeInfo | undefined
   /**
    * The service whose counters include this task, either in its tasks per node or in its failures.
@@ -57,26 +53,26 @@ export type Known = {
 }
 
 /**
- * The waiting tasks of one service with the same version of the spec. The scheduler treats all of
- * them as equal.
+ * One service's pending tasks with the same spec version. The scheduler treats them as
+ * interchangeable.
  */
 export type Group = {
   readonly service: ServiceState
   readonly specVersion: number
   /**
-   * Tasks that have no node yet. The list can also contain tasks that no longer wait. The first
-   * `sortedCount` tasks are sorted by their slots.
+   * Tasks that have no node yet. May include tasks that are no longer waiting. The first
+   * `sortedCount` tasks are sorted by slot.
    */
   free: Known[]
   sortedCount: number
   /**
-   * Tasks whose node is predetermined, as in global services, and that wait for the scheduler to
-   * admit them there. The list can also contain tasks that no longer wait.
+   * Tasks whose node is predetermined, as in global services, and that are waiting to be admitted
+   * there. May include tasks that are no longer waiting.
    */
   fixed: Known[]
   /**
-   * The position in the list `fixed` at which the next run of the scheduler continues. The tasks
-   * before this position have already been checked.
+   * The position in the `fixed` list where the next scheduler run resumes. Earlier tasks have
+   * already been checked.
    */
   fixedNext: number
   isQueued: boolean
@@ -88,8 +84,8 @@ type Failure = {
   /** When the task failed, as cluster time in milliseconds. */
   readonly atMs: number
   /**
-   * The weight of this failure in the decision to avoid the node. It is above 1 once the restart
-   * backoff has reached its maximum, because the task then fails too rarely ever to reach the
+   * How much this failure counts toward avoiding the node. The weight is above 1 once the restart
+   * backoff is at its maximum, because the task would otherwise fail too rarely to ever reach the
    * failure limit.
    */
   readonly weight: number
@@ -99,10 +95,7 @@ export function newServiceState(id: string): ServiceState {
   return { id, counts: undefined, groups: NONE, failures: undefined }
 }
 
-/**
- * Returns whether this object contains no data about its service any more, so that it can be
- * removed.
- */
+/** Returns whether the service's state is empty and can be dropped. */
 export function isForgettable({ counts, groups, failures }: ServiceState): boolean {
   return counts === undefined && groups.length === 0 && failures === undefined
 }
@@ -115,8 +108,8 @@ export function countOn(service: ServiceState, info: NodeInfo, sign: 1 | -1): vo
 }
 
 /**
- * Returns the group to which this waiting task belongs. A group contains the waiting tasks of one
- * service with the same version of the spec. Creates the group if it does not exist.
+ * Returns the group for this pending task, creating it if necessary. A group holds one service's
+ * pending tasks with the same spec version.
  */
 export function groupOf(service: ServiceState, { specVersion }: Task): Group {
   const known = service.groups.find((group) => group.specVersion === specVersion)
@@ -167,8 +160,8 @@ export function forgetFailure(service: ServiceState, taskId: string): void {
 }
 
 /**
- * Returns the nodes on which tasks with this version of the spec have failed too often recently,
- * with the number of failures on each node.
+ * Returns the nodes where tasks with this spec version have recently failed too often, with each
+ * node's failure count.
  */
 export function listFailing(
   { service, specVersion }: Group,

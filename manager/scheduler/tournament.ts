@@ -55,7 +55,7 @@ export class Tournament {
     this.#keys[this.#first + place] = key
   }
 
-  /** Updates the whole tree after one or more calls of `put`. This takes linear time. */
+  /** Rebuilds the tree's inner nodes after one or more `put` calls, in linear time. */
   restore(): void {
     const keys = this.#keys
     for (let at = this.#first - 1; at >= 1; at--)
