@@ -1,6 +1,6 @@
 /**
- * The interface `ImageBuilding`: stores the result of each step of a `docker build` as an image. The
- * containerd runtime implements it. `node/builds` runs the steps.
+ * The `ImageBuilding` interface stores the result of each `docker build` step as an image. The
+ * containerd runtime implements it, and `node/builds` runs the steps.
  */
 import type { JsonObject } from '../../lib/json.ts'
 import type { ImagePlatform } from '../../proto/node-image.ts'
@@ -26,16 +26,13 @@ export interface ImageBuild {
   keep(image: BuildImage): Promise<boolean>
   /** Returns the image's JSON document, which contains its settings and history. */
   read(image: BuildImage): Promise<JsonObject>
-  /**
-   * Gives the image a name. If another image already has this name, the name is taken away from
-   * that image.
-   */
+  /** Tags the image with `name`. If another image has that name, the name moves to this one. */
   tag(image: BuildImage, name: string): Promise<void>
   /** Stores the result of a build step as a new image. */
   add(step: BuildStep): Promise<BuildImage>
   /**
-   * Calls `use` with the path of a read-only mount of the image's files. For an image without
-   * files, the folder is empty.
+   * Calls `use` with the path to a read-only mount of the image. If the image has no files, the
+   * folder is empty.
    */
   look<T>(image: BuildImage | undefined, use: (root: string) => Promise<T>): Promise<T>
   close(): Promise<void>
@@ -44,14 +41,14 @@ export interface ImageBuild {
 export type BuildImage = {
   readonly id: string
   /**
-   * The name of the image's record in the image store. An image that the user has not named has a
-   * record too, whose name contains a digest.
+   * The name of the image's record in the image store. For an untagged image, the record name
+   * contains a digest.
    */
   readonly name: string
 }
 
 export type BuildStep = {
-  /** The image on which the step is based. Undefined for `FROM scratch`. */
+  /** The step's parent image. Undefined for `FROM scratch`. */
   readonly parent: BuildImage | undefined
   /**
    * The key of this step in the build cache. `listSteps` later returns the resulting image under
@@ -60,7 +57,7 @@ export type BuildStep = {
   readonly key: string
   readonly config: JsonObject
   readonly author: string
-  /** The text of this step in the image's history. */
+  /** This step's entry in the image history. */
   readonly createdBy: string
   readonly files: StepFiles
 }
@@ -68,7 +65,7 @@ export type BuildStep = {
 /** The source of the files that a step adds to the image. */
 export type StepFiles =
   | { readonly kind: 'none' }
-  /** The files that an ended container has written. */
+  /** The files written by a container that has exited. */
   | {
       readonly kind: 'container'
       readonly id: string

@@ -9,8 +9,8 @@ import type { LoadedImage } from '../../proto/gen/objects.ts'
 /** Finds other nodes that have an image. */
 export interface ImagePeers {
   /**
-   * Returns the nodes that may have the image of a task. The best one comes first. Returns an empty
-   * list if there are none or if no manager can be reached.
+   * Returns the nodes that may have a task's image, best first. Returns an empty list if there are
+   * none or if no manager can be reached.
    */
   find(image: string, signal: AbortSignal): Promise<readonly ImagePeer[]>
 }
@@ -31,37 +31,37 @@ export interface ImagePeer {
 }
 
 export type ImagePartRequest = {
-  /** The name of the image as it is written in the task's spec. */
+  /** The image name as written in the task's spec. */
   readonly image: string
   /**
-   * The digest of the requested part of the image. Empty if the request is for the manifest or
-   * index to which the image's name refers.
+   * The digest of the requested blob. Empty to request the manifest or index that the image's name
+   * points to.
    */
   readonly digest: string
   readonly offset: number
   /**
-   * Whether the registry has refused the credentials of the node that sends the request. That node
-   * then gets only images that were pulled without credentials.
+   * Whether the registry rejected the requesting node's credentials. If so, that node gets only
+   * images that were pulled without credentials.
    */
   readonly isRefused: boolean
   /**
-   * Whether the requested node is expected to have the image already. If true and the image is
-   * missing, that node refuses at once. If false, it waits briefly, because it may be about to pull
-   * the image.
+   * Whether the serving node is expected to have the image already. If true, it refuses immediately
+   * when the image is missing. If false, it waits briefly, because it may be about to pull the
+   * image.
    */
   readonly isHolder?: boolean
 }
 
 export type ImagePartStream = {
   readonly digest: string
-  /** The media type, if this part of the image is a manifest or an index. Empty for other parts. */
+  /** The media type if the blob is a manifest or an index, or empty otherwise. */
   readonly mediaType: string
   readonly chunks: AsyncGenerator<Uint8Array, void>
 }
 
 /**
- * The answers of a node to a request for a part of an image. While the node is still downloading
- * the part itself, it answers with its progress.
+ * The events that a node sends in response to a request for an image blob. While the node is still
+ * downloading the blob itself, it sends progress updates.
  */
 export type ImagePartEvent =
   | { readonly kind: 'waiting'; readonly progress: number }
@@ -70,8 +70,7 @@ export type ImagePartEvent =
 /** Offers the images of this node to other nodes. */
 export interface ImageSharing {
   /**
-   * Sets the other nodes from which images are read. `peers` is undefined if this node is not in a
-   * swarm.
+   * Sets the peer nodes to read images from. `peers` is undefined if this node is not in a swarm.
    */
   connect(peers: ImagePeers | undefined): void
   /**
@@ -84,10 +83,7 @@ export interface ImageSharing {
     part: ImagePartRequest,
     options: { readonly hasCredentials: boolean; readonly signal: AbortSignal },
   ): AsyncIterable<ImagePartEvent>
-  /**
-   * Returns the images that were built on this node or loaded into it. The image that was tagged
-   * last comes first.
-   */
+  /** Returns the images that were built or loaded on this node, most recently tagged first. */
   listLoaded(): Promise<readonly LoadedImage[]>
   /**
    * Registers `onChange`, which is called whenever the list of locally built or loaded images may

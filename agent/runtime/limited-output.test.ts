@@ -1,7 +1,4 @@
-/**
- * Tests the size limit for the output of a health check, and that an output that was cut ends with
- * `...`.
- */
+/** Tests the size limit on health check output, and that truncated output ends with `...`. */
 import { expect, test } from 'vitest'
 import { LimitedOutput } from './limited-output.ts'
 

@@ -1,7 +1,4 @@
-/**
- * Tests that a container's output is split into the same lines, whatever the sizes of the pieces in
- * which it arrives.
- */
+/** Tests that a container's output is split into the same lines regardless of how it is chunked. */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { LINE_BYTES_MAX, splitLines } from '../../lib/lines.ts'

@@ -7,17 +7,17 @@ import { LINE_BYTES_MAX, NEWLINE } from '../../lib/lines.ts'
 import type { LogPiece } from './log-file.ts'
 
 export class LineJoiner {
-  /** The beginning of the unfinished line of each output stream. */
+  /** The buffered partial line for each output stream. */
   readonly #begun = new Map<LogPiece['stream'], LogPiece>()
 
-  /** Whether no unfinished line is buffered. */
+  /** True if there are no buffered partial lines. */
   get isEmpty(): boolean {
     return this.#begun.size === 0
   }
 
   /**
-   * Adds a piece of output. Returns all lines that are finished now, including a line that began in
-   * an earlier piece. Returns undefined if no line is finished.
+   * Adds a chunk of output and returns the lines that it completes, including one that began in an
+   * earlier chunk. Returns undefined if no line is complete.
    */
   add(piece: LogPiece): LogPiece | undefined {
     const begun = this.#begun.get(piece.stream)
@@ -31,7 +31,7 @@ export class LineJoiner {
     return { ...piece, text: text.subarray(0, text.length - rest) }
   }
 
-  /** Returns the unfinished lines of all output streams. It is called when the log has ended. */
+  /** Flushes the partial lines of all output streams. Called at the end of the log. */
   end(): readonly LogPiece[] {
     const begun = [...this.#begun.values()]
     this.#begun.clear()

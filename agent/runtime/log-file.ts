@@ -23,21 +23,20 @@ export const LOG_TAIL_BYTES = 4
 
 const STDERR_FLAG = 1
 /**
- * This flag is set if a record contains one line that continues in the next record of the same
- * stream.
+ * This flag marks a record that holds a partial line, which continues in the stream's next record.
  */
 const PARTIAL_FLAG = 2
 /**
- * This flag is set if the record holds a raw chunk of output. Without it, the record holds a single
- * line, as older versions of tsswarm wrote it.
+ * This flag marks a record that holds a raw chunk of output. Without it, the record holds a single
+ * line, the format that older tsswarm versions used.
  */
 const PIECE_FLAG = 4
 
 export type LogPiece = {
   readonly stream: 'stdout' | 'stderr'
   /**
-   * The time at which the output was read, in milliseconds of the wall clock. `timestampNs`
-   * contains the additional nanoseconds.
+   * When the output was read, in wall-clock milliseconds. `timestampNs` holds the remaining
+   * nanoseconds.
    */
   readonly timestampMs: number
   readonly timestampNs: number
@@ -45,19 +44,19 @@ export type LogPiece = {
   readonly text: Uint8Array
 }
 
-/** A record that was read, and the position at which the next record starts. */
+/** A parsed log record, and the offset of the next record. */
 export type ReadPiece = { readonly piece: LogPiece; readonly end: number }
 
 /**
- * Returns the name of a log file by its number, such as `00000001.log`. The numbers of a task's
- * files start at 1.
+ * Returns the name of the log file with this number, such as `00000001.log`. A task's files are
+ * numbered from 1.
  */
 export function logFileName(index: number): string {
   return `${String(index).padStart(8, '0')}.log`
 }
 
 /**
- * Returns the number in the name of a log file, which may be compressed. Returns undefined for
+ * Parses the sequence number from the name of a plain or compressed log file. Returns undefined for
  * other names.
  */
 export function parseLogFileName(name: string): number | undefined {
@@ -93,8 +92,8 @@ export function frameLogPiece(
 }
 
 /**
- * Returns the record that starts at `offset`. Returns undefined if it is incomplete. The record's
- * text is not a copy but a part of `bytes`.
+ * Returns the record that starts at `offset`, or undefined if it is incomplete. The record's text
+ * is a view into `bytes`, not a copy.
  */
 export function readLogPiece(bytes: Uint8Array, offset: number): ReadPiece | undefined {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
@@ -112,8 +111,8 @@ export function readLogPiece(bytes: Uint8Array, offset: number): ReadPiece | und
 }
 
 /**
- * Returns the record that ends at the position `end`, and the position at which it starts. Returns
- * undefined if there is no such record or if its start is not in `bytes`.
+ * Returns the record that ends at `end`, along with its start offset. Returns undefined if there is
+ * no such record or if its start is not in `bytes`.
  */
 export function readLogPieceBefore(
   bytes: Uint8Array,
@@ -129,8 +128,8 @@ export function readLogPieceBefore(
 }
 
 /**
- * Returns the position after the record that starts at `offset`. Returns undefined if the record is
- * incomplete or damaged. In a damaged record, the two copies of the length differ.
+ * Returns the end offset of the record that starts at `offset`. Returns undefined if the record is
+ * incomplete or corrupt (its two length fields differ).
  */
 function recordEnd(view: DataView, offset: number): number | undefined {
   if (offset + LOG_HEAD_BYTES + LOG_TAIL_BYTES > view.byteLength) return undefined

@@ -31,7 +31,7 @@ class MemoryKeeper implements ProcessKeeper {
   readonly processes: Map<string, ProcessStatus> = new Map()
   readonly probes: ProcessProbe[] = []
   endLast: (outcome: ProbeOutcome) => void = () => undefined
-  /** The numbers of the signals that end the simulated process. */
+  /** The signal numbers that terminate the simulated process. */
   deadly: readonly number[] = [15, 9]
   #onExit: (process: ProcessStatus) => void = () => undefined
   #onConnect: () => void = () => undefined

@@ -1,9 +1,9 @@
 /**
- * The runtime `process`: it runs a task's command as a plain process of the daemon's user, without
- * an image and without isolation. It is meant for laptops and for hosts without root access. The
- * keeper, a helper process, starts the processes, so they outlive the daemon. The image name is
- * ignored, and all other container-only settings (mounts, limits, another user, …) are refused. The
- * processes use the host's network, so a task opens its published ports itself.
+ * The `process` runtime runs a task's command as a plain process under the daemon's user, with no
+ * image and no isolation. It is meant for laptops and for hosts without root access. The keeper, a
+ * helper process, starts the processes, so they outlive the daemon. The image name is ignored, and
+ * all other container-only settings (mounts, limits, a different user, …) are rejected. The
+ * processes use the host's network, so a task binds its published ports itself.
  */
 import { accessSync, constants as fileConstants, rmSync, statSync } from 'node:fs'
 import { availableParallelism, constants, hostname, machine, totalmem, userInfo } from 'node:os'
@@ -47,32 +47,26 @@ const SHELL = ['/bin/sh', '-c']
 const PATH_DEFAULT = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 
 /**
- * The methods of the keeper that this runtime uses. The keeper is the helper process that starts
- * and observes processes. `node/host/keeper-client.ts` implements the methods.
+ * The keeper methods that this runtime uses. The keeper is the helper process that starts and
+ * monitors task processes. `node/host/keeper-client.ts` implements this interface.
  */
 export interface ProcessKeeper {
-  /** Starts the process of a task. Does nothing if it was started before. */
+  /** Starts a task's process. Does nothing if it was already started. */
   startProcess(command: ProcessCommand): Promise<ProcessStatus>
-  /**
-   * Sends the signal with this number to all processes of the task. Does nothing if they have
-   * ended.
-   */
+  /** Sends a signal to all of the task's processes. Does nothing if they have exited. */
   signalProcess(taskId: string, signal: number): Promise<void>
-  /** Removes the record of an ended process. It is safe to call it again. */
+  /** Removes the record of an exited process. Idempotent. */
   removeProcess(taskId: string): Promise<void>
   /**
-   * Runs a health check. Resolves when all processes of the check have ended. A task can have only
-   * one check at a time.
+   * Runs a health check and resolves when all of its processes have exited. A task can run only one
+   * check at a time.
    */
   probeProcess(probe: ProcessProbe): Promise<ProbeOutcome>
   /** Aborts the task's running health check. */
   endProbe(taskId: string): Promise<void>
-  /**
-   * Returns the status of all processes that were started and whose records were not removed yet.
-   * They include ended processes.
-   */
+  /** Returns the status of every process that still has a record, including exited ones. */
   listProcesses(): Promise<readonly ProcessStatus[]>
-  /** Calls the listener for each process that ends while the keeper is connected. */
+  /** Calls the listener for each process that exits while the keeper is connected. */
   onProcessExit(listener: (process: ProcessStatus) => void): void
   /** Calls the listener after each new connection to the keeper. */
   onConnect(listener: () => void): void
@@ -81,7 +75,7 @@ export interface ProcessKeeper {
 export type ProcessCommand = {
   readonly taskId: string
   readonly argv: readonly string[]
-  /** The environment variables of the process in the form `K=V`. The process inherits no others. */
+  /** The process's complete environment, as `K=V` strings. Nothing is inherited. */
   readonly env: readonly string[]
   readonly directory: string
   /**
@@ -95,10 +89,7 @@ export type ProcessCommand = {
 export type ProcessProbe = {
   readonly taskId: string
   readonly argv: readonly string[]
-  /**
-   * The environment variables of the health check's command in the form `K=V`. The command inherits
-   * no others.
-   */
+  /** The health check command's complete environment, as `K=V` strings. Nothing is inherited. */
   readonly env: readonly string[]
   readonly directory: string
   readonly timeoutMs: number
@@ -110,9 +101,9 @@ export type ProcessStatus = {
   readonly pid: number
   readonly state: 'running' | 'exited'
   readonly exitCode: number
-  /** The reason why the exit code of the process is unknown. Empty if it is known. */
+  /** Why the process's exit code is unknown, or empty if it is known. */
   readonly error: string
-  /** The time at which the process ended, in milliseconds of the wall clock. 0 while it runs. */
+  /** When the process exited, in wall-clock milliseconds. 0 while it is running. */
   readonly exitedAtMs: number
 }
 
@@ -152,9 +143,9 @@ class ProcessRuntime implements Runtime {
   constructor(options: ProcessRuntimeOptions) {
     this.#options = options
     options.keeper.onProcessExit((process) => this.#noteExit(process))
-    // The keeper, a helper process, reports the end of each task's process only once. The daemon
-    // misses this report if it is not connected to the keeper at that moment. So it reads the state
-    // of all processes after each new connection.
+    // The keeper, a helper process, reports each process exit only once, and the daemon misses the
+    // report if it is disconnected at that moment. So reread the state of all processes after each
+    // new connection.
     options.keeper.onConnect(() => void this.#noteMissedExits())
   }
 
@@ -303,8 +294,8 @@ class ProcessRuntime implements Runtime {
   }
 
   /**
-   * Waits until the process ends, but not longer than this time. Returns whether it has ended. The
-   * state of the process is also read regularly, because the report of its end can be lost.
+   * Waits up to `timeoutMs` for the process to exit, and returns whether it did. It also polls the
+   * process state, because the exit notification can be lost.
    */
   async #hasEndedWithin(taskId: string, timeoutMs: number): Promise<boolean> {
     const deadline = performance.now() + timeoutMs
@@ -357,10 +348,7 @@ function argvOf(spec: ContainerSpec): readonly string[] {
   return [...spec.command, ...spec.args]
 }
 
-/**
- * Throws a SwarmError if the task has a setting that only a container can have. The error names the
- * setting.
- */
+/** If the task has a container-only setting, throws a SwarmError that names it. */
 function refuseUnsupported(task: Task, spec: ContainerSpec): void {
   const limits = task.spec?.resources
   const asked: readonly (readonly [boolean, string])[] = [
@@ -437,8 +425,8 @@ function listHostPorts(task: Task): readonly PortConfig[] {
 }
 
 /**
- * Throws a SwarmError if the working directory or the program of the task does not exist. The user
- * thus gets a clear error before anything is started.
+ * Throws a SwarmError if the task's working directory or program does not exist, so that the user
+ * gets a clear error before anything starts.
  */
 function refuseMissing(program: string, directory: string, environment: readonly string[]): void {
   if (directory !== '' && !statSync(directory, { throwIfNoEntry: false })?.isDirectory()) {
@@ -474,8 +462,8 @@ function toContainer(process: ProcessStatus): Container {
 }
 
 /**
- * Returns the text that the keeper stores for a process. It contains the process's published ports,
- * so that a restarted daemon can read them.
+ * Returns the label that the keeper stores for a process. It holds the process's published ports,
+ * so that a restarted daemon can recover them.
  */
 function formatLabel(hostPorts: readonly PortConfig[]): string {
   return Buffer.from(encodeTaskStatus({ ...emptyTaskStatus, hostPorts })).toString('base64')

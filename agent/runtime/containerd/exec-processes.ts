@@ -105,7 +105,7 @@ export class ExecProcesses {
 
 /**
  * Builds the request that creates an exec process. Its stdio streams are given as paths to named
- * pipes (FIFOs), and default to /dev/null.
+ * pipes (FIFOs). The process gets /dev/null for any stream that is omitted.
  */
 export function newExecRequest(
   names: ExecNames,

@@ -1,6 +1,6 @@
 /**
  * Tests what is restored when a standalone container starts, such as its network after a reboot. A
- * simple store in memory replaces containerd.
+ * simple in-memory store stands in for containerd.
  */
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,8 +1,8 @@
 /**
- * The part of the containerd runtime that is only used for standalone containers, which belong to
- * no service. Such a container can be started again after its end. It keeps its files, its volumes
- * and its logs, and gets a new network link and new limits. All other steps are the same as for
- * tasks.
+ * The containerd runtime's support for standalone containers, which are not part of a service.
+ * Unlike a task's container, a standalone container can be restarted after it exits. It keeps its
+ * files, volumes and logs, and gets a new network link and new limits. All other steps are the same
+ * as for tasks.
  */
 import { existsSync } from 'node:fs'
 import { copyFile, rm } from 'node:fs/promises'
@@ -46,8 +46,8 @@ export type ContainerdStandaloneOptions = {
 
 const LIMITS_TYPE = 'types.containerd.io/opencontainers/runtime-spec/1/LinuxResources'
 /**
- * The files with a container's network settings. If a container uses the network of another
- * container, it gets copies of the other container's files.
+ * A container's network configuration files. A container that shares another container's network
+ * gets copies of that container's files.
  */
 const NETWORK_FILES = ['hosts', 'resolv.conf']
 const FOREVER: AbortSignal = new AbortController().signal
@@ -97,8 +97,8 @@ export class ContainerdStandalone implements StandaloneRuntime {
   }
 
   async start(task: Task, options: StandaloneOptions): Promise<StandaloneStarted> {
-    // If the previous run of the container is still being cleaned up, the start must wait.
-    // Otherwise the cleanup would remove the network of the new run.
+    // Wait until the container's previous run is cleaned up. Otherwise the cleanup would remove the
+    // new run's network.
     await this.#options.lifecycle.settle(task.id)
     const record = await this.#getRecord(task.id)
     const isStale = record.labels.has(STARTED_LABEL) || lacksNetwork(record)
@@ -148,17 +148,17 @@ export class ContainerdStandalone implements StandaloneRuntime {
   }
 
   /**
-   * Prepares an ended container for its next start. The container gets a new network link and new
-   * network files such as `/etc/hosts`. The labels that describe its previous run are removed.
+   * Prepares an exited container for its next start. The container gets a new network link and new
+   * network files such as `/etc/hosts`, and the labels from its previous run are removed.
    */
   async #renew(task: Task, options: StandaloneOptions): Promise<void> {
     const { client, preparation, taskDirectory } = this.#options
     const { address = '' } = await preparation.renew(task, options)
-    // Remove the stdin FIFO of the container's previous run, because no process reads it any more.
+    // Remove the stdin FIFO from the container's previous run, because nothing reads it anymore.
     await rm(inputOf(join(taskDirectory, task.id)), { force: true })
     const labels = new Map([
       [ADDRESS_LABEL, address],
-      // If a label gets an empty value, containerd removes the label.
+      // Setting a label to an empty value makes containerd remove it.
       ...[STARTED_LABEL, EXIT_LABEL, PORTS_LABEL].map((label): [string, string] => [label, '']),
     ])
     const container = { ...emptyContainer, id: task.id, labels }
@@ -167,8 +167,8 @@ export class ContainerdStandalone implements StandaloneRuntime {
   }
 
   /**
-   * Updates the container's environment variables before a start. Some of them describe the
-   * containers to which it is linked (`docker run --link`), and these may have changed.
+   * Refreshes the container's environment variables before it starts. Some of them describe linked
+   * containers (`docker run --link`), which may have changed.
    */
   async #setVariables({ id, spec }: Task): Promise<void> {
     await this.#changeSpec(id, (known) => {
@@ -179,7 +179,7 @@ export class ContainerdStandalone implements StandaloneRuntime {
     })
   }
 
-  /** Lets the container use the network of another container, which must be running. */
+  /** Makes the container share the network of another container, which must be running. */
   async #share(id: string, otherId: string): Promise<void> {
     const other = await this.#options.lifecycle.findProcess(otherId).catch(ignoreNotFound)
     if (other === undefined || other.pid === 0 || other.status === 'stopped')
@@ -214,8 +214,8 @@ export class ContainerdStandalone implements StandaloneRuntime {
 }
 
 /**
- * Whether the container's network no longer exists. This is the case if the container was created
- * before a reboot and was not started since.
+ * Whether the container's network is gone. This happens if the container was created before a
+ * reboot and has not been started since.
  */
 function lacksNetwork({ spec = emptyAny }: ContainerRecord): boolean {
   const { namespaces } = decodeSpec(spec.value).linux

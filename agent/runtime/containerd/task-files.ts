@@ -1,7 +1,7 @@
 /**
- * Writes the files /etc/hosts, /etc/hostname and /etc/resolv.conf for each container. The files of
- * a task are in one folder below `tasks/` and are mounted into the container. Their format is
- * Docker's.
+ * Writes /etc/hosts, /etc/hostname and /etc/resolv.conf for each container, in the same format as
+ * Docker. Each task's files are in its own folder under `tasks/` and are mounted into the
+ * container.
  */
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -57,7 +57,7 @@ export async function removeTaskFiles(folder: string): Promise<void> {
 
 /**
  * Returns the contents of /etc/hosts for a container that does not use the host's network. If the
- * container's name contains a domain, the name without the domain is also listed, as in Docker.
+ * hostname includes a domain, the short name is listed too, as in Docker.
  */
 function formatHosts(hostname: string, address: string | undefined): string {
   const short = hostname.split('.', 1)[0] ?? ''

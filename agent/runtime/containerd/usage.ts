@@ -1,6 +1,6 @@
 /**
- * Computes a container's resource usage from the kernel's files about its cgroup and its network.
- * The files differ between cgroup v1 and v2, but the result has the same format.
+ * Computes a container's resource usage from the kernel's cgroup and network statistics files. The
+ * files differ between cgroup v1 and v2, but the result has the same format.
  */
 import type { ContainerUsage, InterfaceUsage } from '../../../proto/gen/container-streams.ts'
 
@@ -11,11 +11,11 @@ export type UsageTexts = {
    * missing. `hierarchy` names the controller, such as `memory`, and matters only with cgroup v1.
    */
   readonly cgroup: (hierarchy: string, file: string) => string
-  /** The contents of the host's /proc/stat, which contains the CPU time of the whole host. */
+  /** The contents of the host's /proc/stat, which gives the host's total CPU time. */
   readonly host: string
   /**
-   * The contents of the file /proc/PID/net/dev of one of the container's processes. The file counts
-   * the container's network traffic. The string is empty for a container on the host's network.
+   * The contents of /proc/PID/net/dev for one of the container's processes, with the container's
+   * network traffic counters. Empty if the container uses the host's network.
    */
   readonly interfaces: string
   readonly hostMemoryBytes: number
@@ -24,10 +24,7 @@ export type UsageTexts = {
   readonly nowMs: number
 }
 
-/**
- * The kernel reports some CPU times in hundredths of a second. This is the length of one such unit
- * in microseconds.
- */
+/** The kernel reports some CPU times in ticks of 1/100 s. This is one tick in microseconds. */
 const TICK_US = 10_000
 
 export function parseUsage(texts: UsageTexts): ContainerUsage {
@@ -45,7 +42,7 @@ export function parseUsage(texts: UsageTexts): ContainerUsage {
   }
 }
 
-/** Returns the processor time that a container has used, and its memory without file caches. */
+/** Returns a container's CPU time and its memory usage, excluding the inactive page cache. */
 export function parseCounters(texts: CgroupTexts): Pick<ContainerUsage, 'cpuUs' | 'memoryBytes'> {
   const { cpuUs, memoryBytes, memoryFileBytes } = parseCgroup(texts)
   return { cpuUs, memoryBytes: Math.max(0, memoryBytes - memoryFileBytes) }

@@ -1,7 +1,7 @@
 /**
- * Prepares the mounts of a container on the host. It creates the source folders of bind mounts and
- * the volumes, and copies the image's files to new volumes. `volume/volume-store.ts` manages the
- * volumes themselves.
+ * Prepares a container's mounts on the host. It creates volumes and bind mount source folders, and
+ * copies the image's files into new volumes. `volume/volume-store.ts` manages the volumes
+ * themselves.
  */
 import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
@@ -71,8 +71,8 @@ export class ContainerVolumes {
   }
 
   /**
-   * Makes the mounted folders and volumes available for the creation of the task's container. When
-   * the container has been created, `close` must be called.
+   * Makes the mounted folders and volumes available so that the task's container can be created.
+   * The caller must call `close` once the container exists.
    */
   async open(taskId: string, mounts: readonly Mount[]): Promise<void> {
     const { store, subpaths } = this.#options
@@ -95,18 +95,15 @@ export class ContainerVolumes {
   }
 
   /**
-   * Must be called when the container has ended. Unmounts the devices of volumes that no other
-   * container uses.
+   * Unmounts the devices of volumes that no other container uses. Must be called after the
+   * container exits.
    */
   async release(taskId: string): Promise<void> {
     await this.close(taskId)
     await this.#options.store.unmountUnused()
   }
 
-  /**
-   * Removes the container's anonymous volumes. It is called after the container's record was
-   * removed.
-   */
+  /** Removes the container's anonymous volumes. Called after the container's record is removed. */
   async remove(taskId: string): Promise<void> {
     await this.#options.store.removeAnonymous(taskId)
     await this.#options.store.unmountUnused()
@@ -166,8 +163,8 @@ export class ContainerVolumes {
       if (exitCode !== 0) {
         throw new SwarmError('internal', `cannot fill the volume at ${target}: ${stderr.trim()}`)
       }
-      // The volume's folder is empty at this point, and `rename` can replace an empty folder in a
-      // single step.
+      // The volume's folder is empty at this point, and `rename` can replace an empty folder
+      // atomically.
       await rename(staged, data)
     })
   }

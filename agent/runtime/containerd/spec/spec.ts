@@ -243,8 +243,8 @@ function listArguments(container: ContainerSpec, image: ImageConfig): readonly s
 }
 
 /**
- * Returns the environment variables of the container. If a variable is set several times, its last
- * value is used. A name without a value removes the variable.
+ * Returns the container's environment variables. If a variable is set more than once, the last
+ * value wins. A name without a value unsets the variable.
  */
 function listEnvironment(input: SpecInput): readonly string[] {
   const variables = new Map<string, string>()
@@ -307,9 +307,9 @@ function newConsole({ container, standalone }: SpecInput): Pick<OciSpec['process
 }
 
 /**
- * Returns the seccomp profile, which restricts the container's system calls. Returns undefined if
- * the service turns seccomp off, or if the kernel does not support it. If the service has a profile
- * of its own but the kernel does not support seccomp, an error is thrown.
+ * Returns the container's seccomp profile, or undefined if the service turns seccomp off or the
+ * kernel does not support it. Throws if the service has a custom profile but the kernel lacks
+ * seccomp support.
  */
 function newSeccomp(
   { privileged, seccompUnconfined, seccompProfile }: ContainerSpec,
@@ -340,8 +340,8 @@ function newResources(input: SpecInput): OciResources {
 }
 
 /**
- * Returns the limits for CPU, memory and processes of a container. They can be changed while it
- * runs.
+ * Returns a container's CPU, memory and process limits. They can be changed while the container is
+ * running.
  */
 export function newLimits({ task, host, standalone }: LimitsInput): Omit<OciResources, 'devices'> {
   const own = standalone?.resources ?? emptyStandaloneResources

@@ -1,6 +1,5 @@
 /**
- * Tests how the IDs of users and groups are found in the files of an image, for names and for
- * numbers.
+ * Tests how users and groups, given by name or number, are resolved to IDs using an image's files.
  */
 import { expect, test } from 'vitest'
 import { resolveUser } from './user.ts'

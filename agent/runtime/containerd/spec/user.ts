@@ -1,7 +1,7 @@
 /**
- * Finds the IDs of a container's user, as Docker does. The user is written as `USER[:GROUP]`, by
- * name or ID, and names are looked up in the image's /etc/passwd and /etc/group. `rootfs.ts` reads
- * these files.
+ * Resolves a container's user to numeric IDs, as Docker does. The user is given as `USER[:GROUP]`,
+ * by name or ID. Names are looked up in the image's /etc/passwd and /etc/group, which `rootfs.ts`
+ * reads.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 
@@ -18,8 +18,8 @@ export type ContainerUser = {
 
 export type UserFiles = {
   /**
-   * The contents of the image's /etc/passwd. Empty if the file does not exist. The same applies to
-   * `group` and /etc/group.
+   * `passwd` and `group` hold the contents of the image's /etc/passwd and /etc/group. Each is empty
+   * if its file does not exist.
    */
   readonly passwd: string
   readonly group: string
@@ -31,8 +31,8 @@ type Group = { readonly name: string; readonly gid: number; readonly members: re
 const ID_MAX = 2 ** 31 - 1
 
 /**
- * Returns the IDs of a container's user and groups. An empty `user` means root. `further` contains
- * the groups that the service adds. Throws SwarmError `invalid-argument` with Docker's text if a
+ * Returns a container's user and group IDs. An empty `user` means root. `further` lists the extra
+ * groups that the service adds. Throws SwarmError `invalid-argument` with Docker's wording if a
  * name is unknown.
  */
 export function resolveUser(

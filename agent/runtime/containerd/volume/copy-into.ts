@@ -1,8 +1,8 @@
 /**
- * Copies a folder of an image into a volume that others may change at the same time: a volume
- * subpath, or a volume on a device or server. `cp` runs in a sandbox that contains only the source,
- * the target and, read-only, the host's programs. So a symbolic link cannot redirect the copy to
- * other files of the host.
+ * Copies an image folder into a volume that others may be changing concurrently: a volume subpath,
+ * or a volume on a device or server. `cp` runs in a sandbox that contains only the source, the
+ * target and a read-only view of the host's programs, so a symbolic link cannot redirect the copy
+ * to other host files.
  */
 import { mkdir } from 'node:fs/promises'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -34,16 +34,13 @@ exec chroot . cp -a -T /from /to`
 export type CopyRequest = {
   readonly from: string
   readonly to: string
-  /**
-   * An empty folder on the node. The shell script that copies the files creates its mount points
-   * there.
-   */
+  /** An empty scratch folder on the node, where the copy script creates its mount points. */
   readonly room: string
 }
 
 /**
- * Copies the folder `from` with its contents, owner and permissions to `to`, but only if `to` is
- * empty. Throws SwarmError `internal` if the copying fails.
+ * Copies the folder `from` to `to`, including its contents, owner and permissions, but only if `to`
+ * is empty. Throws SwarmError `internal` if the copy fails.
  */
 export async function copyInto(host: Host, { from, to, room }: CopyRequest): Promise<void> {
   await mkdir(room, { recursive: true, mode: 0o700 })

@@ -1,17 +1,17 @@
 /**
- * Mounts the device or network share that a volume's options name, like Docker's volume driver
- * `local`. Mount helpers such as `mount.nfs`, which normally resolve the server's name, are not
- * used, so this file resolves the name itself.
+ * Mounts the device or network share specified in a volume's options, like Docker's `local` volume
+ * driver. It does not use mount helpers such as `mount.nfs`, so it has to resolve the server's
+ * hostname itself.
  */
 import { isIP } from 'node:net'
 import type { VolumeDevice } from '../../../../proto/volume-options.ts'
 
-/** The types of network file systems. */
+/** The network file system types. */
 const SHARES: readonly string[] = ['nfs', 'nfs4', 'cifs']
 const SHARE_MS = 10_000
 const DISK_MS = 60_000
 
-/** Returns one of the addresses of the server with this name. */
+/** Resolves a server's hostname to one of its addresses. */
 export type Resolve = (name: string) => Promise<string>
 
 /**
@@ -24,16 +24,16 @@ export async function planDeviceMount(
   resolve: Resolve,
 ): Promise<string> {
   const { type, device, options } = await withAddress(wanted, resolve)
-  // With the option `rprivate`, the mount is independent of its source on the host. Otherwise,
-  // unmounting the volume could also unmount file systems inside of the source folder.
+  // `rprivate` makes the mount independent of its source on the host. Without it, unmounting the
+  // volume could also unmount file systems inside the source folder.
   const all = [options, 'rprivate'].filter((option) => option !== '').join(',')
   const fields = [device, target, type === '' ? 'none' : type, all]
   return `${fields.map(escapeField).join(' ')} 0 0\n`
 }
 
 /**
- * Returns the command that mounts a volume at `target`. `table` is the path of a file in the format
- * of `/etc/fstab`, which contains the line from `planDeviceMount`.
+ * Returns the command that mounts a volume at `target`. `table` is the path to an fstab-format file
+ * that contains the line from `planDeviceMount`.
  */
 export function mountCommand(table: string, target: string): readonly string[] {
   return [
@@ -58,8 +58,8 @@ function escapeField(field: string): string {
 }
 
 /**
- * Replaces the name of the server with its address. For NFS, the name is in the option `addr`. For
- * CIFS, it is in this option or in the device, such as `//SERVER/SHARE`.
+ * Replaces the server's hostname with its IP address. For NFS, the hostname is in the `addr`
+ * option. For CIFS, it is either in that option or in the device, as in `//SERVER/SHARE`.
  */
 async function withAddress(wanted: VolumeDevice, resolve: Resolve): Promise<VolumeDevice> {
   const { type, device, options } = wanted

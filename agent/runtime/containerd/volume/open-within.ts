@@ -1,7 +1,7 @@
 /**
- * Opens a path in a volume that others may change at the same time. The rules are those of Docker's
- * option `Subpath`: symbolic links are followed within the volume, and a path that leads out of it
- * is refused. `files/open-in-root.ts` finds the file.
+ * Opens a path in a volume that others may be changing concurrently. The rules match Docker's
+ * `Subpath` option: symbolic links are followed within the volume, and a path that escapes it is
+ * rejected. `files/open-in-root.ts` does the lookup.
  */
 import type { FileHandle } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -9,9 +9,9 @@ import { SwarmError } from '../../../../lib/errors.ts'
 import { followPath } from '../files/open-in-root.ts'
 
 /**
- * Opens a path in the volume and returns a handle of the file or folder. The handle can be mounted,
- * but not read directly (`O_PATH`). Throws SwarmError `not-found` if the file does not exist, and
- * `invalid-argument` if the path leads out of the volume.
+ * Opens a path in the volume and returns an `O_PATH` handle to the file or folder. The handle can
+ * be mounted, but not read directly. Throws SwarmError `not-found` if the file does not exist, and
+ * `invalid-argument` if the path escapes the volume.
  */
 export async function openWithin(root: string, path: string): Promise<FileHandle> {
   const rules = { isLastFollowed: true, leadsOut: () => leadsOut(root, path) }

@@ -1,9 +1,9 @@
 /**
- * Mounts a subpath of a volume (`VolumeOptions.Subpath`) without a race. Others can change the
- * volume at any time, so the path could lead elsewhere between the check and the mount. The subpath
- * is therefore opened first, and the open file is mounted in a private folder. runc then mounts
- * that folder into the container, and the private mount is removed. Copying an image's files into a
- * subpath uses the same mount.
+ * Mounts a volume subpath (`VolumeOptions.Subpath`) without a race. Others can change the volume at
+ * any time, so the path could be redirected between the check and the mount. To prevent this, the
+ * subpath is opened first, and the open file is mounted in a private folder. runc then mounts that
+ * folder into the container, and the private mount is removed. The same mount is used to copy an
+ * image's files into a subpath.
  */
 import { mkdir, readdir, rm, rmdir, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -26,16 +26,16 @@ export class Subpaths {
   }
 
   /**
-   * Returns the path at which a volume subpath is mounted for a task. A task can use several
-   * subpaths, and `at` is the index of this one.
+   * Returns the mount point for one of a task's volume subpaths. `at` is the subpath's index, since
+   * a task can have several.
    */
   placeOf(taskId: string, at: number): string {
     return join(this.#directory, taskId, String(at))
   }
 
   /**
-   * Mounts `subpath` of a volume and returns the path of the mount. Throws a SwarmError if the
-   * subpath does not exist or leads out of the volume.
+   * Mounts a volume's `subpath` and returns the mount path. Throws a SwarmError if the subpath does
+   * not exist or escapes the volume.
    */
   async open(
     taskId: string,
@@ -61,9 +61,8 @@ export class Subpaths {
   }
 
   /**
-   * Unmounts the private mounts of volume subpaths that `open` created for the task, and removes
-   * the mount points. The container's own mounts are not affected. It is safe to call this method
-   * again.
+   * Unmounts the private subpath mounts that `open` created for the task, and removes the mount
+   * points. The container's own mounts are not affected. Idempotent.
    */
   async close(taskId: string): Promise<void> {
     const folder = join(this.#directory, taskId)

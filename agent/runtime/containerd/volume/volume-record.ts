@@ -1,6 +1,6 @@
 /**
  * Stores a volume's labels, options and creation time in a file next to the volume's data. Volumes
- * that older tsswarm versions created have no such file and are treated as having no labels.
+ * created by older tsswarm versions lack this file and are treated as having no labels.
  */
 import { readFile, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -12,8 +12,8 @@ export type VolumeRecord = {
   readonly options: ReadonlyMap<string, string>
   /**
    * The mount options for a volume whose files come from a Docker Engine on this host. They are
-   * kept apart from `options`, because Compose refuses a volume whose options differ from those in
-   * the Compose file.
+   * kept separate from `options`, because Compose rejects a volume whose options differ from those
+   * in the Compose file.
    */
   readonly engineOptions?: ReadonlyMap<string, string> | undefined
   readonly createdMs: number
@@ -22,9 +22,8 @@ export type VolumeRecord = {
 const FILE = 'volume.json'
 
 /**
- * Reads the record of the volume in `folder`. Returns undefined if `folder` does not contain a
- * volume. The volume's own files are not read, because they may be on a server that does not
- * answer.
+ * Reads the metadata record of the volume in `folder`, or returns undefined if there is no volume.
+ * It does not touch the volume's data, which may be on an unresponsive server.
  */
 export async function findRecord(folder: string): Promise<VolumeRecord | undefined> {
   const text = await readFile(join(folder, FILE), 'utf8').catch(ignoreMissing)
@@ -56,7 +55,7 @@ export async function findShownRecord(folder: string): Promise<VolumeRecord | un
   })
 }
 
-/** Writes the record of a volume to `folder`, the volume's folder. */
+/** Writes a volume's metadata record to its folder. */
 export async function writeRecord(folder: string, record: VolumeRecord): Promise<void> {
   const { labels, options, engineOptions, createdMs } = record
   const json = {
@@ -64,8 +63,8 @@ export async function writeRecord(folder: string, record: VolumeRecord): Promise
     engineOptions: engineOptions && Object.fromEntries(engineOptions),
     createdMs,
   }
-  // The file with the volume's options is readable only by root, because the options may contain
-  // the password of a network share.
+  // Make the file readable only by root, because the volume's options may contain a network share's
+  // password.
   await writeFile(join(folder, FILE), JSON.stringify(json), { mode: 0o600, flush: true })
 }
 

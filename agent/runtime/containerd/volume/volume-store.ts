@@ -1,9 +1,9 @@
 /**
- * Manages this node's volumes. Each volume has its own folder. `named/NAME` stays until a user
- * removes the volume, and `anonymous/TASK/N` is removed with its container. If a volume's options
- * name a device or a network share, it is mounted at `_data` in this folder. It stays mounted from
- * the creation of the first container that uses the volume until the last one has ended. Operations
- * on the same volume run one after another. See docs/volumes.md.
+ * Manages this node's volumes, each in its own folder. `named/NAME` stays until a user removes the
+ * volume, and `anonymous/TASK/N` is removed with its container. If a volume's options specify a
+ * device or network share, it is mounted at `_data` in the volume's folder. It is mounted when the
+ * first container that uses it is created, and unmounted when the last one exits. Operations on the
+ * same volume are serialized. See docs/volumes.md.
  */
 import { randomUUID } from 'node:crypto'
 import { lookup } from 'node:dns/promises'
@@ -37,7 +37,7 @@ import {
 
 export type VolumeUser = {
   readonly taskId: string
-  /** The names of the named volumes that the container uses. */
+  /** The named volumes that the container uses. */
   readonly names: readonly string[]
   readonly state: 'created' | 'started' | 'ended'
 }
@@ -56,8 +56,8 @@ export type VolumeStoreOptions = {
 export type VolumeFiles = {
   readonly data: string
   /**
-   * Whether the volume's options name a device or a server that is mounted as the volume. Other
-   * hosts may then change the files at the same time.
+   * Whether the volume is backed by a device or server specified in its options. If so, other hosts
+   * may be changing its files concurrently.
    */
   readonly isDevice: boolean
 }
@@ -66,15 +66,15 @@ export type NewVolume = Pick<WantedVolume, 'labels' | 'options'>
 
 const ANSWER_MS = 10_000
 /**
- * The time limit in milliseconds for removing a volume's files. It is long enough even for very
- * many files.
+ * The timeout for deleting a volume's files, in milliseconds. It is generous, because a volume can
+ * hold a huge number of files.
  */
 const FILES_MS = 3_600_000
 
 export class VolumeStore implements LocalVolumes {
   readonly #host: Host
   readonly #options: VolumeStoreOptions
-  /** Lets only one operation at a time use a volume. The keys are the volumes' folders. */
+  /** Serializes operations on each volume. Keyed by the volume's folder. */
   readonly #lock = new KeyedLock()
   /** Containers that are being created and have no record in containerd yet, by task ID. */
   readonly #expected = new Map<string, VolumeUser>()
@@ -111,8 +111,8 @@ export class VolumeStore implements LocalVolumes {
   }
 
   /**
-   * Calls `work` with the volume's files. Before that, the volume is created and mounted if
-   * necessary. Throws an error if the volume already exists with other options.
+   * Creates and mounts the volume if necessary, then calls `work` with its files. Throws if the
+   * volume already exists with different options.
    */
   use<T>(folder: string, wanted: NewVolume, work: (files: VolumeFiles) => Promise<T>): Promise<T> {
     return this.#lock.run(folder, async () => {
@@ -175,8 +175,8 @@ export class VolumeStore implements LocalVolumes {
     const points = await listMountPoints(directory)
     const folders = points.map((point) => point.slice(0, point.indexOf('/_data', directory.length)))
     for (const folder of new Set(folders)) {
-      // Skip a volume that is in use before waiting for its lock. The lock may be held for a long
-      // time while an image's files are copied into the volume.
+      // Skip volumes that are in use without waiting for their lock, which may be held for a long
+      // time while an image's files are copied in.
       if (await this.#isUsed(folder)) continue
       const unmounting = this.#lock.run(folder, async () => {
         if (!(await this.#isUsed(folder))) await this.#unmount(folder)
@@ -269,9 +269,9 @@ export class VolumeStore implements LocalVolumes {
   }
 
   async #listUsers(): Promise<readonly VolumeUser[]> {
-    // Read the containers that are being created before the containers that exist. A container
-    // whose creation finishes in between then appears in both lists. In the opposite order, it
-    // could be missing from both.
+    // List the containers being created first, then the existing ones. That way, a container that
+    // finishes creation in between appears in both lists. In the opposite order, it could be
+    // missing from both.
     const expected = [...this.#expected.values()]
     const recorded = await this.#options.listUsers()
     const known = new Set(recorded.map(({ taskId }) => taskId))
@@ -307,8 +307,8 @@ export class VolumeStore implements LocalVolumes {
   }
 
   /**
-   * Returns the Docker Engine's volume with the same name. Throws if the Engine does not answer,
-   * because a database would otherwise start with an empty volume in place of its data.
+   * Returns the Docker Engine's volume with the same name. Throws if the Engine does not respond,
+   * because otherwise a database could start with an empty volume instead of its data.
    */
   async #findInEngine(folder: string, wanted: NewVolume): Promise<EngineVolume | undefined> {
     const name = basename(folder)
@@ -316,7 +316,7 @@ export class VolumeStore implements LocalVolumes {
     return isNamed && wanted.options.size === 0 ? this.#options.engine?.findVolume(name) : undefined
   }
 
-  /** Mounts the device that the volume's options name. Returns false if they name none. */
+  /** Mounts the device specified in the volume's options. Returns false if there is none. */
   async #mount(folder: string, { options, engineOptions }: VolumeRecord): Promise<boolean> {
     const device = findVolumeDevice(engineOptions ?? options)
     if (device === undefined) return false
@@ -352,8 +352,7 @@ export class VolumeStore implements LocalVolumes {
     try {
       const timeoutMs = mountTimeoutMs(device)
       const { stderr } = await this.#host.run(mountCommand(table, data), { timeoutMs })
-      // The first line of the output of `mount` is the error. The other lines contain general
-      // advice.
+      // The first line of `mount`'s output is the error. The rest is generic advice.
       return stderr.trim().split('\n')[0] ?? ''
     } catch {
       return 'it takes too long'
@@ -376,7 +375,7 @@ export class VolumeStore implements LocalVolumes {
    */
   async #unmount(folder: string): Promise<void> {
     const points = await listMountPoints(folder)
-    // Only the topmost mount is unmounted, because this also unmounts everything inside of it.
+    // Unmount only the outermost mount, which also unmounts everything inside it.
     const top = points.at(-1)
     if (top === undefined) return
     const { stderr } = await this.#host.run(['umount', '--no-canonicalize', '--lazy', top])
@@ -412,9 +411,7 @@ export class VolumeStore implements LocalVolumes {
   }
 }
 
-/**
- * Returns the name of an anonymous volume in Docker's format, which is a long hexadecimal number.
- */
+/** Returns an anonymous volume's name in Docker's format: a long hex string. */
 function nameAnonymous(taskId: string, at: string): string {
   return Buffer.from(sha256(new TextEncoder().encode(`${taskId}/${at}`))).toString('hex')
 }

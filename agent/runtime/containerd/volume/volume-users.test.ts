@@ -1,6 +1,4 @@
-/**
- * Tests how the names of the volumes that a container uses are read from its record in containerd.
- */
+/** Tests reading a container's volume names from its containerd record. */
 import { expect, test } from 'vitest'
 import { emptyContainer } from '../../../../proto/gen/containerd/containers.ts'
 import { emptyAny } from '../../../../proto/gen/google/protobuf/any.ts'

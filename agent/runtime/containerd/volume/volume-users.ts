@@ -1,6 +1,6 @@
 /**
- * Finds out which containers use named volumes. This information comes from the containers' records
- * in containerd. They are read each time, because only they survive a restart of the daemon.
+ * Determines which containers use named volumes. It rereads containerd's container records every
+ * time, because they are the only source that survives a daemon restart.
  */
 
 import { parseJsonObject, textAt } from '../../../../lib/json.ts'
@@ -22,9 +22,8 @@ export async function listVolumeUsers(client: ContainerdClient): Promise<readonl
 }
 
 /**
- * Returns the names of the volumes that a container uses, and whether the container was started and
- * has ended. The names are in a label of containerd's record of the container. If they are too long
- * for a label, they are in an extension of this record.
+ * Returns a container's volume names, and whether it has started and exited. The names are in a
+ * label on its containerd record, or in a record extension if they are too long for a label.
  */
 export function readVolumeUser({ id, labels, extensions }: Container): VolumeUser {
   const text = extensions.get(LABELS_EXTENSION)?.value
