@@ -72,10 +72,7 @@ export class ApiClient {
     return { status, body: only, text, bytes: reply.rawPayload, headers: given }
   }
 
-  /**
-   * Returns the OpenAPI document that the server serves. It describes the operations that only
-   * tsswarm has.
-   */
+  /** Returns the server's OpenAPI document, which describes the tsswarm-specific operations. */
   async readDocument(): Promise<OpenApiDocument> {
     this.#document ??= new OpenApiDocument(
       JSON.parse((await this.#api.inject('/tsswarm/v1/openapi.json')).payload),
@@ -86,7 +83,7 @@ export class ApiClient {
 
 type Definition = Pick<EngineDefinition | OpenApiDocument, 'findOperation' | 'checkReply'>
 
-/** Parses a streamed reply, which has one JSON object on each line. */
+/** Parses a streamed reply in newline-delimited JSON. */
 function parseLines(text: string): readonly unknown[] {
   return text
     .split('\n')
@@ -117,7 +114,7 @@ export function member(json: unknown, path: string): unknown {
   return value
 }
 
-/** Returns the query parameter `filters` of a request, as Docker's clients encode it. */
+/** Encodes the `filters` query parameter the way Docker clients do. */
 export function filters(wanted: Readonly<Record<string, readonly string[]>>): string {
   return `filters=${encodeURIComponent(JSON.stringify(wanted))}`
 }

@@ -1,8 +1,8 @@
 /**
- * A fake Backend for tests of the HTTP API. It uses the store of a single manager, without Raft,
- * real agents or a network. The production handlers evaluate requests, and their changes are
- * committed immediately. The production control loops and simulated agents then run until nothing
- * changes. A client of the API thus sees a working cluster without delays.
+ * A fake Backend for HTTP API tests. It uses a single manager's store, without Raft, real agents or
+ * a network. Requests go through the production handlers, and their changes are committed
+ * immediately. The production control loops and simulated agents then run until nothing changes.
+ * API clients therefore see a working cluster that converges instantly.
  */
 
 import { assert } from '../lib/assert.ts'
@@ -63,13 +63,13 @@ import { TestVolumes } from './volumes.ts'
 
 export const WALL_MS = 1_700_000_000_000
 /**
- * Time by which the cluster's clock advances in each step of the simulation. It is longer than any
- * delay in the default settings.
+ * How far the cluster's clock advances in each simulation step. This is longer than any delay in
+ * the default settings.
  */
 const STEP_MS = 10_000
 const STEPS_MAX = 200
 
-/** A cluster of two nodes. `node1` is the manager that serves requests. */
+/** A two-node cluster. `node1` is the manager that serves requests. */
 export const SMALL_WORLD: World = {
   clusters: [
     cluster({
@@ -113,12 +113,14 @@ export class TestBackend implements Backend {
   readonly store: Store
   /** The description of the local node. Tests may change it. */
   node: LocalNode
-  /** The log events that every call of `logs` returns. `logsRequest` contains the last request. */
+  /**
+   * The events that every call to `logs` returns. `logsRequest` records the most recent request.
+   */
   logEvents: readonly LogEvent[] = []
   logsRequest: LogsRequest | undefined
-  /** The arguments of all calls of init, join and leave so far. */
+  /** Records the arguments of every init, join and leave call. */
   readonly calls: (InitRequest | JoinRequest | { readonly force: boolean })[] = []
-  /** Maps the id of a task to the health of its container on the local node. */
+  /** The health of each container on the local node, keyed by task id. */
   readonly health: Map<string, Health> = new Map()
   readonly usageHistory: UsageHistory = new UsageHistory()
   usageNowMs = 0
@@ -129,7 +131,7 @@ export class TestBackend implements Backend {
   /** Simulates the runtime for standalone containers, which belong to no service. */
   readonly standaloneRuntime: TestStandaloneRuntime = new TestStandaloneRuntime()
   readonly standalone: NodeStandalone = newTestStandalone(this.standaloneRuntime)
-  /** Builds images. Tests replace this function. */
+  /** A stub for image builds. Tests can override it. */
   build: LocalBuilds['build'] = async (_, report) => {
     await report({ kind: 'text', text: 'Step 1/1 : FROM scratch' })
     return `sha256:${'1'.repeat(64)}`
@@ -171,7 +173,7 @@ export class TestBackend implements Backend {
     return [...this.store.view().networks.list()].filter(({ id }) => used.has(id))
   }
 
-  /** Opens a stream to a container. Tests replace this function. */
+  /** A stub that opens a stream to a container. Tests can override it. */
   container: (nodeId: string) => ContainerStream = (nodeId) => {
     throw new SwarmError('unavailable', `node ${nodeId} cannot be reached`)
   }
@@ -218,8 +220,8 @@ export class TestBackend implements Backend {
   }
 
   /**
-   * Returns the root certificate to which the cluster will change. If the caller provides none, a
-   * new one is created.
+   * Returns the new root certificate for a root rotation. Generates one if the caller provides
+   * none.
    */
   async newNextRoot(
     ...[, given]: Parameters<Backend['newNextRoot']>
@@ -283,7 +285,7 @@ export class TestBackend implements Backend {
     })
   }
 
-  /** Runs control loops and agents in turn until nothing changes. */
+  /** Alternates between the control loops and the simulated agents until nothing changes. */
   #play(): void {
     for (let step = 0; step < STEPS_MAX; step++) {
       const before = this.store.view().index
@@ -324,7 +326,10 @@ export class TestBackend implements Backend {
     ])
   }
 
-  /** Completes a root rotation, if there is one: every node gets a certificate of the next root. */
+  /**
+   * Completes any root rotation in progress by giving every node a certificate signed by the new
+   * root.
+   */
   #rotateRoot(): void {
     const findRoot = (): RootCa => [...this.store.view().clusters.list()][0]?.rootCa ?? emptyRootCa
     if (findRoot().next === undefined) return
@@ -333,7 +338,7 @@ export class TestBackend implements Backend {
     this.#trust(findRoot().certificatePem)
   }
 
-  /** Lets every node report that it trusts the given root certificates. */
+  /** Makes every node report that it trusts the given root certificates. */
   #trust(trustRootPem: string): void {
     this.commit(
       [...this.store.view().nodes.list()].map((object) => {
@@ -344,8 +349,8 @@ export class TestBackend implements Backend {
   }
 
   /**
-   * Simulates the agent that runs the task. Returns the task's next status as a change of the
-   * store.
+   * Simulates the agent that runs the task. Returns the store changes that advance the task to its
+   * next status.
    */
   #obey(task: Task): readonly Change[] {
     const state = getState(task)

@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline'
 import { type Browser, chromium } from 'playwright-core'
 
 const TSSWARM = join(import.meta.dirname, '..', 'cli', 'tsswarm')
-/** These flags keep Chromium from contacting other hosts on its own. */
+/** These flags disable Chromium's background network traffic. */
 const FLAGS = [
   ...['--disable-gpu', '--disable-quic', '--no-first-run', '--disable-sync'],
   ...['--disable-background-networking', '--disable-component-update'],

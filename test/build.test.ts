@@ -1,6 +1,6 @@
 /**
- * Tests the functions that build objects for tests. They must keep the fields that a test gives,
- * and fill in all others. A store that is created with such objects must contain them.
+ * Tests the builders for test objects. They must keep the fields that a test specifies and fill in
+ * the rest. A store created from these objects must contain them.
  */
 import { expect, test } from 'vitest'
 import { cluster, config, node, secret, service, storeWith, task } from './build.ts'

@@ -1,9 +1,8 @@
 /**
- * Builders of valid objects for tests. Each builder takes the fields that matter to a test, at any
- * depth, and fills in the others: `task({ id: 't1', nodeId: 'n1', status: { state: 'running' } })`.
+ * Builds valid objects for tests. Each builder takes the fields that matter to a test, at any
+ * depth, and fills in the rest: `task({ id: 't1', nodeId: 'n1', status: { state: 'running' } })`.
  * Lists, maps, byte arrays and tagged unions replace the default instead of being merged. Objects
- * are frozen, so code that modifies them throws. `storeWith` creates a store that contains the
- * given objects.
+ * are frozen, so modifying one throws. `storeWith` creates a store that contains the given objects.
  */
 
 import type { PublishedPort } from '../agent/network/published.ts'
@@ -72,10 +71,7 @@ export type Part<T> = T extends
   ? T
   : { readonly [K in keyof T]?: Part<T[K]> }
 
-/**
- * Returns a published port: connections to TCP port 8080 on all addresses of the host go to port 80
- * of a task.
- */
+/** Returns a published port that maps TCP port 8080 on all host addresses to a task's port 80. */
 export function publishedPort(part: Partial<PublishedPort> = {}): PublishedPort {
   return {
     ...{ protocol: 'tcp', publishedPort: 8_080, targetPort: 80, backends: ['172.28.0.2'] },
@@ -84,7 +80,7 @@ export function publishedPort(part: Partial<PublishedPort> = {}): PublishedPort 
   }
 }
 
-/** Returns a ready worker with 4 CPUs and 8 GiB. Its hostname is its id. */
+/** Returns a ready worker with 4 CPUs and 8 GiB of memory. The hostname defaults to the id. */
 export function node(part: Part<Node> = {}): Node {
   const id = part.id ?? 'node1'
   return build(NODE, NODE_DEFAULT, [
@@ -93,7 +89,7 @@ export function node(part: Part<Node> = {}): Node {
   ])
 }
 
-/** Returns a replicated service with one task. Its name is its id. */
+/** Returns a replicated service with one replica. The name defaults to the id. */
 export function service(part: Part<Service> = {}): Service {
   const id = part.id ?? 'service1'
   return build(SERVICE, SERVICE_DEFAULT, [{ id, spec: { annotations: { name: id } } }, part])
@@ -105,12 +101,12 @@ export function task(part: Part<Task> = {}): Task {
   return build(TASK, TASK_DEFAULT, [{ serviceId: name, serviceAnnotations: { name } }, part])
 }
 
-/** Returns the cluster `default` with default settings and no certificates. */
+/** Returns a cluster named `default`, with default settings and no certificates. */
 export function cluster(part: Part<Cluster> = {}): Cluster {
   return build(CLUSTER, CLUSTER_DEFAULT, [part])
 }
 
-/** Returns a secret of one byte. Its name is its id. */
+/** Returns a one-byte secret. The name defaults to the id. */
 export function secret(part: Part<Secret> = {}): Secret {
   const id = part.id ?? 'secret1'
   return build(SECRET, SECRET, [
@@ -119,7 +115,7 @@ export function secret(part: Part<Secret> = {}): Secret {
   ])
 }
 
-/** Returns a config of one byte. Its name is its id. */
+/** Returns a one-byte config. The name defaults to the id. */
 export function config(part: Part<Config> = {}): Config {
   const id = part.id ?? 'config1'
   return build(CONFIG, CONFIG, [
@@ -128,13 +124,15 @@ export function config(part: Part<Config> = {}): Config {
   ])
 }
 
-/** Returns an overlay network with its allocated fields. Its name is its id. */
+/**
+ * Returns an overlay network with the allocator's fields filled in. The name defaults to the id.
+ */
 export function network(part: Part<Network> = {}): Network {
   const id = part.id ?? 'net1'
   return build(NETWORK, NETWORK_DEFAULT, [{ id, spec: { annotations: { name: id } } }, part])
 }
 
-/** Returns revision 1 of the stack `shop`, without services. */
+/** Returns revision 1 of a stack named `shop`, with no services. */
 export function stack(part: Partial<Stack> = {}): Stack {
   return Object.freeze({ ...emptyStack, id: 'stack1', name: 'shop', revision: 1, ...part })
 }
@@ -143,8 +141,8 @@ export type World = {
   readonly [K in keyof Tables]?: readonly Tables[K][]
 } & {
   /**
-   * Index of the log entry that creates all objects. It is also the version of each object. The
-   * default is 1.
+   * The index of the log entry that creates the objects, which also becomes each object's version.
+   * Defaults to 1.
    */
   readonly index?: number
   /**
@@ -182,16 +180,16 @@ export function storeWith(world: World = {}): Store {
 }
 
 /**
- * Commits the changes in the store's next log entry. The cluster time stays the same unless a new
- * one is given.
+ * Commits the changes as the store's next log entry. The cluster time stays the same unless
+ * `timeMs` is given.
  */
 export function applyTo(store: Store, changes: readonly Change[], timeMs?: number): void {
   const { index, timeMs: lastMs } = store.view()
   store.apply(index + 1, newEntry(changes, { timeMs: timeMs ?? lastMs, wallMs: 1_700_000_000_000 }))
 }
 
-// The following templates provide default values for every nested message, so that a test need only
-// give the fields that matter to it.
+// The following templates provide default values for every nested message, so that a test only has
+// to specify the fields it cares about.
 
 const TASK_SPEC: TaskSpec = {
   ...emptyTaskSpec,
@@ -342,8 +340,8 @@ function merged(template: unknown, base: unknown, part: unknown): unknown {
   const out: Record<string, unknown> = { ...from }
   for (const [key, value] of Object.entries(part))
     out[key] = merged(isMessage(template) ? template[key] : undefined, from[key], value)
-  // When a message is built from the template because the base object lacks it, its nested messages
-  // are not copied. They stay undefined unless the test gives them.
+  // If the base object lacks this message, it is built from the template. The template's nested
+  // messages are not copied, so they stay undefined unless the test specifies them.
   if (from === template)
     for (const [key, value] of Object.entries(from))
       if (!(key in part) && isMessage(value)) out[key] = undefined

@@ -48,12 +48,12 @@ function idOf(text: string): string {
 export class TestBuilding implements ImageBuilding, ImageBuild {
   readonly platform: ImagePlatform = PLATFORM
   readonly steps: (BuildStep & BuildImage)[] = []
-  /** The IDs of images that were removed while a build was running. */
+  /** The IDs of images that were removed during a build. */
   readonly removed: Set<string> = new Set()
 
-  /** Maps each name that a build has tagged to the ID of the image. */
+  /** The image ID for each tag that a build has created. */
   readonly names: Map<string, string> = new Map()
-  /** The one folder that serves as the file system of all fake images. */
+  /** The directory that all fake images share as their file system. */
   readonly #folder: string
 
   constructor(folder: string) {
@@ -65,8 +65,8 @@ export class TestBuilding implements ImageBuilding, ImageBuild {
   }
 
   async listSteps(): Promise<ReadonlyMap<string, BuildImage>> {
-    // Lists the images of the build steps in reverse, because the real image store does not return
-    // them in order of creation either.
+    // Lists the intermediate images in reverse, because the real image store does not return them
+    // in creation order either.
     const images = this.steps.map(({ name, key, id }, at) => ({
       name,
       labels: new Map([[STEP_LABEL, `${key} ${id} ${at}`]]),
@@ -113,10 +113,7 @@ export type TestBuilder = {
   readonly images: TestImages
 }
 
-/**
- * Opens an image builder for tests. `onRun` is called while the container of a RUN instruction
- * runs.
- */
+/** Opens an image builder for tests. `onRun` is called while a RUN instruction is executing. */
 export async function openTestBuilder(
   folder: string,
   onRun: (containerId: string) => void = () => undefined,

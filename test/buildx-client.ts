@@ -1,8 +1,7 @@
 /**
  * A fake buildx client for tests that cannot use the real plugin. It makes the same calls as buildx
- * 0.34 with its default driver. It connects through the HTTP API, and offers files and secrets in a
- * BuildKit session. It offers a file if its path begins with one of the paths that the node
- * requests.
+ * 0.34 with its default driver. It connects through the HTTP API, and serves files and secrets over
+ * a BuildKit session. The paths that the node requests are matched as prefixes.
  */
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
@@ -34,7 +33,7 @@ import type { BidiStream, CallContext, Client } from '../proto/rpc.ts'
 export type ClientFile = Partial<FileStat> & { readonly path: string; readonly text?: string }
 
 export type BuildxBuild = {
-  /** The files in each folder of the client, parents first. */
+  /** The files in each of the client's directories, with parents listed before their children. */
   readonly folders: Readonly<Record<string, readonly ClientFile[]>>
   readonly options?: Readonly<Record<string, string>>
   readonly inputs?: ReadonlyMap<string, Definition>
@@ -57,9 +56,9 @@ const SERVING = { admit: () => undefined, onError: () => undefined }
 
 export class BuildxClient {
   readonly control: Client<typeof controlService>
-  /** The paths of the files whose contents the node has asked for. */
+  /** The paths of the files whose contents the node requested. */
   readonly sent: string[] = []
-  /** The exclude patterns that the node has sent in its requests for files. */
+  /** The exclude patterns from the node's file requests. */
   readonly excluded: Set<string> = new Set()
   readonly #socket: string
   readonly #gateway: Client<typeof lLBBridgeService>
@@ -112,7 +111,7 @@ export class BuildxClient {
     }
   }
 
-  /** Opens a BuildKit session. `headers` are added to the request that opens it. */
+  /** Opens a BuildKit session, adding `headers` to the request. */
   async offer(
     id: string,
     { folders, secrets = {}, isSessionInCall }: BuildxBuild,

@@ -13,8 +13,8 @@ import type { TaskState } from '../proto/gen/types.ts'
 import { config, network, node, secret, service, stack, task } from './build.ts'
 
 /**
- * A random choice of an object and an operation. `changeFor` turns it into a change that is
- * possible in the current state.
+ * A randomly chosen object and operation. `changeFor` turns it into a change that is valid in the
+ * current state.
  */
 export type Wish = {
   readonly table: Exclude<TableName, 'clusters' | AccessTableName>

@@ -1,6 +1,6 @@
 /**
- * Runs the steps of the CI examples with the real command line and the production API. Containers
- * are simulated.
+ * Runs the CI examples step by step, using the real CLI and the production API. Containers are
+ * simulated.
  */
 import { execFile } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -24,7 +24,7 @@ beforeEach(async () => {
   folder = mkdtempSync(join(tmpdir(), 'ci-'))
   swarm = await CliSwarm.start()
   writeFile('1')
-  // Replaces `gh` and `curl`, with which the examples would post a comment, by stubs that print
+  // The examples use `gh` and `curl` to post a comment. Both are replaced with stubs that print
   // their arguments and input.
   for (const name of ['gh', 'curl'])
     writeFileSync(join(folder, name), `#!/bin/sh\necho ${name} "$@"; cat`, { mode: 0o755 })

@@ -1,7 +1,8 @@
 /**
- * Runs the command line in a simulated environment: its output is kept as text, and its clock only
- * advances when the command sleeps. The daemons use real sockets. They are either the production
- * API on a TestBackend, or a server with scripted answers that records its requests.
+ * Runs the CLI in a simulated environment that captures its output and advances the clock only when
+ * the command sleeps. The CLI talks to test daemons over real sockets. A daemon is either the
+ * production API on a TestBackend, or a mock server that returns scripted replies and records
+ * requests.
  */
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -20,7 +21,7 @@ export type CliResult = { readonly code: number; readonly out: string; readonly 
 export type CliOptions = {
   readonly env?: Readonly<Record<string, string>>
   readonly stdin?: string
-  /** The text that the simulated user types. If it is given, stdin is a terminal. */
+  /** The text that the simulated user types. If set, stdin acts as a terminal. */
   readonly answer?: string
   readonly columns?: number
   readonly terminal?: Terminal
@@ -28,19 +29,16 @@ export type CliOptions = {
    * Called once before the command starts. `send` sends a signal such as `SIGTERM` to the command.
    */
   readonly onStart?: (send: (name: string) => void) => void
-  /**
-   * Called each time the tested command sleeps. The function `interrupt` has the same effect as
-   * Ctrl-C.
-   */
+  /** Called each time the command under test sleeps. Calling `interrupt` simulates Ctrl-C. */
   readonly onSleep?: (interrupt: () => void) => void
   /**
-   * If true, the fake clock never advances, so no timeout of the tested command expires. A sleep
-   * then lasts until the command aborts it.
+   * If true, the fake clock never advances, so the command's timeouts never fire. A sleep then
+   * lasts until the command aborts it.
    */
   readonly isClockStopped?: boolean
 }
 
-/** Runs the command line once, with the daemon at `host`. */
+/** Runs one CLI command against the daemon at `host`. */
 export async function runCli(
   host: string,
   args: readonly string[],
@@ -141,10 +139,7 @@ export type Asked = {
 }
 export type Told = { readonly status?: number; readonly body?: Json | Buffer }
 
-/**
- * A daemon that listens on its own socket and answers each request with the result of the function
- * `answer`.
- */
+/** A mock daemon that listens on its own socket and calls `answer` to produce each reply. */
 export class ScriptedDaemon {
   readonly asked: Asked[] = []
   readonly host: string
@@ -167,8 +162,8 @@ export class ScriptedDaemon {
       response.writeHead(status)
       response.end(Buffer.isBuffer(body) || body === undefined ? body : JSON.stringify(body))
     }
-    // The command line sends an `Expect` header in requests that are meant for other nodes. Node.js
-    // delivers such requests through the event `checkExpectation`, so it gets the same handler.
+    // The CLI sends an `Expect` header with requests for other nodes. Node.js emits
+    // `checkExpectation` for these requests, so that event needs the same handler.
     this.#server = createServer(onRequest).on('checkExpectation', onRequest)
   }
 

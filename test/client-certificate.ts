@@ -1,6 +1,6 @@
 /**
- * Issues certificates for TLS tests of the HTTP API. They can have any subject, are valid for
- * servers and clients on loopback addresses, and come from a CA that is not the cluster's.
+ * Issues certificates for the HTTP API's TLS tests. They can have any subject, work for both
+ * servers and clients on loopback, and are signed by a separate CA rather than the cluster's.
  */
 import { webcrypto } from 'node:crypto'
 import 'reflect-metadata'

@@ -129,8 +129,9 @@ const FIRST: Exec = {
 }
 
 /**
- * Fakes the inspection of containers. Their files live in a temporary folder, which the production
- * code reads and writes. The reported CPU time grows by one second with each request.
+ * Fakes container inspection. The containers' files live in a temporary directory, which the
+ * production code reads and writes. The reported CPU time increases by one second with each
+ * request.
  */
 class TestInspection implements ContainerInspection {
   readonly #root: string
@@ -150,8 +151,8 @@ class TestInspection implements ContainerInspection {
   }
 
   /**
-   * In a real container, all attached clients share one process. In this simulation, each client
-   * has its own process, so every one of these processes gets the signal.
+   * In a real container, all attached clients share one process. Here each client has its own fake
+   * process, so all of them are signalled.
    */
   async signal(_taskId: string, number: number): Promise<void> {
     this.#containers.signals.push(number)
@@ -190,8 +191,8 @@ class TestInspection implements ContainerInspection {
   }
 
   /**
-   * Only root may change the owner of a file. So the unpacked files belong to the user who runs the
-   * test, and the owners that the client has sent are only recorded.
+   * Changing a file's owner requires root. The unpacked files are therefore owned by the user
+   * running the test, and the requested owners are only recorded.
    */
   writeFiles(_taskId: string, folder: string, archive: AsyncIterable<Uint8Array>): Promise<void> {
     const { owners } = this.#containers
@@ -255,7 +256,7 @@ export class TestContainers {
   readonly processes: TestProcess[] = []
   /** The signals that the containers' main processes have received. */
   readonly signals: number[] = []
-  /** Owner and group of each file that clients have written, as `uid:gid`. */
+  /** The owner and group of each file that clients wrote, as `uid:gid`. */
   readonly owners: string[] = []
   /** Whether the containers' main processes ignore all signals. */
   isDeaf = false
@@ -264,7 +265,7 @@ export class TestContainers {
   /** Returns a description of the node. Tests may replace this function. */
   describe: () => Promise<RuntimeDescription> = () => Promise.resolve(DESCRIPTION)
 
-  /** Creates the simulated containers. `root` is a folder of the test that contains their files. */
+  /** Creates the simulated containers. `root` is the temporary directory for their files. */
   constructor(root = '/nonexistent', diagnosis?: Diagnosis) {
     const inspection = new TestInspection(root, this)
     this.streams = new ContainerStreams({

@@ -1,6 +1,6 @@
 /**
- * Tests that the reference pages are complete: they contain every setting and every metric, and the
- * index contains every page.
+ * Tests that the reference docs cover every setting and metric, and that the index lists every
+ * page.
  */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -13,7 +13,7 @@ function read(path: string): string {
   return readFileSync(join(ROOT, path), 'utf8')
 }
 
-/** Returns the names in backquotes in the first column of the page's tables. */
+/** Returns the names in backticks from the first column of the page's tables. */
 function listRows(path: string): readonly string[] {
   return [...read(path).matchAll(/^\| (`.*?) \|/gm)].flatMap(([, cell = '']) =>
     [...cell.matchAll(/`([\w-]+)/g)].map(([, name = '']) => name),

@@ -1,8 +1,9 @@
 /**
- * Finds the docker CLIs installed on this machine, and runs shell commands with a chosen one as
- * `docker`. Tests use this to record a command's output with a real Docker Engine, and later to
- * compare it with the output under tsswarm. Both runs use API version 1.41, because the CLI's
- * requests and output depend on the version, and the recorded Engine supports no newer one.
+ * Finds the docker CLIs installed on this machine, and runs shell commands in which `docker` is one
+ * of them. Tests use this to record a command's output against a real Docker Engine, and later to
+ * compare it with the output against tsswarm. Both runs pin API version 1.41, because the CLI's
+ * requests and output depend on the version, and the Engine used for recording supports nothing
+ * newer.
  */
 import { execFile, execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, realpathSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -12,7 +13,7 @@ import type { Finished } from './transcript.ts'
 
 export const RECORDED_VERSION = '1.41'
 const COMMAND_MS = 120_000
-/** The working directory of the tested command lines, which may refer to files in it. */
+/** The working directory for the commands under test, which may refer to files in it. */
 const FOLDER = join(import.meta.dirname, 'transcripts')
 
 /**
@@ -27,8 +28,8 @@ export type Client = {
 }
 
 /**
- * Returns one client of each installed version, newest first. The list is empty if docker is not
- * installed.
+ * Returns one docker CLI for each installed version, newest first. The list is empty if docker is
+ * not installed.
  */
 export function findClients(): readonly Client[] {
   const paths = (process.env['PATH'] ?? '')
@@ -45,9 +46,9 @@ export function findClients(): readonly Client[] {
 }
 
 /**
- * Returns a function that runs commands in a shell. In this shell, `docker` is the given client and
- * uses the API at `socket`. `home` is an empty folder for the shell. If `apiVersion` is empty,
- * client and server negotiate a version.
+ * Returns a function that runs shell commands in which `docker` is the given client, connected to
+ * `socket`. `home` is an empty directory that serves as the shell's home. If `apiVersion` is empty,
+ * the client and server negotiate a version.
  */
 export function openShell(
   client: Client,

@@ -1,7 +1,7 @@
 /**
- * `npm run docker:record [-- NAME…]` records the output of the transcripts (scripted sessions of
- * the docker CLI), either all or the named ones. It runs their hand-written command lines with each
- * installed docker CLI against two real Docker Engines. It needs root on Linux, `dockerd` and
+ * `npm run docker:record [-- NAME…]` records the named transcripts, or all of them by default. A
+ * transcript is a scripted docker CLI session. Its commands are run with each installed docker CLI
+ * against two real Docker Engines. Recording requires root on Linux, `dockerd` and
  * `busybox-static`.
  */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -61,8 +61,8 @@ async function record(
 }
 
 /**
- * Returns a command of a transcript with its newly recorded outputs: the output of the newest
- * docker CLI, and the outputs of older versions that differ from it.
+ * Attaches newly recorded output to a transcript command. It keeps the newest docker CLI's output,
+ * plus that of any older version that differs.
  */
 function withOutputs(
   step: Step,

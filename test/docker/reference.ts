@@ -1,4 +1,4 @@
-/** Lists the flags of Docker's commands for swarms, as Docker's reference documents them. */
+/** Lists the flags of Docker's swarm commands, as documented in the Docker CLI reference. */
 
 /** Maps each command to the long names of its flags. `q/quiet` stands for `-q, --quiet`. */
 export const DOCKER_FLAGS: Readonly<Record<string, string>> = {
@@ -99,7 +99,7 @@ export const DOCKER_FLAGS: Readonly<Record<string, string>> = {
 }
 
 /**
- * The flags of the commands for stacks. The Engine does not have stacks, so Docker's client
+ * The flags of the `docker stack` commands. The Engine has no concept of stacks, so the docker CLI
  * implements these commands itself.
  */
 export const STACK_FLAGS: Readonly<Record<string, string>> = {

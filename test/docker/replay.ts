@@ -67,8 +67,8 @@ export type Replay = {
 }
 
 /**
- * Runs the commands of a transcript in a new swarm. By default, the client uses the same version of
- * the API as in the recording.
+ * Runs a transcript's commands against a new swarm. By default, the client uses the same API
+ * version as the recording.
  */
 export async function replay(
   client: Client,
@@ -96,8 +96,8 @@ export async function replay(
     for (const { command } of steps) outputs.push(newOutput(await run(command), VERSION))
     return { outputs, faults }
   } catch (error) {
-    // An invalid reply may be the reason why a command timed out. So the timeout itself is only
-    // reported if all replies were valid.
+    // An invalid reply may be what caused the timeout, so the timeout is reported only if all
+    // replies were valid.
     if (faults.length === 0) throw error
     return { outputs: [], faults }
   } finally {

@@ -10,7 +10,7 @@
  * Values that differ between runs are masked, and JSON is written with one value per line.
  */
 
-/** The output of a command. Each item is a line of the transcript. */
+/** A command's output, as transcript lines. */
 export type Output = readonly string[]
 
 export type Step = {
@@ -18,17 +18,14 @@ export type Step = {
   readonly remarks: readonly string[]
   readonly command: string
   readonly output: Output
-  /**
-   * Maps the version of a client to its output, if this output differs from that of the newest
-   * client.
-   */
+  /** The outputs that differ from the newest docker CLI's, keyed by CLI version. */
   readonly others: ReadonlyMap<string, Output>
 }
 
 export type Transcript = {
   /**
-   * The versions of the docker CLI with which this transcript was recorded, newest first. Empty if
-   * it was not recorded yet.
+   * The docker CLI versions used to record this transcript, newest first. Empty if it has not been
+   * recorded yet.
    */
   readonly clients: readonly string[]
   readonly engine: string
@@ -85,11 +82,11 @@ export function formatSteps(steps: readonly Step[]): string {
 }
 
 /**
- * A permitted difference between the outputs of Docker Engine and tsswarm. `engine` has one of
- * three forms:
- * - A part of a line of the Engine's output. `tsswarm` is what tsswarm prints in its place.
- * - The same with a leading `…`. The text before that part of the line is replaced too.
- * - A command, `$ docker …`. `tsswarm` is tsswarm's complete output for that command.
+ * An allowed difference between the outputs of Docker Engine and tsswarm. `engine` has one of three
+ * forms:
+ * - Part of a line of the Engine's output. The `tsswarm` field is the text that replaces it.
+ * - The same with a leading `…`, which also replaces the text before the match.
+ * - A command, `$ docker …`. The `tsswarm` field is that command's complete output.
  */
 export type Difference = { readonly engine: string; readonly tsswarm: readonly string[] }
 
@@ -135,8 +132,8 @@ function findPart(line: string, { engine }: Difference): string {
 }
 
 /**
- * Replaces the parts of an output that change with each run, such as IDs, times, addresses and the
- * version of the server.
+ * Masks the parts of a command's output that change between runs, such as IDs, times, addresses and
+ * the server version.
  */
 export function newOutput(finished: Finished, serverVersion: string): Output {
   const version = new RegExp(`(?<![\\d.])${serverVersion.replace(/[.+]/g, '\\$&')}(?![\\d.])`, 'g')
@@ -150,8 +147,8 @@ export function newOutput(finished: Finished, serverVersion: string): Output {
 }
 
 /**
- * Patterns of values that change with each run, such as version numbers of objects, IDs, keys,
- * times and assigned addresses. They are replaced in this order.
+ * Patterns for masking values that change between runs, such as object versions, IDs, keys, times
+ * and assigned addresses. They are applied in this order.
  */
 const CHANCE: readonly (readonly [RegExp, string])[] = [
   [/-----BEGIN CERTIFICATE-----[\s\S]*?-----END CERTIFICATE-----(?:\\n|\n)*/g, '<certificate>'],
@@ -194,7 +191,7 @@ function withoutChance(text: string): readonly string[] {
 }
 
 /**
- * Writes JSON as lines like `0.Spec.Name: "web"`, sorted by path. All other text stays unchanged.
+ * Flattens JSON into lines like `0.Spec.Name: "web"`, sorted by path. Other text is left unchanged.
  */
 function flattenJson(text: string): string {
   if (!/^\s*[[{]/.test(text)) return text

@@ -1,7 +1,7 @@
 /**
- * Runs the recorded command lines of the docker CLI against the production API, and compares the
- * output with that of a real Docker Engine. Each installed version of the CLI is tested if it was
- * recorded. `test/e2e/transcripts.test.ts` does the same for transcripts that need containers.
+ * Replays recorded docker CLI commands against the production API, and compares the output with
+ * that of a real Docker Engine. Every installed CLI version that has a recording is tested.
+ * `test/e2e/transcripts.test.ts` does the same for transcripts that need containers.
  */
 import { expect, test } from 'vitest'
 import { DOCKER_FLAGS, STACK_FLAGS } from './reference.ts'

@@ -40,8 +40,8 @@ export const differences: readonly Difference[] = listDifferences(
 )
 
 /**
- * Transcripts contain commands of the docker CLI with their recorded output. Returns each
- * transcript once for every installed docker CLI whose version was used in the recording.
+ * Returns every pair of a transcript (a recorded docker CLI session) and an installed CLI version
+ * that it was recorded with.
  */
 export function listRuns(): readonly (NamedTranscript & { readonly client: Client })[] {
   const clients = findClients()

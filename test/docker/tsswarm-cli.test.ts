@@ -89,7 +89,7 @@ describe.runIf(client)('tsswarm writes as docker does', { timeout: 60_000 }, () 
   })
 })
 
-/** Splits a command line like a shell. */
+/** Splits a command line into words, as a shell would. */
 function wordsOf(command: string): readonly string[] {
   return [...command.matchAll(/"((?:\\.|[^"])*)"|\S+/g)].map(([word, quoted]) =>
     quoted === undefined ? word : quoted.replaceAll('\\"', '"').replaceAll('\\\\', '\\'),

@@ -1,6 +1,7 @@
 /**
- * Tests access control with real daemons and Docker's own client: a token for one stack, its Docker
- * context, a rotation of the root certificate, the ports of nodes, and the audit log of two nodes.
+ * Tests access control with real daemons and the docker CLI. It covers a token scoped to one stack,
+ * that token's Docker context, root certificate rotation, the nodes' gRPC ports, and the audit logs
+ * of two nodes.
  */
 import { execFile, spawn } from 'node:child_process'
 import { hash } from 'node:crypto'

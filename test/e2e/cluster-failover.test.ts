@@ -1,7 +1,8 @@
 /**
- * Tests a cluster of three managers while clients write and the leader is killed, disconnected,
- * stalled or stopped: another manager takes over, no acknowledged write is lost, and no container
- * is affected. The tests only have upper bounds; `npm run bench -- failover` measures the times.
+ * Tests failover in a three-manager cluster. While clients write, the leader is killed,
+ * disconnected, stalled or stopped. Another manager must take over, without losing acknowledged
+ * writes or affecting containers. The tests check only upper bounds on the failover time. `npm run
+ * bench -- failover` measures it.
  */
 import { afterAll, beforeAll, beforeEach, expect, test, vi } from 'vitest'
 import { type Host, waitFor } from '../../deploy/quickstart/cluster.ts'
@@ -10,8 +11,8 @@ import { asJson, type Cluster, listConfigs, openCluster, Writer } from './cluste
 
 const WAIT_MS = 60_000
 /**
- * How long the test stalls the leader: long enough for it to lose the leadership, but too short for
- * its node to be marked as down.
+ * How long the test stalls the leader: long enough to lose leadership, but not long enough for its
+ * node to be marked as down.
  */
 const STALL_MS = 8_000
 let cluster: Cluster
@@ -53,8 +54,8 @@ function untilWritten(writer: Writer, count: number): Promise<true> {
 }
 
 /**
- * Returns the longest time without an acknowledged write, in milliseconds. `sinceMs` is the time at
- * which the leader failed.
+ * Returns the longest gap without an acknowledged write, in milliseconds. `sinceMs` is when the
+ * leader failed.
  */
 async function firstWriteMs(writer: Writer, sinceMs: number): Promise<number> {
   const later = await waitFor('a write after the failure', WAIT_MS, async () => {

@@ -1,7 +1,7 @@
 /**
- * Tests which data a cluster protects and which requests it refuses. The secrets on a stopped
+ * Tests that a cluster protects its secrets and refuses invalid joins. The secrets on a stopped
  * manager's disk must be unreadable. Join tokens that are wrong, outdated or from another cluster
- * must fail. The hosts are a manager, a worker, and two daemons outside of the cluster.
+ * must fail. The setup has a manager, a worker, and two daemons outside the cluster.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -1,7 +1,7 @@
 /**
- * Tests a cluster of three managers and a worker that runs containers on four hosts. The tests
- * cover services, stopped daemons, a power cut and node updates. They share one cluster, so each
- * test uses its own service and reverts its changes.
+ * Tests a four-host cluster (three managers and a worker) with real containers. The tests cover
+ * services, stopped daemons, a power failure and node updates. They share one cluster, so each test
+ * uses its own service and reverts its changes.
  */
 import { spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
@@ -53,7 +53,7 @@ async function remove(service: string): Promise<void> {
 }
 
 /**
- * Returns the ids of the tasks with their containers and processes. A test compares them to show
+ * Returns each task's id together with its container and process ids. Tests compare these to show
  * that nothing was restarted.
  */
 function identities(tasks: readonly TaskView[]): readonly string[] {
@@ -204,8 +204,8 @@ test('tasks of a host without power are replaced, and do not run twice when it r
     nodes.some((node) => node.id === id && node.state === 'down'),
   )
   const others = cluster.hosts.slice(0, 3)
-  // Only tasks on other nodes are counted. The task of the down node stays listed for a while,
-  // because it would continue if its node returned soon.
+  // Counts only tasks on other nodes. The down node's task stays listed for a while, because it
+  // would be kept if the node came back soon.
   const replaced = await waitFor('replacements elsewhere', WAIT_MS, async () => {
     const tasks = await cluster.listTasks(first, 'moved')
     const running = tasks.filter(
@@ -217,8 +217,8 @@ test('tasks of a host without power are replaced, and do not run twice when it r
   await cluster.start(worker)
   await cluster.untilReady(first, 4)
 
-  // The tasks of a down node are normally replaced after 13 s. The limit is higher, because other
-  // tests may load this machine at the same time.
+  // A down node's tasks are normally replaced after 13 s. The limit is higher because concurrent
+  // tests may slow down this machine.
   expect(replacedMs).toBeLessThan(20_000)
   const kept = before.filter((task) => task.nodeId !== id)
   for (const task of kept) expect(identities(replaced)).toContain(identities([task])[0])
@@ -377,8 +377,8 @@ test('a worker that leaves is down, can be removed, and can join again', async (
 })
 
 /**
- * Returns the numbers that the task has written, one in each line. They are read from the log files
- * of the keeper, the helper process that stores the output.
+ * Returns the numbers that the task printed, one per line. They are read directly from the log
+ * files written by the keeper, the daemon's helper process.
  */
 function listLines(host: Host, taskId: string): readonly number[] {
   const directory = join(openHostPaths(host.stateDirectory).logDirectory, taskId)

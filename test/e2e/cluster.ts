@@ -1,8 +1,8 @@
 /**
- * Starts clusters for end-to-end tests. The hosts are simulated as in the quickstart, but have
- * their own folder and network, so tests can run next to a quickstart. The methods call the HTTP
- * API with Docker's types and wait for conditions. Further functions observe containers, metrics
- * and links without the API.
+ * Starts clusters for end-to-end tests. The hosts are simulated as in the quickstart, but use their
+ * own directory and network, so tests can run alongside a quickstart cluster. The methods call the
+ * HTTP API with Docker's types and wait for conditions. Other helpers inspect containers, metrics
+ * and network links without using the API.
  */
 import { execFile } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
@@ -77,7 +77,7 @@ export class Cluster {
     removeAll(this.state.place)
   }
 
-  // The following methods start and end daemons, cut links and simulate power cuts.
+  // The following methods start and stop daemons, and simulate network and power failures.
 
   /**
    * Starts the daemon on the host. To run another version of tsswarm, pass the path of its launcher
@@ -87,7 +87,7 @@ export class Cluster {
     return startDaemon(this.state, host, program)
   }
 
-  /** Sends the signal and waits until the daemon has ended. */
+  /** Sends the signal and waits for the daemon to exit. */
   async end(host: Host, signal: 'SIGKILL' | 'SIGTERM'): Promise<void> {
     const { pid } = host
     kill(pid, signal)
@@ -108,8 +108,8 @@ export class Cluster {
   // The following methods use the HTTP API.
 
   /**
-   * Sends an API request and returns the body of the answer. If the request is refused, it throws
-   * the daemon's error.
+   * Sends an API request and returns the response body. Throws the daemon's error if the request is
+   * refused.
    */
   async call(
     host: Host,
@@ -122,7 +122,7 @@ export class Cluster {
     throw new Error(`${method} ${path} on ${host.name}: ${answer.status} ${messageOf(answer.body)}`)
   }
 
-  /** Repeats the API call until it succeeds. Fails if this takes longer than `CONVERGE_MS`. */
+  /** Retries the API call until it succeeds, for up to `CONVERGE_MS`. */
   insist(
     host: Host,
     method: 'GET' | 'POST' | 'DELETE',
@@ -211,8 +211,8 @@ export class Cluster {
   }
 
   /**
-   * Waits until exactly `count` tasks of the service are running and have the desired state
-   * running.
+   * Waits until exactly `count` of the service's tasks have both the observed and the desired state
+   * `running`.
    */
   untilRunning(host: Host, service: string, count: number): Promise<readonly TaskView[]> {
     return waitFor(`${count} running tasks of ${service}`, CONVERGE_MS, async () => {
@@ -243,7 +243,7 @@ export class Cluster {
     })
   }
 
-  /** Returns the host of the leader. All hosts are asked, because one of them may be down. */
+  /** Returns the leader's host. It queries all hosts, because one of them may be down. */
   async leader(): Promise<Host> {
     return waitFor('a leader', CONVERGE_MS, async () => {
       for (const host of this.hosts) {
@@ -259,8 +259,8 @@ export class Cluster {
   // The following methods observe hosts without the API.
 
   /**
-   * Returns the running containers of the host, with the process id of each. They are listed by
-   * containerd's own client.
+   * Returns the host's running containers and their process ids, as listed by containerd's `ctr`
+   * tool.
    */
   async listContainers(host: Host): Promise<ReadonlyMap<string, number>> {
     const { containerdSocket } = openHostPaths(host.stateDirectory)
@@ -285,8 +285,8 @@ export class Cluster {
   }
 
   /**
-   * Returns the address of the manager to which the host's agent is connected. The address is read
-   * from the daemon's log.
+   * Returns the address of the manager that the host's agent is connected to, according to the
+   * daemon's log.
    */
   managerOf(host: Host): string {
     const log = readFileSync(join(this.state.place.folder, `${host.name}.log`), 'utf8')
@@ -312,8 +312,8 @@ export type ServiceOptions = {
 }
 
 /**
- * Returns the spec of a service in Docker's format. By default, its tasks only sleep, and end
- * immediately on SIGTERM.
+ * Returns a service spec in Docker's format. By default, its tasks just sleep, and exit immediately
+ * on SIGTERM.
  */
 export function serviceSpec(options: ServiceOptions): Json {
   const { name, replicas = 1, command, env = [], constraints = [], networks = [] } = options
@@ -338,13 +338,13 @@ export function serviceSpec(options: ServiceOptions): Json {
 export type ClusterOptions = Size & {
   readonly strangers?: number
   /**
-   * The path of the `tsswarm` program that all hosts run, for example that of an older version. By
-   * default, it is the program in this source tree.
+   * The path of the `tsswarm` executable for all hosts, for example an older version. Defaults to
+   * the one in this source tree.
    */
   readonly program?: string
   /**
-   * How tasks run. With `process`, they are plain processes, which start much faster than
-   * containers. Tests that do not need containers use it.
+   * The task runtime. Tests that do not need containers use `process`, because plain processes
+   * start much faster.
    */
   readonly runtime?: 'containerd' | 'process'
   readonly flags?: readonly string[]
@@ -353,9 +353,8 @@ export type ClusterOptions = Size & {
 }
 
 /**
- * Starts a cluster. Each test file passes its own `number`, so that several files can run at the
- * same time. The option `strangers` is the number of hosts, at the end of the list, that run a
- * daemon but do not join the cluster.
+ * Starts a cluster. Each test file passes a unique `number`, so that files can run concurrently.
+ * The last `strangers` hosts run a daemon but do not join the cluster.
  */
 export async function openCluster(
   number: number,
@@ -379,8 +378,8 @@ export async function openCluster(
     await form(cluster, members, size.managers)
     return cluster
   } catch (error) {
-    // If the cluster cannot be opened, the daemons that were already started are ended. Otherwise
-    // they would disturb the tests in other files.
+    // If cluster setup fails, any daemons that did start are stopped, so that they do not interfere
+    // with other test files.
     const logs = readLogEnds(place.folder)
     removeAll(place)
     throw new Error(`the cluster cannot be opened: ${String(error)}\n${logs}`, { cause: error })
@@ -439,7 +438,7 @@ export async function inSequence(update: () => Promise<void>): Promise<void> {
   }
 }
 
-/** Changes the settings of the swarm. `query` contains further parameters of the request. */
+/** Updates the swarm's settings. `query` holds extra query parameters. */
 export function updateSwarm(
   call: (method: 'GET' | 'POST', path: string, body?: unknown) => Promise<unknown>,
   change: (spec: Json) => Json,
@@ -467,8 +466,8 @@ export class Writer {
   #done: Promise<void>
 
   /**
-   * Starts a client that sends its requests to the first of these hosts. After each failure, the
-   * client continues with the next host.
+   * Starts a client that sends its requests to the first host, and moves on to the next host after
+   * each failure.
    */
   constructor(hosts: readonly Host[], label: string) {
     this.#done = this.#run(hosts, label)
@@ -495,9 +494,7 @@ export class Writer {
   }
 }
 
-/**
- * Returns the host and the network namespace of each running task of a service, ordered by slot.
- */
+/** Returns the host and network namespace of each of a service's running tasks, ordered by slot. */
 export async function placesOf(
   cluster: Cluster,
   asked: Host,
@@ -516,8 +513,8 @@ export async function placesOf(
 }
 
 /**
- * Returns the name of the host's network namespace for this network. It exists while a task on the
- * host uses the network.
+ * Returns the name of the namespace that implements this network on the host. It exists as long as
+ * a task on the host uses the network.
  */
 export async function segmentOf(cluster: Cluster, host: Host, network: string): Promise<string> {
   const id = String(

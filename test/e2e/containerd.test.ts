@@ -1,7 +1,7 @@
 /**
- * Tests the containerd runtime on a real host with root, keeper, containerd and runc. The images
- * consist of busybox and are loaded from files; `registry.test.ts` tests pulls. Each test creates
- * its own containers and waits for conditions, never for a fixed time.
+ * Tests the containerd runtime as root on a real host, with the keeper, containerd and runc. The
+ * images contain only busybox and are loaded from files. `registry.test.ts` covers pulls. Each test
+ * creates its own containers and waits for conditions, never for a fixed time.
  */
 import {
   existsSync,
@@ -173,7 +173,7 @@ async function output(task: Task, stream?: 'stdout' | 'stderr'): Promise<string>
   return textOf(pieces).replace(/\n$/, '')
 }
 
-/** Runs a command until it ends and returns the output of both streams. */
+/** Runs a command to completion and returns its stdout and stderr. */
 async function outputOf(command: string, changes: Changes = {}): Promise<string> {
   const task = await run(`exec 2>&1; ${command}`, changes)
   await exitOf(task)
@@ -444,8 +444,8 @@ test('containers do not inherit containerd’s limits and OOM score', async () =
 })
 
 /**
- * Returns the limit of open files that containers get: Docker's default, or this machine's maximum
- * if the limit cannot be raised.
+ * Returns the expected open file limit for containers: Docker's default, or the current hard limit
+ * if it cannot be raised.
  */
 function openFilesMax(): number {
   const status = readFileSync('/proc/self/status', 'utf8')
@@ -742,7 +742,10 @@ test('a volume’s device is mounted from its first container to its last', asyn
   expect(third).toBe('end')
 })
 
-/** Returns the mounts on this machine whose source or target is the folder of the named volume. */
+/**
+ * Returns the mounts on this machine that have the named volume's directory as their source or
+ * target.
+ */
 async function listMounted(name: string): Promise<readonly string[]> {
   const table = readFileSync('/proc/self/mountinfo', 'utf8')
   return table.split('\n').filter((line) => line.includes(`/volumes/named/${name}/_data `))
@@ -845,8 +848,8 @@ test('secrets and configs are files in memory until the container ends', async (
   expect(readFileSync(join(folder, '0'), 'utf8')).toBe(`${value}\n`)
   await runtime.stop(task)
   await until(() => !existsSync(folder) || undefined)
-  // The container has printed the secret, so the secret may appear in the container's logs. It must
-  // be in no other file of the host.
+  // The container printed the secret, so it may appear in the container's logs. It must not appear
+  // in any other file on the host.
   const found = await world.host.run(['grep', '-rlF', value, world.paths.stateDirectory])
   expect(
     found.stdout
@@ -902,7 +905,8 @@ test('containers are confined by AppArmor if the node has it, unless the service
   const enabled = '/sys/module/apparmor/parameters/enabled'
   const show = 'cat /proc/self/attr/current || echo none'
   const isEnabled = existsSync(enabled) && readFileSync(enabled, 'utf8').startsWith('Y')
-  // Without AppArmor's parser no profile can be loaded, and the node reports a warning.
+  // If the AppArmor parser is not installed, no profile can be loaded and the node reports a
+  // warning.
   const isLacking = (await runtime.describe()).warnings.some((text) => text.includes('AppArmor'))
 
   const confined = await outputOf(show)
@@ -963,8 +967,8 @@ test('devices are added by path and by CDI name with their edits', async () => {
   const tryOut = (path: string, device: Partial<Device>): Promise<string> =>
     outputOf(
       `echo $ACME $(cat /acme/name); (: < ${path}) && echo read; (: > ${path}) && echo write`,
-      // The test device is the kernel log, which needs the capability SYSLOG. With this capability
-      // granted, only the device's cgroup rule can deny access.
+      // The test device is the kernel log, which requires CAP_SYSLOG. With that capability granted,
+      // only the device's cgroup rule can deny access.
       { capabilityAdd: ['SYSLOG'], devices: [{ ...emptyDevice, ...device }] },
     )
 
@@ -1130,8 +1134,8 @@ test('a container writes directly into the keeper’s pipe, with any user', asyn
   })
   const pipes = join(world.paths.pipeDirectory, task.id)
   expect(said).toEqual([join(pipes, 'stdout'), 'again'])
-  // The keeper enlarges a pipe that has been full. The script reads each pipe's size with
-  // `fcntl(F_GETPIPE_SZ)`, whose number is 1032.
+  // The keeper enlarges any pipe that fills up. This script reads each pipe's size with
+  // `fcntl(F_GETPIPE_SZ)`, which is command 1032.
   const ask = 'for (@ARGV) { open F, "+<", $_; print fcntl(F, 1032, 0), " " }'
   const argv = ['perl', '-e', ask, join(pipes, 'stdout'), join(pipes, 'stderr')]
   await until(async () => (await world.keeper.run(argv)).stdout === '65536 1048576 ')
@@ -1178,8 +1182,8 @@ test('an archive that is added to the folder later is imported', async () => {
 
 test('containers are listed although their records do not fit into one message', async () => {
   const client = newContainerdClient(world.host.facts.containerdAddress)
-  // These 20 containers have as much metadata in containerd as about 2,000 ordinary ones, so their
-  // list does not fit into one gRPC message.
+  // These 20 containers have as much metadata in containerd as about 2,000 ordinary ones, so
+  // listing them exceeds the gRPC message size limit.
   const ids = Array.from({ length: 20 }, (_, at) => `large${String(at).padStart(20, '0')}`)
   const spec = { ...emptyAny, typeUrl: 'test', value: new Uint8Array(2 ** 20) }
   const runtimeName = { name: 'io.containerd.runc.v2', options: undefined }
@@ -1232,7 +1236,7 @@ test('a new daemon finds running, ended and never started containers', async () 
 
 let pipeFolder = ''
 
-/** Returns the settings of a container that runs until a file appears in a folder of the host. */
+/** Returns the settings for a container that runs until a file appears in a host directory. */
 function withPipe(): Changes {
   pipeFolder = mkdtempSync('/var/tmp/tsswarm-pipe-')
   mkdirSync(join(pipeFolder, 'sub'))

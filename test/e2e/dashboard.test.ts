@@ -29,7 +29,7 @@ const incidents: string[] = []
 beforeAll(async () => {
   cluster = await openCluster(CLUSTER, { hosts: 2, managers: 1 })
   // Chromium aborts its requests whenever a network interface appears. The cluster creates
-  // interfaces, so the browser starts after it.
+  // interfaces, so the browser is launched only after the cluster is up.
   browser = await launchBrowser()
   await create({
     ...serviceSpec({ name: 'web', replicas: 2, command: ['sh', '-c', TALKER] }),
@@ -75,7 +75,7 @@ function button(name: string, within: Page | Locator = page): Locator {
   return within.getByRole('button', { name, exact: true })
 }
 
-/** Presses the button of the open dialog, and waits until the action has succeeded. */
+/** Clicks the named button in the open dialog, and waits for the action to succeed. */
 async function confirm(name: string): Promise<void> {
   await button(name, page.getByRole('dialog')).click()
   await page.getByRole('dialog').waitFor({ state: 'detached' })
@@ -112,7 +112,7 @@ test('a user finds out why services are not running', async () => {
 })
 
 test('a user watches a rollout, pauses it and rolls it back', async () => {
-  // The new tasks never become healthy, so the rollout stays at its first slot.
+  // The new tasks never become healthy, so the rollout gets stuck on its first slot.
   const spec = serviceSpec({ name: 'api', replicas: 2 })
   const Healthcheck = {
     Test: ['CMD-SHELL', 'test -z "$BROKEN"'],

@@ -1,7 +1,7 @@
 /**
- * Tests the diagnosis of networks on real kernels, as root (docs/doctor.md). The two hosts are
+ * Tests network diagnostics against a real kernel, as root (docs/doctor.md). The two hosts are
  * network namespaces, each with a keeper, the helper process that sets up the network. The test
- * does the work of the manager.
+ * plays the role of the manager.
  */
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'

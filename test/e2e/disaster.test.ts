@@ -1,8 +1,8 @@
 /**
- * Tests how a cluster recovers after it has lost managers (docs/disasters.md): reads without a
- * quorum, a new cluster from one survivor, old members that return, and an old copy of a state
- * directory. The managers are plain processes without containers; `cluster-failover.test.ts` tests
- * the effects on containers.
+ * Tests how a cluster recovers from losing managers (docs/disasters.md). It covers reads without a
+ * quorum, forcing a new cluster from one survivor, the return of old members, and restoring an
+ * outdated state directory. The managers are plain processes without containers.
+ * `cluster-failover.test.ts` tests the effects on containers.
  */
 import { cpSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
@@ -21,8 +21,8 @@ let written: readonly string[] = []
 beforeAll(async () => {
   await cluster.form()
   const leader = await cluster.leader()
-  // The test kills the leader and keeps a follower, because a follower may not know that its last
-  // entries are committed.
+  // A follower is chosen as the survivor because it is the harder case: it may not know that its
+  // last entries were committed.
   survivor = cluster.hosts.find((host) => host !== leader) ?? cluster.host(1)
   gone = cluster.hosts.filter((host) => host !== survivor)
 })
@@ -132,8 +132,9 @@ test('force-new-cluster is refused while there is a quorum', async () => {
 test('a manager with an old copy of its directory refuses to start and names the remedy', async () => {
   const leader = await cluster.leader(survivor)
   const old = cluster.hosts.find((host) => host !== leader) ?? cluster.host(1)
-  // The backup includes `log.mark`, the file that names the newest record of the log. If only the
-  // log were restored, the manager would detect the old copy from the mismatch with this file.
+  // The backup includes `log.mark`, which identifies the Raft log's newest record. If only the log
+  // were restored, it would not match this file, and the manager would detect that the log is
+  // outdated.
   const copied = ['raft', 'identity/log.mark']
   const copy = join(cluster.folder, 'copy')
   const copyAll = (from: string, to: string): void => {

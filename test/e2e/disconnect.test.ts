@@ -1,8 +1,8 @@
 /**
  * Tests hosts that lose their connection to the managers, with real daemons and processes
- * (docs/disconnect.md). Some tasks must never run twice: their agent stops them after a time limit,
- * and their replacement starts only afterwards. Other tasks must be kept: they continue to run and
- * get their slot back. The test reads from the kernel which processes are running.
+ * (docs/disconnect.md). Some tasks must never run twice, so their agent stops them after a timeout,
+ * before their replacements start. Other tasks are configured to keep running and get their slot
+ * back on reconnection. The test asks the kernel which processes are actually running.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Host, sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
@@ -47,7 +47,7 @@ async function end(name: string, tasks: readonly TaskView[]): Promise<void> {
   )
 }
 
-/** Polls until a replacement of the task is running. Calls `look` before each poll. */
+/** Polls until the task's replacement is running. Calls `look` before each poll. */
 async function untilReplaced(
   name: string,
   task: TaskView,

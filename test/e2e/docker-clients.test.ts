@@ -1,8 +1,9 @@
 /**
- * Tests unmodified Docker clients with a cluster. `docker stack deploy` creates a stack of five
- * services, and later changes only the services whose files were edited. Two libraries make all of
- * their swarm calls to tsswarm and to a real Docker Engine: dockerode for Node.js, and Docker's
- * Python package. The results must be the same, except for the differences in docs/docker-api.md.
+ * Tests unmodified Docker clients against a cluster. `docker stack deploy` creates a stack of five
+ * services, and a redeploy updates only the services whose files were edited. Two client libraries,
+ * dockerode for Node.js and Docker's Python SDK, run all their swarm calls against both tsswarm and
+ * a real Docker Engine. The results must match, except for the differences listed in
+ * docs/docker-api.md.
  */
 import { execFile } from 'node:child_process'
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -92,8 +93,8 @@ describe('docker stack deploy', () => {
   }
 
   /**
-   * Waits until the tasks of the stack are running. Returns the versions of all objects in the
-   * stack, and the tasks of each service.
+   * Waits until the stack's tasks are running. Returns the version of every object in the stack,
+   * and each service's tasks.
    */
   async function look(): Promise<ReadonlyMap<string, string>> {
     const found = new Map<string, string>()
@@ -152,8 +153,8 @@ describe('programs in', () => {
   })
 
   /**
-   * Runs the test program of a Docker client library against `socket`. Returns its output with one
-   * value per line, and masks the values that differ between runs.
+   * Runs a Docker client library's test program against `socket`. Returns its output with one value
+   * per line, masking the values that differ between runs.
    */
   async function call(
     [program, ...args]: readonly [string, string],

@@ -1,8 +1,8 @@
 /**
- * Tests a host that also runs Docker Engine. Docker sets the default policy of the kernel's FORWARD
- * chain to drop, and creates its chains anew when it restarts. The containers of both programs must
- * stay reachable, and after the removal of tsswarm, Docker's rules must be unchanged. The node
- * also uses the Engine's images and volumes.
+ * Tests a host that also runs Docker Engine. Docker sets the FORWARD chain's default policy to
+ * DROP, and recreates its own chains when it restarts. Both programs' containers must stay
+ * reachable, and removing tsswarm must leave Docker's rules unchanged. The node also uses the
+ * Engine's images and volumes.
  */
 import { type ChildProcess, execFile, execFileSync, spawn } from 'node:child_process'
 import { closeSync, mkdirSync, openSync, rmSync, writeFileSync } from 'node:fs'
@@ -82,7 +82,7 @@ async function startEngine(): Promise<void> {
 }
 
 /**
- * Ends only dockerd, like `systemctl stop docker`. Docker's containers continue to run, because
+ * Stops only dockerd, like `systemctl stop docker`. Docker's containers keep running, because
  * live-restore is enabled.
  */
 async function stopEngine(): Promise<void> {
@@ -123,8 +123,8 @@ function inHost(...argv: readonly string[]): string {
 }
 
 /**
- * Returns all rules of iptables without counters, sorted, because Docker changes their order when
- * it restarts.
+ * Returns all iptables rules without their counters. They are sorted because Docker reorders them
+ * when it restarts.
  */
 function readRules(): readonly string[] {
   return inHost('iptables-save')
@@ -134,7 +134,10 @@ function readRules(): readonly string[] {
     .sort()
 }
 
-/** Calls a server on this machine from the container's network namespace and returns the answer. */
+/**
+ * Connects to a server on this machine from the container's network namespace, and returns the
+ * response.
+ */
 async function callOutside(pid: number): Promise<string> {
   const { port } = outside.address() as AddressInfo
   const subnet = Number(host.address.split('.')[2]) - 1
@@ -207,8 +210,8 @@ test('containers of Docker and tsswarm work in parallel, and Docker’s rules st
   await cluster.call(host, 'POST', '/swarm/leave?force=true')
   await cluster.end(host, 'SIGTERM')
   cluster.cutPower(host)
-  // `cutPower` has also taken down the network link of the host. The Docker Engine on the same host
-  // still needs this link.
+  // Restores the host's network link, which `cutPower` took down. The Docker Engine on that host
+  // still needs it.
   cluster.setLink(host, true)
 
   expect(await inspect()).toEqual(containers)

@@ -1,6 +1,6 @@
 /**
- * Tests `tsswarm doctor`, which finds problems of a cluster, on three hosts. It must report no
- * problem of a healthy cluster, and each real problem together with its remedy.
+ * Tests `tsswarm doctor`, the cluster diagnostics command, on three hosts. It must report nothing
+ * for a healthy cluster, and must report each real problem along with a fix.
  */
 import { spawn } from 'node:child_process'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
@@ -15,7 +15,7 @@ const HTTPD = ['busybox', 'httpd', '-f', '-p']
 let cluster: Cluster
 let first: Host
 let second: Host
-/** Functions that revert what a test has changed. */
+/** Cleanup functions that undo a test's changes. */
 const repairs: (() => void)[] = []
 
 beforeAll(async () => {
@@ -141,8 +141,8 @@ test('a link with a smaller MTU between the hosts is found', async () => {
 
 test('a deleted entry is reported by doctor and by inspect', async () => {
   const { hash } = openHostPaths(second.stateDirectory)
-  // Finds the namespace of the test's overlay network. `tsswarm doctor` creates another network for
-  // its own checks, which is left out here.
+  // Finds the namespace of the test's overlay network, skipping the temporary network that `tsswarm
+  // doctor` creates for its own checks.
   const segment = ip('netns').match(new RegExp(`ts-${hash}-net-(?!doctor)\\S+`, 'g')) ?? []
   // The test deletes the neighbour entries repeatedly, because the node restores them every ten
   // seconds.

@@ -1,7 +1,7 @@
 /**
- * Tests exec, attach and copies in containers of a real cluster, through managers on other nodes.
- * The tests check streams, terminals and exit codes, and what happens when a leader, a client or a
- * daemon dies.
+ * Tests exec, attach and file copies on a real cluster, going through a manager on a different node
+ * from the container. The tests check streams, terminals and exit codes, and what happens when the
+ * leader, a client or a daemon dies.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -17,7 +17,7 @@ const CLI = join(import.meta.dirname, '../../cli/tsswarm')
 const WAIT_MS = 30_000
 
 let cluster: Cluster
-/** The host on which the service `web` runs. */
+/** The host that runs the `web` service. */
 let runner: Host
 /**
  * The manager that receives the test's requests. It is not the leader and does not run the service.
@@ -302,12 +302,12 @@ test('Docker’s command line works as with Docker', async () => {
   const stats = await docker('stats', '--no-stream', '--format', format, id)
   expect(stats.out).toMatch(/^web\.1\.\w+ [1-9]\d* [\d.]+[KM]iB \/ [\d.]+GiB\n$/)
 
-  // A command can also run as a user that was added after the start of the container.
+  // Exec must also work as a user that was added after the container started.
   const add = 'mkdir -p /etc; echo late:x:77:78::/:/bin/sh >> /etc/passwd'
   expect(await docker('exec', id, 'sh', '-c', add)).toMatchObject({ code: 0 })
   expect((await docker('exec', '-u', 'late', id, 'id', '-u')).out).toBe('77\n')
 
-  // The program `script` provides the terminal that `docker exec -it` needs.
+  // The `script` utility provides the terminal that `docker exec -it` needs.
   const shell = spawn('script', ['-qec', `docker exec -it ${id} sh`, '/dev/null'], {
     env: dockerEnvironment(),
   })
@@ -320,8 +320,7 @@ test('Docker’s command line works as with Docker', async () => {
 
 test('attach connects to the first process, which continues after a detach', async () => {
   const flags = ['--detach', '-t', '-i', '--name', 'console', '--restart-condition', 'none']
-  // The daemon may take a long time to start again, and the task must not be replaced during this
-  // time.
+  // The daemon may be slow to restart, and the task must not be replaced in the meantime.
   flags.push('--disconnect-lost-after', '10m')
   const constraint = ['--constraint', `node.hostname==${runner.name}`]
   await mustTsswarm(asked, 'service', 'create', ...flags, ...constraint, IMAGE, 'sh')
@@ -431,7 +430,7 @@ function dockerEnvironment(): NodeJS.ProcessEnv {
 }
 
 test('a shell continues when the leader dies, and ends with its node’s daemon', async () => {
-  // The leader may have changed during the earlier tests, so it is determined again.
+  // Looks up the leader again, because it may have changed during earlier tests.
   const leader = await cluster.leader()
   const [there, here] = cluster.hosts.filter((host) => host !== leader)
   if (there === undefined || here === undefined) throw new Error('three hosts are needed')

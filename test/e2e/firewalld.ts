@@ -1,7 +1,7 @@
 /**
- * Simulates firewalld in a host's network namespace. It provides a shortened copy of the ruleset of
- * firewalld 1.3 with the default zone `public`, and a fake `firewall-cmd` that puts interfaces into
- * the zone `trusted`. The real firewalld needs D-Bus, and installing it would change this machine's
+ * Simulates firewalld in a host's network namespace. It provides an abridged copy of firewalld
+ * 1.3's ruleset for the default `public` zone, and a fake `firewall-cmd` that adds interfaces to
+ * the `trusted` zone. The real firewalld needs D-Bus, and installing it would change this machine's
  * firewall.
  */
 import { execFileSync } from 'node:child_process'
@@ -38,8 +38,8 @@ table inet firewalld {
 }
 `
 /**
- * The fake `firewall-cmd`. It converts the wildcard in interface names from firewalld's `+` to the
- * `*` of nftables.
+ * The fake `firewall-cmd`. It translates firewalld's `+` wildcard in interface names to the
+ * nftables `*`.
  */
 const PROGRAM = `#!/bin/sh
 set -eu
@@ -60,9 +60,9 @@ done
 `
 
 /**
- * Simulates firewalld on a host: loads its firewall rules into the network namespace, and writes a
- * simulated `firewall-cmd` into the folder `programs`. This folder must be in the keeper's PATH.
- * The zone `trusted` has no interfaces, as after the first start of firewalld.
+ * Simulates firewalld on a host: loads its rules into the network namespace, and writes a fake
+ * `firewall-cmd` to the `programs` directory. That directory must be in the keeper's PATH. The
+ * `trusted` zone starts out empty, as in a fresh firewalld installation.
  */
 export function startFirewalld(namespace: string, programs: string): void {
   writeFileSync(join(programs, 'firewall-cmd'), PROGRAM)

@@ -1,6 +1,6 @@
 /**
- * Tests a daemon that is started while the disk of its state directory is full. The only node is a
- * manager, so the swarm works again only if this node recovers by itself.
+ * Tests starting a daemon when the disk that holds its state directory is full. The swarm has a
+ * single node, so it works again only if that node recovers on its own.
  */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { statfsSync } from 'node:fs'
@@ -26,8 +26,8 @@ beforeAll(async () => {
 afterAll(() => cluster?.close())
 
 /**
- * Shrinks the file system of the state directory and fills its free space. Returns a function that
- * frees space again.
+ * Shrinks the state directory's file system and fills it up. Returns a function that frees space
+ * again.
  */
 function fillDisk(): () => void {
   const { stateDirectory } = host

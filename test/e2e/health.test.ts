@@ -198,7 +198,7 @@ describe('a check in a container', () => {
 
 type Check = { readonly line: string; readonly retries?: number; readonly startPeriodMs?: number }
 
-/** Returns the spec of a service with a health check every half second. */
+/** Returns a service spec with a health check that runs every half second. */
 function specWith(
   options: Parameters<typeof serviceSpec>[0],
   { line, retries = 2, startPeriodMs = 0 }: Check,

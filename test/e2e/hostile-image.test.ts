@@ -1,7 +1,7 @@
 /**
- * Tests malicious images: layers that try to write or read outside of their root, layers that are
- * much larger than they appear, and metadata with false values. Nothing outside of the image's own
- * files may change, and nothing may remain of an image that was refused.
+ * Tests malicious images: layers that try to read or write outside their root, decompression bombs,
+ * and falsified metadata. Nothing outside the image's own files may change, and a rejected image
+ * must leave nothing behind.
  */
 import { hash } from 'node:crypto'
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
@@ -23,7 +23,7 @@ import { type ImageHost, newImage, openImageHost } from './image-host.ts'
 type Json = Record<string, unknown>
 
 let host: ImageHost
-/** A folder of the host that no image may access. */
+/** A host directory that no image may access. */
 let outside: string
 
 beforeAll(async () => {
@@ -88,7 +88,7 @@ const diffIdsOf = (image: BuiltImage): Json => ({
   },
 })
 
-/** Checks that containerd has kept neither layers nor partly unpacked files of the image. */
+/** Checks that no layers or partly unpacked files of the image remain in containerd. */
 async function expectNothingLeft(image: BuiltImage): Promise<void> {
   expect(await host.ctr('snapshots', 'list')).not.toContain('unpack-')
   expect(await host.ctr('content', 'active')).not.toContain('blob-')
@@ -176,7 +176,7 @@ test('an image gets only its own layers', async () => {
   await expectNothingLeft(thief)
 })
 
-/** Returns a function that writes a false size of the last layer into an image's manifest. */
+/** Returns a function that falsifies the last layer's size in an image manifest. */
 const sized = (change: (size: number) => number) => (manifest: Json) => {
   const layers = layersOf(manifest)
   const last = layers.at(-1)
@@ -219,7 +219,7 @@ test('a deeply nested manifest is refused', async () => {
 })
 
 /**
- * The maximum growth of memory use, in MB. It is far below the size of the unpacked image, but far
+ * The maximum allowed memory growth, in MB. It is far below the unpacked image's size, but far
  * above what a correct implementation needs.
  */
 const GROWTH_MB_MAX = 128
@@ -265,8 +265,8 @@ test('a layer of 500 MB with a wrong digest is refused without using much memory
   expect(Math.max(growth.daemon, growth.containerd), JSON.stringify(growth)).toBeLessThan(
     GROWTH_MB_MAX,
   )
-  // containerd must have removed the invalid layer. The other parts of the image are valid, so they
-  // may stay for the next download.
+  // The invalid layer must be gone from containerd. The image's other parts are valid, so they may
+  // stay cached for the next pull.
   for (const what of ['active', 'list'])
     expect(await host.ctr('content', what)).not.toContain(digest)
 })

@@ -12,11 +12,14 @@ import { TestAuthority } from '../client-certificate.ts'
 import { type Cluster, openCluster, placesOf, Writer } from './cluster.ts'
 import { firstLine, inNamespace } from './namespaces.ts'
 
-/** Ports of a manager: for the API, for joins and agents, for Raft, and for metrics. */
+/** A manager's ports, in order: the API, joins and agents, Raft, and metrics. */
 const PORTS = [2_376, 2_377, 7_946, 9_090]
 const CONNECTIONS = 1_000
 const WAIT_MS = 30_000
-/** Maximum time without an acknowledged write. An election takes some seconds on a busy machine. */
+/**
+ * The longest allowed gap between acknowledged writes. An election takes a few seconds on a busy
+ * machine.
+ */
 const GAP_MAX_MS = 10_000
 
 let cluster: Cluster

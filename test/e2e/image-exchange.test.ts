@@ -1,8 +1,10 @@
 /**
- * Tests how three hosts exchange images. An image that was built or loaded on one host runs on all
- * of them. A registry sends each image only once. Tasks can start with images from other hosts while
- * the registry is down. A private image is sent only to a node with a task that has credentials for
- * it. An update with expired credentials stops no task. The registry runs on the first host.
+ * Tests image sharing among three hosts. The registry runs on the first host.
+ * - An image built or loaded on one host runs on all of them.
+ * - The registry serves each image only once.
+ * - While the registry is down, tasks start with images from other hosts.
+ * - A private image is sent only to nodes whose tasks have credentials for it.
+ * - An update with expired credentials does not stop any task.
  */
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -48,7 +50,7 @@ afterAll(() => {
   cluster?.close()
 })
 
-/** Starts a registry that logs its answers. Returns a function that reads this log. */
+/** Starts a registry that logs its responses. Returns a function that reads the log. */
 async function startRegistry(port: number, settings = ''): Promise<() => string> {
   const { folder } = cluster.state.place
   const [config, log] = [join(folder, `registry-${port}.yml`), join(folder, `registry-${port}.log`)]
@@ -100,7 +102,7 @@ const create = (name: string, image: string, ...args: readonly string[]): Promis
     image,
   )
 
-/** Builds an image whose file `/version` contains its name. */
+/** Builds an image that has its own name in `/version`. */
 async function build(host: Host, name: string): Promise<void> {
   const folder = join(cluster.state.place.folder, 'context')
   mkdirSync(folder, { recursive: true })
@@ -145,8 +147,8 @@ test('images that were loaded or built on a worker run on all nodes without a re
   expect(await countNodes()).toBe(3)
   await expect(docker(holder, 'rmi', built)).rejects.toThrow('(must force) - container')
 
-  // The host on which the image was loaded loses its power, so the last node must get the image
-  // from another node.
+  // Powers off the host where the image was loaded, so the last node must get the image from
+  // another peer.
   cluster.cutPower(holder)
   await cluster.untilNodes(first, 'the node to be down', (nodes) =>
     nodes.some((node) => node.hostname === holder.name && node.state === 'down'),
@@ -174,7 +176,7 @@ test('a registry sends an image once, and is not needed after that', async () =>
 
   await create('app', name, '--mode', 'global', '--constraint', 'node.hostname!=h3')
   await cluster.untilRunning(first, 'app', 2)
-  // All nodes already have the lower layer, so only the last layer must be sent.
+  // All nodes already have the base layer, so only the top layer has to be sent.
   const layer = [...image.blobs.keys()].at(-1) ?? ''
   expect(readLog().split(`"GET /v2/app/blobs/${layer}`)).toHaveLength(2)
 

@@ -1,7 +1,7 @@
 /**
- * A host for tests of images. It runs registries on loopback addresses, proxies that tamper with
- * their traffic, and containers of the served images. Each container uses a new runtime on the same
- * containerd.
+ * A host for image tests. It runs registries on loopback, proxies that tamper with registry
+ * traffic, and containers from the registries' images. Each container gets a new runtime instance,
+ * but all share one containerd.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -46,7 +46,7 @@ export type ImageRegistry = {
 }
 
 /**
- * A user for registries with a password. The password's hash (`htpasswd`) is a constant, because
+ * The test user for password-protected registries. The `htpasswd` hash is hard-coded, because
  * Node.js cannot compute bcrypt hashes.
  */
 export const REGISTRY_USER = {
@@ -79,7 +79,7 @@ export class ImageHost {
     rmSync(this.folder, { recursive: true })
   }
 
-  /** Starts the program `docker-registry`, which comes from Debian, on a free port. */
+  /** Starts Debian's `docker-registry` on a free port. */
   async startRegistry(name: string, extra: string = ''): Promise<ImageRegistry> {
     const port = await freePort()
     const config = join(this.folder, `${name}.yml`)
@@ -134,8 +134,8 @@ ${extra}
   }
 
   /**
-   * Starts a proxy for `registry`. Each time the registry sends data, the proxy reports the total
-   * number of bytes so far.
+   * Starts a proxy that counts the bytes sent by `registry`, and reports the running total after
+   * each chunk.
    */
   async startCounter(registry: string, onBytes: (bytes: number) => void): Promise<string> {
     const [name = '', port = ''] = registry.split(':')
@@ -178,7 +178,7 @@ ${extra}
     return { ...emptyTask, id, spec: { ...emptyTaskSpec, container } }
   }
 
-  /** Runs a container of the image, removes it and returns its output. */
+  /** Runs the image in a container, removes the container, and returns its output. */
   runOnce(
     image: string,
     changes: Partial<ContainerSpec> = {},
@@ -205,8 +205,8 @@ ${extra}
   }
 
   /**
-   * Returns by how many MB the peak memory of the daemon (this process) and of containerd grows
-   * during `work`.
+   * Measures how much the peak memory use of the daemon (this process) and containerd grows during
+   * `work`, in MB.
    */
   async growthOf(work: () => Promise<void>): Promise<{ daemon: number; containerd: number }> {
     const record = readFileSync(join(this.world.paths.runDirectory, 'containerd.json'), 'utf8')

@@ -1,7 +1,6 @@
 /**
- * Tests the pull of large images: layers are downloaded in parallel, a download continues after its
- * registry has died and returned, and the progress is reported. The file also tests which images
- * stay on a node.
+ * Tests pulling large images: layers download in parallel, a download resumes after a registry
+ * crash, and progress is reported. This file also tests which images a node retains.
  */
 import { hash, randomBytes } from 'node:crypto'
 import { afterAll, beforeAll, expect, test } from 'vitest'
@@ -151,8 +150,8 @@ function taskOf(serviceId: string, image: string): Task {
 }
 
 /**
- * Prepares tasks of a service one after another, each with another image. All containers except the
- * last one are removed.
+ * Prepares a series of tasks for one service, each with a different image. All containers except
+ * the last are removed.
  */
 async function update(serviceId: string, ...images: readonly string[]): Promise<Task> {
   return host.withRuntime({}, async (runtime) => {

@@ -1,8 +1,7 @@
 /**
- * Tests how the unmodified docker CLI manages the images of a node. Images that a service needs
- * cannot be removed. The node is a worker with its own registry on a loopback address. All hosts
- * can also reach this registry through TLS, with a password and a certificate from a folder in
- * `/etc/docker`.
+ * Tests managing a node's images with the unmodified docker CLI. Images that a service needs cannot
+ * be removed. The node is a worker with its own registry on loopback. All hosts can also reach this
+ * registry over TLS, using a password and a certificate stored under `/etc/docker`.
  */
 import { type ChildProcess, execFile, execFileSync, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -35,7 +34,7 @@ let cluster: Cluster
 let leader: Host
 let worker: Host
 let registry: ChildProcess
-/** The address of the registry with TLS and a password, as `host:port`. */
+/** The `host:port` of the registry that requires TLS and a password. */
 let locked: string
 const registries: ChildProcess[] = []
 /** The topmost folder that the test had to create for the registry's certificate. */
@@ -54,7 +53,7 @@ beforeAll(async () => {
 
 afterAll(async () => {
   for (const child of registries) child.kill('SIGKILL')
-  // Removes the registry's certificate, and also the folders above it if the test has created them.
+  // Removes the registry's certificate, along with any parent directories that the test created.
   if (madeFolder !== undefined) rmSync(madeFolder, { recursive: true })
   cluster?.close()
 })
@@ -146,7 +145,7 @@ test('an image is pushed with its layers, and all tags of a repository are pulle
   const again = await docker('push', '--all-tags', own)
 
   expect(pushed).toContain(`The push refers to repository [${own}]`)
-  // The registry already has these layers, because it has another repository with the same image.
+  // The registry already has these layers, because the same image exists in another repository.
   expect(pushed.match(/Mounted from app/g)).toHaveLength(2)
   expect(pushed).toContain(
     `1: digest: ${image.manifest.digest} size: ${image.manifest.bytes.length}`,

@@ -1,6 +1,7 @@
 /**
- * Tests the installer on hosts with and without systemd. A host consists of namespaces with empty
- * folders in place of those that the installer changes, so nothing remains on this machine.
+ * Tests the installer on hosts with and without systemd. Each host is a set of namespaces in which
+ * empty directories cover the paths that the installer modifies, so nothing is left on this
+ * machine.
  */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -47,8 +48,8 @@ afterAll(() => {
 })
 
 /**
- * Runs the script on a new simulated host and returns its output. When the script ends, all
- * processes that it started end too.
+ * Runs the script on a new simulated host and returns its output. Any processes that the script
+ * starts are terminated when it exits.
  */
 function run(script: string, variables: NodeJS.ProcessEnv = {}): string {
   const { status, stdout, stderr } = spawnSync(
@@ -93,8 +94,8 @@ ls /usr/local/bin /opt
 }, 180_000)
 
 test('the installer installs tini if the host has no init program for containers', () => {
-  // The script hides the init programs of this machine, and replaces apt by a program that reports
-  // what it should install.
+  // The script hides this machine's container init binaries, and replaces apt-get with a stub that
+  // records the requested package.
   const output = run(`
 for program in /usr/bin/docker-init /usr/bin/tini-static /usr/bin/catatonit \\
   /usr/libexec/docker/docker-init /usr/libexec/podman/catatonit; do
@@ -129,8 +130,8 @@ done
 }, 180_000)
 
 /**
- * The script of a container that logs the signals it receives. After its stop signal, SIGUSR1, it
- * takes one second to exit. It logs `done` only if nothing kills it during that second.
+ * A container script that logs the signals it receives. After its stop signal, SIGUSR1, it takes
+ * one second to exit. It logs `done` only if it is not killed during that second.
  */
 const POLITE = `trap "echo TERM >>/notes/$0" TERM
 trap "echo USR1 >>/notes/$0; sleep 1; echo done >>/notes/$0; exit" USR1

@@ -1,6 +1,6 @@
 /**
- * A host for tests of the containerd runtime, with a temporary state folder: the keeper (the
- * daemon's helper process), containerd and the network of a node. Everything is removed afterwards.
+ * A host for containerd runtime tests. It has a temporary state directory, a keeper (the daemon's
+ * helper process), containerd and node networking. Everything is cleaned up afterwards.
  */
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
@@ -18,10 +18,7 @@ export type TestHost = {
   readonly paths: HostPaths
   readonly keeper: KeeperClient
   restartContainerd(): Promise<void>
-  /**
-   * Removes everything that this test host has created on the machine. Its containers must be
-   * removed before this call.
-   */
+  /** Removes everything that this test host created on the machine. Remove its containers first. */
   close(): Promise<void>
 }
 
@@ -62,8 +59,8 @@ export async function openTestHost(log: Log = silentLog): Promise<TestHost> {
 }
 
 /**
- * Removes the host's cgroups in all hierarchies. The removal may be delayed by processes that have
- * just exited and are still in a cgroup.
+ * Removes the host's cgroups in all hierarchies. This may take a moment, because processes that
+ * just exited can linger in a cgroup.
  */
 async function removeCgroups(name: string): Promise<void> {
   const root = '/sys/fs/cgroup'

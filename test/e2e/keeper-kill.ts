@@ -7,10 +7,7 @@
 import { readFileSync } from 'node:fs'
 import { vi } from 'vitest'
 
-/**
- * Maps each processor architecture to the numbers of the system calls epoll_pwait, pwrite64 and
- * write.
- */
+/** The syscall numbers of epoll_pwait, pwrite64 and write on each CPU architecture. */
 const CALLS: ReadonlyMap<string, readonly string[]> = new Map([
   ['x64', ['281', '18', '1']],
   ['arm64', ['22', '68', '64']],
@@ -24,8 +21,8 @@ export async function pause(pid: number): Promise<void> {
 }
 
 /**
- * Kills the keeper, the process that stores the output of containers, with SIGKILL. To lose no
- * output, the function waits for a moment at which the keeper is idle or has just written.
+ * Sends SIGKILL to the keeper, the process that stores container output. To avoid losing output, it
+ * waits until the keeper is idle or has just finished a write.
  */
 export async function killBetweenPieces(pid: number): Promise<void> {
   const killed = async (): Promise<boolean> => {

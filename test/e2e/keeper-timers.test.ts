@@ -1,6 +1,6 @@
 /**
- * Tests what a real keeper does by itself after some time: it rotates the log of containerd, and
- * ends when nothing needs it. The keeper's intervals are shortened, and the test moves its clock.
+ * Tests a real keeper's periodic work: rotating containerd's log, and exiting when it is no longer
+ * needed. The test shortens the keeper's intervals and advances its clock.
  */
 import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -13,8 +13,8 @@ import { type HostPaths, openHostPaths } from '../../node/keeper/host-paths.ts'
 import { isGone } from './cluster.ts'
 
 /**
- * Code that speeds up the keeper's time: every `setInterval` fires after at most 50 ms, and each
- * SIGUSR2 advances the clock by one minute.
+ * A script that speeds up time for the keeper: every `setInterval` fires after at most 50 ms, and
+ * each SIGUSR2 advances the clock by one minute.
  */
 const FAST_CLOCK = `
 const every = setInterval
@@ -47,7 +47,7 @@ afterEach(() => {
   rmSync(folder, { recursive: true, force: true })
 })
 
-/** Returns the ids of the keeper, of the shell that would restart it, and of containerd. */
+/** Returns the process ids of the keeper, its supervising shell, and containerd. */
 async function listProcesses(): Promise<readonly number[]> {
   const pid = await keeper.pid()
   const shell = /^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]

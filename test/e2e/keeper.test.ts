@@ -56,20 +56,18 @@ const INTERNET = `kt${process.pid}net`
 const HOST_ADDRESS = '198.51.100.2'
 const INTERNET_ADDRESS = '198.51.100.1'
 /**
- * The number of times that the test kills the keeper, the process that stores the output of
- * containers, while a task writes.
+ * How many times the test kills the keeper (the process that stores container output) while a task
+ * is writing.
  */
 const KILLS = 4
 /**
- * The limit both for the keeper's downtime and for the duration of a single write by a task. Each
- * usually takes less than a second, but longer on a busy machine.
+ * The upper bound on both the keeper's downtime and the time that a task's write may block. Each is
+ * usually under a second, but can be longer on a busy machine.
  */
 const OUTAGE_MAX_MS = 2_000
 
 let folder = ''
-/**
- * Folder with programs that the keeper uses instead of those with the same name on this machine.
- */
+/** A directory of stub programs that the keeper runs instead of the system's. */
 let programs = ''
 let paths: HostPaths
 let keeper: KeeperClient
@@ -119,8 +117,8 @@ async function openHost(): Promise<KeeperHost> {
     keeper,
     refusedPorts: new Map([['22/tcp', 'ssh']]),
     log: silentLog,
-    // No container runs, so this address of containerd is never used. It must be given, because the
-    // keeper would otherwise start a containerd of its own.
+    // This containerd address is never used, because no containers run. Without an address, the
+    // keeper would start its own containerd.
     containerd: 'unix:///nowhere',
   })
 }
@@ -143,8 +141,8 @@ function readLines(taskId: string): readonly string[] {
 
 test('a writer of 1 MB/s is not blocked and loses no line when its keeper is killed', async () => {
   const { stdout } = await keeper.openLogs('t1', LOG_LIMITS)
-  // The program writes lines until it receives an input. Then it prints how many lines it has
-  // written, and how long the slowest write took.
+  // This script writes lines until it receives input. It then prints how many lines it wrote and
+  // how long the slowest write took.
   const script = `const fs = require('fs')
     const file = fs.openSync(${JSON.stringify(stdout)}, 'r+')
     let sent = 0, longest = 0, isOver = false
@@ -171,8 +169,8 @@ test('a writer of 1 MB/s is not blocked and loses no line when its keeper is kil
     const killedAt = performance.now()
     await vi.waitFor(async () => expect(await keeper.pid()).not.toBe(killed), { interval: 10 })
     outagesMs.push(performance.now() - killedAt)
-    // When this many bytes are in the log, the keeper has caught up with the output that was
-    // written while it was down.
+    // Once the log reaches this size, the keeper has caught up on the output that was written while
+    // it was down.
     const enough = countLoggedBytes('t1') + 700_000
     await vi.waitUntil(() => countLoggedBytes('t1') > enough, { timeout: 60_000, interval: 5 })
   }
@@ -406,8 +404,8 @@ test('a task cannot send from its neighbour’s address, whatever the host’s r
   send(neighbour, 'forged')
   send(own?.address ?? '', 'own')
   await vi.waitFor(() => expect(received).toContain('own'))
-  // Without the firewall rule, the same datagram arrives. This proves that only the rule had
-  // stopped it.
+  // Without the firewall rule, the same datagram gets through, which proves that the rule was what
+  // blocked it.
   outputIn(HOST, 'nft', 'flush', 'chain', 'inet', `tsswarm-${paths.hash}`, 'sources')
   send(neighbour, 'unchecked')
   await vi.waitFor(() => expect(received).toContain('unchecked'))
@@ -598,7 +596,7 @@ test('a task resolves services of any size, without a daemon and after a kill', 
   const run = await startNamedTask([])
   const resolvConf = join(folder, 'resolv.conf')
   writeFileSync(resolvConf, planNamedResolvConf('search example.org\n'))
-  // If an answer does not fit into a datagram, the system's resolver asks again over TCP.
+  // If a DNS response is too large for UDP, the system resolver retries over TCP.
   const lookUp = `mount --bind ${resolvConf} /etc/resolv.conf && getent ahostsv4 tasks.web`
   const nslookup = (): string => run('busybox', 'nslookup', 'web', '127.0.0.11')
 

@@ -1,6 +1,6 @@
 /**
- * Parses the short form of membership changes in the data files: `v1 l2 r3 u4` makes 1 a voter and
- * 2 a learner, removes 3 and updates 4.
+ * Parses the shorthand for membership changes in etcd's test data: `v1 l2 r3 u4` makes node 1 a
+ * voter and node 2 a learner, removes node 3 and updates node 4.
  */
 import type { ConfChangeSingle, ConfChangeType } from '../../../manager/raft/message.ts'
 

@@ -1,7 +1,7 @@
 /**
- * Runs etcd's data-driven tests of Raft membership changes. The commands `simple`, `enter-joint`
- * and `leave-joint` in one file all change the same configuration. Each command also appends an
- * entry to the leader's log, so the index `next` in the output increases.
+ * Runs etcd's data-driven tests of Raft membership changes. Within a file, the `simple`,
+ * `enter-joint` and `leave-joint` commands all modify the same configuration. Each command also
+ * appends an entry to the leader's log, which advances the `next` index in the output.
  */
 import {
   changeSimply,
@@ -32,8 +32,8 @@ const refusalTexts: Readonly<Record<Refusal, string>> = {
 const WINDOW = { messagesMax: 10, bytesMax: Number.POSITIVE_INFINITY }
 
 /**
- * Returns a function that runs one case and returns its output. Each case continues with the
- * configuration of the previous one; the first configuration is empty.
+ * Returns a function that runs one test case and returns its output. The configuration starts out
+ * empty and carries over from case to case.
  */
 export function newConfChange(): (next: Case) => string {
   let membership: Membership = { confState: emptyConfState, progress: new Map() }

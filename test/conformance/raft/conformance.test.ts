@@ -1,8 +1,8 @@
 /**
- * Runs the data-driven test files of etcd-io/raft against the Raft core. It also tests the test
- * runner, which must detect a wrong expectation and report where a file is malformed. The data
- * files are expected next to the repository, not in it. If they are missing, one test reports this,
- * and in CI it fails.
+ * Runs the data-driven test files from etcd-io/raft against the Raft core. It also checks that the
+ * test runner detects wrong expectations and reports where a file is malformed. The data files must
+ * be next to the repository, not inside it. If they are missing, one test prints a notice, or fails
+ * when run in CI.
  */
 import { spawnSync } from 'node:child_process'
 import {
@@ -200,8 +200,8 @@ describe('the command', () => {
   const wrong = 'vote cfg=(1) votes=(n)\n----\nVoteWon\n'
 
   /**
-   * Writes each text to its own data file in a folder of quorum tests, and runs the conformance
-   * command on these files. Returns the command's output and exit code.
+   * Writes each string to its own quorum test file, and runs the conformance command on those
+   * files. Returns the command's output and exit code.
    */
   function command(...texts: readonly string[]) {
     const folder = join(mkdtempSync(join(tmpdir(), 'conformance-')), 'quorum')

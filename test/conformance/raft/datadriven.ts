@@ -1,20 +1,20 @@
 /**
- * Parses the text format of etcd-io/raft's data files. A case has a command line, input lines, a
- * line `----`, and the expected output up to a blank line. Between doubled `----` lines, the output
- * may contain blank lines. `#` starts a comment between cases. The meaning of the commands and
- * their arguments is defined in other files.
+ * Parses the data-driven test format of etcd-io/raft. A test case consists of a command line, input
+ * lines, a `----` separator, and the expected output, which ends at a blank line. Output enclosed
+ * in doubled `----` lines may contain blank lines. Between cases, `#` starts a comment. Other files
+ * define what the commands and their arguments mean.
  */
 
 /** An argument of a command: `key`, `key=value` or `key=(value, value)`. */
 export type Argument = { readonly key: string; readonly values: readonly string[] }
 
 export type Case = {
-  /** Line number of the command in the file, from 1. */
+  /** The command's 1-based line number in the file. */
   readonly line: number
   readonly command: string
   readonly arguments: readonly Argument[]
   readonly input: string
-  /** The expected output of the command. It ends with a line feed unless it is empty. */
+  /** The command's expected output. It ends with a newline unless it is empty. */
   readonly expected: string
 }
 
@@ -64,7 +64,7 @@ export function listPlain(from: Case): readonly string[] {
   return from.arguments.filter(({ values }) => values.length === 0).map(({ key }) => key)
 }
 
-/** Parses a whole number that is not negative, or throws a DataFileError. */
+/** Parses a non-negative integer, or throws a DataFileError. */
 export function parseNumber(text: string | undefined, line: number): number {
   if (text === undefined || !/^\d{1,15}$/.test(text)) {
     throw new DataFileError(line, `"${text ?? ''}" is not a number`)
@@ -157,8 +157,8 @@ function parseCommand(
 }
 
 /**
- * Returns the value at the start of `text`. Returns undefined if the value begins with a
- * parenthesis that is never closed.
+ * Returns the argument value at the start of `text`, or undefined if it has an unclosed opening
+ * parenthesis.
  */
 function findValueText(text: string): string | undefined {
   if (!text.startsWith('(')) return /^[^ ]*/.exec(text)?.[0]

@@ -1,6 +1,6 @@
 /**
- * Formats messages, entries, batches of work (Readies), configurations and replication progress as
- * etcd does in `raft/util.go` and `tracker/`.
+ * Formats messages, entries, Ready batches, configurations and replication progress the way etcd
+ * does in `raft/util.go` and `tracker/`.
  */
 import {
   type ConfChangeSingle,

@@ -1,6 +1,6 @@
 /**
- * Computes a line diff of two texts from their longest common subsequence. It suits only small
- * texts, because its memory use grows with the product of their lengths.
+ * Computes a line diff of two texts from their longest common subsequence. It is only suitable for
+ * small inputs, because memory use is proportional to the product of their lengths.
  */
 
 /**
@@ -30,8 +30,8 @@ export function diffLines(expected: string, actual: string): string {
 }
 
 /**
- * Returns a lookup function for two line numbers `i` and `j`. It gives the length of the longest
- * common subsequence of the first text from line `i` on and the second text from line `j` on.
+ * Returns a function that, given `i` and `j`, looks up the length of the longest common subsequence
+ * of two suffixes: the first text from line `i`, and the second from line `j`.
  */
 function longestCommon(
   a: readonly string[],

@@ -1,8 +1,8 @@
 /**
- * The simulated cluster on which etcd's interaction tests run. It has nodes with their storage, one
- * ordered queue of messages in flight, and a work queue for each storage thread. A node's state
- * machine just concatenates the data of the entries that it applies, and its latest state serves as
- * the snapshot. Each step is printed in etcd's format.
+ * The simulated cluster for etcd's interaction tests. It has nodes with their storage, one ordered
+ * queue of in-flight messages, and a work queue for each storage thread. A node's state machine
+ * just concatenates the data of the entries that it applies, and its latest state serves as the
+ * snapshot. Each step is printed in etcd's format.
  */
 import { defined } from '../../../lib/assert.ts'
 import { newSeededRandom } from '../../../lib/random.ts'
@@ -25,12 +25,12 @@ import { formatLogLine } from './log-lines.ts'
 import { Output } from './output.ts'
 
 /**
- * An error that appears in the expected output of etcd's tests. Its message must therefore be the
- * same as in etcd.
+ * An error that appears in the expected output of etcd's tests, so its message must match etcd's
+ * exactly.
  */
 export class ReportedError extends Error {}
 
-/** The options of a node that the command `add-nodes` may set. */
+/** The node options that the `add-nodes` command can set. */
 export type NodeOptions = Omit<Config, 'id' | 'storage' | 'random' | 'trace'>
 
 const outcomeTexts: Readonly<Record<Exclude<StepOutcome, 'ok'>, string>> = {
@@ -48,8 +48,7 @@ export function findOutcomeText(outcome: StepOutcome): string | undefined {
 }
 
 /**
- * A request to deliver the queued messages to a node, or to drop them. It can be limited to
- * messages of one type.
+ * A request to deliver or drop a node's queued messages, optionally limited to one message type.
  */
 export type Delivery = {
   readonly to: number
@@ -57,12 +56,12 @@ export type Delivery = {
   readonly type: MessageType | undefined
 }
 
-/** A node's storage. Its snapshot is always the newest state of the node's state machine. */
+/** A node's Raft storage. Its snapshot always reflects the state machine's latest state. */
 class LiveStorage implements Storage {
   readonly memory: MemoryStorage = new MemoryStorage()
   /**
-   * The state of the node's state machine after each applied entry, oldest first. The list is never
-   * empty.
+   * A snapshot of the node's state machine after each applied entry, oldest first. The list is
+   * never empty.
    */
   readonly history: Snapshot[]
 
@@ -204,8 +203,7 @@ export class Environment {
   }
 
   /**
-   * Simulates the thread that writes a node's log: it processes one message and sends the
-   * responses.
+   * Simulates one step of a node's append thread: processes one message and sends the responses.
    */
   processAppendThread(id: number): void {
     const member = this.#member(id)
@@ -221,10 +219,7 @@ export class Environment {
     })
   }
 
-  /**
-   * Simulates the thread that applies a node's log entries: it processes one message and sends the
-   * responses.
-   */
+  /** Simulates one step of a node's apply thread: processes one message and sends the responses. */
   processApplyThread(id: number): void {
     const member = this.#member(id)
     const message = member.applyWork.shift()
@@ -255,14 +250,14 @@ export class Environment {
     return meant.length
   }
 
-  /** Adds a message to the queue as if its sender had sent it. */
+  /** Injects a message into the in-flight queue on behalf of its sender. */
   send(message: Message): void {
     this.#messages.push(message)
   }
 
   /**
-   * Processes the Readies, incoming messages and storage threads of the given nodes until all of
-   * them are idle.
+   * Processes pending Ready batches, incoming messages and storage work until the given nodes are
+   * idle.
    */
   stabilize(ids: readonly number[]): void {
     const members = ids.map((id) => this.#member(id))

@@ -1,7 +1,7 @@
 /**
- * Implements the commands of etcd's interaction tests. For each command, it parses the options,
- * calls the simulated cluster and prints the result. After an unknown command or option, the rest
- * of the file is not run.
+ * Implements the commands of etcd's interaction tests. Each command parses its options, calls the
+ * simulated cluster and prints the result. An unknown command or option aborts the rest of the
+ * file.
  */
 import { listVoters } from '../../../manager/raft/configuration.ts'
 import {
@@ -38,8 +38,8 @@ const ELECTION_TICKS = 3
 const HEARTBEAT_TICKS = 1
 
 /**
- * Returns a function that runs one case and returns its output. All cases use the same simulated
- * cluster, which is empty at first.
+ * Returns a function that runs one test case and returns its output. All cases share one simulated
+ * cluster, which starts out empty.
  */
 export function newInteraction(): (next: Case) => string {
   const environment = new Environment()
@@ -55,7 +55,7 @@ export function newInteraction(): (next: Case) => string {
   }
 }
 
-/** Runs one command. If etcd reports an error for this command, returns the text of the error. */
+/** Runs one command. Returns the error text if the command fails the way it would in etcd. */
 function run(environment: Environment, next: Case): string | undefined {
   switch (next.command) {
     case '_breakpoint':
@@ -327,8 +327,8 @@ function setLevel(environment: Environment, name: string): string | undefined {
 }
 
 /**
- * Calls `body` for each node that the command names. If there are several nodes, the output of each
- * one gets a title.
+ * Calls `body` for each node named in the command. With several nodes, each node's output gets a
+ * heading.
  */
 function forEachNode(
   environment: Environment,

@@ -1,6 +1,6 @@
 /**
- * Formats the events that the Raft core reports as etcd's log lines, with a level and a message.
- * The test chooses which levels are printed.
+ * Formats the Raft core's trace events as etcd log lines, each with a level and a message. The test
+ * chooses which levels to print.
  */
 import type { ConfChangeRefusal, ProposalRefusal, TraceEvent } from '../../../manager/raft/trace.ts'
 import {

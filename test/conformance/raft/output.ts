@@ -1,6 +1,6 @@
 /**
- * Collects the output of a test command: plain text and the log lines of the chosen level, indented
- * in nested sections. At the level `none`, only errors appear, as in etcd's interaction tests.
+ * Collects a test command's output: plain text, plus log lines filtered by level, indented in
+ * nested sections. At level `none`, only errors appear, as in etcd's interaction tests.
  */
 import type { LogLine } from './log-lines.ts'
 
@@ -8,7 +8,7 @@ const LEVELS = ['DEBUG', 'INFO', 'WARN', 'ERROR', 'FATAL', 'NONE'] as const
 
 export type OutputLevel = (typeof LEVELS)[number]
 
-/** Returns the log level with this name, in upper or lower case, or undefined if there is none. */
+/** Looks up a log level by name, ignoring case. Returns undefined if there is no such level. */
 export function findLevel(name: string): OutputLevel | undefined {
   return LEVELS.find((level) => level === name.toUpperCase())
 }

@@ -23,10 +23,7 @@ const voteNames: Readonly<Record<VoteResult, string>> = {
 type Input = {
   readonly quorum: Quorum
   readonly isJoint: boolean
-  /**
-   * Maps each voter to the value that the data file gives it, in the order of the file; undefined
-   * if the file gives `_`.
-   */
+  /** Each voter's value from the data file, in file order. A `_` in the file becomes undefined. */
   readonly values: ReadonlyMap<number, string | undefined>
 }
 
@@ -127,8 +124,8 @@ function listMajorityNotes(
 }
 
 /**
- * Returns the highest log index that a majority of the voters has reached. As a cross-check of the
- * Raft core's algorithm, it simply counts the voters for each index.
+ * Returns the highest log index that a majority of voters has reached. It uses brute-force
+ * counting, as a cross-check of the Raft core's algorithm.
  */
 function countSupporters(voters: readonly number[], indexes: ReadonlyMap<number, number>): number {
   if (voters.length === 0) return Number.POSITIVE_INFINITY

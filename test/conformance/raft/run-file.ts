@@ -1,7 +1,7 @@
 /**
- * Runs one of etcd's test data files. The name of the file's folder determines the kind of test.
- * Each case's output is compared with the expected output, and all differences are reported. With
- * the option `behaviour`, log lines are ignored, and an output that has only log lines counts as
+ * Runs one of etcd's test data files. The file's directory name determines the kind of test. Each
+ * case's output is compared with the expected output, and all differences are reported. With the
+ * `behaviour` option, log lines are ignored, and output that consists only of log lines counts as
  * `ok`.
  */
 import { basename, dirname, resolve } from 'node:path'

@@ -1,7 +1,7 @@
 /**
- * Tests backward compatibility with released versions. The current code must read their state
- * directories completely: keys, log, snapshots and objects. The API must show each object as the
- * released version did. Commands, flags and routes may be added, but none may be removed.
+ * Tests backward compatibility with released versions. The current code must be able to read
+ * everything in their state directories: keys, log, snapshots and objects. The API must return each
+ * object as the released version did. Commands, flags and routes may be added, but never removed.
  */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -27,8 +27,8 @@ import { FOLDER, listReleases, readJson, unpackHost } from './released.ts'
 const TEXTS = ['description', 'summary', 'version']
 const HOSTS = ['h1', 'h2', 'h3']
 /**
- * The API lists that are identical on all hosts of a cluster. All other recorded data differs from
- * host to host.
+ * The API listings that are identical on every host in a cluster. All other recorded data differs
+ * from host to host.
  */
 const LISTS = ['configs', 'networks', 'nodes', 'secrets', 'services', 'tasks']
 
@@ -110,7 +110,7 @@ function* listMissing(wanted: unknown, found: unknown, path: string): Generator<
   } else if (wanted !== found) yield path
 }
 
-/** Reads a state directory as a starting manager does. Returns the store and the id of the node. */
+/** Loads a state directory the way a manager does at startup. Returns the store and the node id. */
 function openState(stateDirectory: string): {
   readonly store: Replica['store']
   readonly nodeId: string
@@ -134,8 +134,8 @@ function openState(stateDirectory: string): {
 type Json = Readonly<Record<string, unknown>>
 
 /**
- * Returns a list of objects as the released version showed it. The subnet of the network `bridge`
- * is left out, because the released version did not show it.
+ * Returns a list of objects as recorded from the released version. The `bridge` network's subnet is
+ * omitted, because that version did not report it.
  */
 function listExpected(release: string, list: string): readonly Json[] {
   return listObjects(readJson(release, `expected/${list}.json`)).map(({ IPAM, ...rest }) =>

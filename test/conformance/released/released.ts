@@ -1,6 +1,7 @@
 /**
- * Reads the state directories and API replies that were recorded from released versions. They are
- * in `shared/released` next to the repository, with one folder per version, named after its commit.
+ * Reads the state directories and API replies that were recorded from released versions. They live
+ * in `shared/released` next to the repository. Each version has its own directory, named after its
+ * commit.
  */
 import { execFileSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
@@ -19,7 +20,7 @@ export function readJson(release: string, name: string): unknown {
   return JSON.parse(readFileSync(join(release, name), 'utf8'))
 }
 
-/** Unpacks the state directory of a host into `folder` and returns its path. */
+/** Unpacks a host's state directory into `folder` and returns its path. */
 export function unpackHost(release: string, name: string, folder: string): string {
   execFileSync('tar', ['-xJf', join(release, `${name}.tar.xz`), '-C', folder])
   return join(folder, name)
