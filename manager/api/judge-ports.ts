@@ -1,6 +1,6 @@
 /**
- * Checks the published ports of a node for `tsswarm doctor`, and reports each port that the node
- * should have opened but could not.
+ * Checks a node's published ports for `tsswarm doctor`, and reports each one that the node failed
+ * to open.
  */
 import type { ClosedPort } from '../../proto/gen/objects.ts'
 import type { Finding } from './findings.ts'

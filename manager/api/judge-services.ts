@@ -1,7 +1,7 @@
 /**
- * Checks the services of the swarm for `tsswarm doctor`. Reports services with missing tasks, tasks
- * for which there is no suitable node, and paused updates. If tasks are missing only because a node
- * is down, this is a warning and not a problem, because the node is already reported as a problem.
+ * Checks the swarm's services for `tsswarm doctor`. Reports services with missing tasks, tasks with
+ * no suitable node, and paused updates. Tasks that are missing only because a node is down produce
+ * just a warning, because the node itself is already reported as a problem.
  */
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { isWanted } from '../../proto/task-state.ts'
@@ -42,7 +42,7 @@ function judgeTasks(
   if (isJob(service)) return []
   const { name, tasks, down } = found
   const mode = service.spec?.mode
-  // Tasks on lost nodes are left out, because it is unknown whether they are still running.
+  // Exclude tasks on lost nodes, because they may or may not still be running.
   const wanted = tasks.filter(
     ({ desiredState, lostClusterMs }) => isWanted(desiredState) && lostClusterMs === 0,
   )
@@ -52,7 +52,7 @@ function judgeTasks(
   if (running >= count) return []
   const error = findError(tasks)
   const message = `"${name}" has ${running} of ${count} tasks running${error === '' ? '' : `: ${error}`}`
-  // If no task reports an error, the missing tasks may just be starting. So this is only a warning.
+  // If no task reports an error, the missing tasks may just be starting, so this is only a warning.
   if (error === '') return [{ check: 'services', result: 'warning', message, advice: '' }]
   const cause = down.find((node) => error.includes(`${nameOfNode(node)} is down`))
   if (cause !== undefined)
@@ -62,8 +62,8 @@ function judgeTasks(
 }
 
 /**
- * Returns the error of a task that cannot start. If there is none, returns the error of the task
- * that failed last.
+ * Returns the error of a task that cannot start, or else the error of the most recently failed
+ * task.
  */
 function findError(tasks: readonly Task[]): string {
   const told = tasks.filter(({ status }) => status !== undefined && status.error !== '')

@@ -1,5 +1,5 @@
 /**
- * LocalBuilds: the interface between the HTTP API and the builder of this node (`docker build`).
+ * LocalBuilds is the interface between the HTTP API and this node's image builder (`docker build`).
  * `node/builds` implements it.
  */
 import { SwarmError } from '../../lib/errors.ts'
@@ -10,9 +10,8 @@ import type { BuildKitApi } from './http/buildkit-api.ts'
 
 export interface LocalBuilds {
   /**
-   * Builds an image and returns its ID. The callback `report` gets each piece of output, and the
-   * build waits for its promise. An error before the first output means that the build request is
-   * invalid.
+   * Builds an image and returns its ID. The build calls `report` with each piece of output and
+   * awaits the result. An error before the first output means that the build request is invalid.
    */
   build(
     request: BuildRequest,
@@ -30,11 +29,9 @@ export interface LocalBuilds {
 export type ClientFolder = (wanted: WantedFiles) => Promise<void>
 
 export type WantedFiles = {
-  /** The destination folder on this node. Files that it already contains are not copied again. */
+  /** The destination folder on this node. Files that are already in it are not copied again. */
   readonly root: string
-  /**
-   * The files to copy, as relative paths or patterns. An empty path stands for the whole folder.
-   */
+  /** The files to copy, as relative paths or patterns. An empty path means the whole folder. */
   readonly paths: readonly string[]
   /** The patterns of a `.dockerignore` file. */
   readonly excludes: readonly string[]
@@ -46,9 +43,11 @@ export type NamedContext =
 
 /** The inputs of a build that only buildx and other BuildKit clients can provide. */
 export type BuildxInputs = {
-  /** The folder with the Dockerfile. Undefined if the Dockerfile is a part of the context. */
+  /**
+   * The folder containing the Dockerfile. Undefined if the Dockerfile is part of the build context.
+   */
   readonly dockerfileFolder: ClientFolder | undefined
-  /** The contexts of the flag `--build-context` by their names. */
+  /** The contexts given with `--build-context`, keyed by name. */
   readonly contexts: ReadonlyMap<string, NamedContext>
   readonly findSecret: (id: string) => Promise<Uint8Array | undefined>
 }
@@ -69,12 +68,12 @@ export type BuildRequest = {
   /** The platform of the image, such as `linux/amd64`. Empty for the platform of this node. */
   readonly platform: string
   readonly usesCache: boolean
-  /** If the list is not empty, the build cache contains only the steps of these images. */
+  /** If not empty, only these images are used as cache sources. */
   readonly cacheSources: readonly string[]
   /** Whether base images are pulled even if the node already has them. */
   readonly pulls: boolean
   /**
-   * When the containers of RUN instructions are removed: always, only after a successful build, or
+   * When to remove the containers of RUN instructions: always, only after a successful build, or
    * never.
    */
   readonly removal: 'always' | 'after-success' | 'never'
@@ -84,26 +83,26 @@ export type BuildRequest = {
   readonly findAuth: (image: string) => Promise<string>
   /**
    * The extra inputs from a BuildKit client such as buildx, or undefined for other clients. If set,
-   * the Dockerfile follows the rules of BuildKit.
+   * the Dockerfile is interpreted with BuildKit semantics.
    */
   readonly buildx: BuildxInputs | undefined
 }
 
 export type BuildEvent =
-  /** Reports that an instruction begins. The first instruction has the number 1. */
+  /** Reports the start of a Dockerfile instruction. Instructions are numbered from 1. */
   | {
       readonly kind: 'step'
       readonly number: number
       readonly count: number
       readonly source: string
     }
-  /** Reports that the build cache contains the result of the current instruction. */
+  /** Reports a build cache hit for the current instruction. */
   | { readonly kind: 'cached' }
-  /** A status message of the builder, with the same wording as in Docker's classic builder. */
+  /** A status message from the builder, worded as in Docker's classic builder. */
   | { readonly kind: 'text'; readonly text: string }
-  /** Text that a command of the build has written to its standard output or standard error. */
+  /** Output that a build command wrote to stdout or stderr. */
   | { readonly kind: 'output'; readonly text: string; readonly isError: boolean }
-  /** Reports that the image of one stage of the Dockerfile is complete. */
+  /** Reports that the image for one Dockerfile stage is complete. */
   | { readonly kind: 'image'; readonly id: string }
   | { readonly kind: 'pull'; readonly image: string; readonly event: PullEvent }
 
@@ -117,7 +116,7 @@ export class BuildFailure extends SwarmError {
   }
 }
 
-/** Returns the fully qualified form of the name that the user has chosen for a new image. */
+/** Returns the fully qualified form of a user-supplied name for a new image. */
 export function parseBuildName(name: string): string {
   const reference = parseReference(name)
   if (reference.digest !== undefined)

@@ -1,7 +1,7 @@
 /**
- * Merges an update of a service with changes that other users have made since the client read the
- * service. The update is refused only if both have changed the same value. The error message is
- * then the one that Docker's clients recognise.
+ * Performs a three-way merge of a service update with the changes that other users made after the
+ * client read the service. The update is rejected only if both changed the same value. In that
+ * case, the error message is the one that Docker clients recognise as a conflict.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { type KeyOf, merge } from '../../lib/merge.ts'
@@ -10,9 +10,8 @@ import type { ServiceSpec } from '../../proto/gen/specs.ts'
 type Item = Readonly<Record<string, unknown>>
 
 /**
- * Some lists in a spec are merged item by item. For each of these lists, the table contains a
- * function that returns the values which identify an item. Other lists, such as the arguments of a
- * command, are merged as a whole.
+ * The spec lists that are merged item by item, each with a function that returns an item's
+ * identifying key. Other lists, such as command arguments, are treated as a single value.
  */
 const KEYS: Readonly<Record<string, (item: Item) => unknown>> = {
   mounts: ({ target }) => target,
@@ -34,8 +33,8 @@ const keyOf: KeyOf = (member) => {
 }
 
 /**
- * Returns the current spec with the client's changes. Throws SwarmError `aborted` if another user
- * has changed the same value in the meantime.
+ * Applies the client's changes to the current spec and returns the result. Throws SwarmError
+ * `aborted` if another user changed the same value concurrently.
  */
 export function mergeSpecs(specs: {
   readonly read: ServiceSpec

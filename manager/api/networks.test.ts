@@ -1,6 +1,6 @@
 /**
- * Tests the requests that create and remove networks. Also tests which networks and published ports
- * a service may have. Each rule is tested with its error message.
+ * Tests creating and removing networks, and the rules for a service's networks and published ports.
+ * Each test also checks the error message.
  */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'

@@ -1,8 +1,7 @@
 /**
- * Handles requests that create and remove networks. Existing networks cannot be changed
- * (docs/overlay.md). All settings are checked here. So if a network gets no subnet later, the only
- * possible reason is that no subnet is free. Where Docker Swarm has an error message for a case,
- * the message is the same.
+ * Handles requests to create and remove networks. Networks are immutable (docs/overlay.md). All
+ * settings are validated here, so subnet allocation can fail later only if no subnet is free. Error
+ * messages match Docker Swarm's where it has an equivalent.
  */
 import { findAddress, findSubnet, isInSubnet, overlaps, type Subnet } from '../../lib/cidr.ts'
 import { type Code, SwarmError } from '../../lib/errors.ts'
@@ -29,21 +28,21 @@ import { checkAnnotations } from './validate.ts'
 /** The driver options that users can set for a network. All other options are refused. */
 const OPTIONS = [MTU_OPTION, ENCRYPTED_OPTION]
 /**
- * The minimum time between two changes of the encryption keys, in milliseconds. It is long enough
- * for all nodes to start to use the new keys before the next change.
+ * The minimum interval between encryption key rotations, in milliseconds. It gives all nodes time
+ * to switch to the new keys before the next rotation.
  */
 const ROTATION_MS = 60_000
 const MTU_MIN = { ipv4: 576, ipv6: 1_280 } as const
 const MTU_MAX = 65_535
-/** The network drivers that Docker has without plugins. */
+/** Docker's built-in network drivers. */
 const DOCKER_DRIVERS = ['bridge', 'host', 'ipvlan', 'null']
-/** The prefix lengths of the largest and the smallest IPv4 subnet that a network can have. */
+/** The range of prefix lengths allowed for a network's IPv4 subnet. */
 const PREFIX_MIN = 8
 const PREFIX_MAX = 29
 
 /**
- * Creates a network that has no subnet yet. The allocator assigns the subnet later. `reply.id` is
- * the ID of the new network.
+ * Creates a network without a subnet, which the allocator assigns later. `reply.id` is the ID of
+ * the new network.
  */
 export const handleNetworkCreate: Handle<NetworkCreate> = (view, request, { random }) => {
   const spec = request.spec ?? emptyNetworkSpec
@@ -65,8 +64,8 @@ export const handleNetworkRemove: Handle<NetworkRemove> = (view, { id }) => {
   const name = network.spec?.annotations?.name ?? id
   for (const { spec, previousSpec, updateStatus } of view.services.list()) {
     const service = spec?.annotations?.name ?? ''
-    // During an update, the networks of the service's previous spec are also in use, because the
-    // update may be rolled back.
+    // During an update, the networks in the service's previous spec count as in use too, because
+    // the update may be rolled back.
     const before = isUnderWay(updateStatus) ? previousSpec : undefined
     if (network.spec?.ingress === true && isIngressPublished(spec?.endpoint))
       throw refusal(
@@ -97,7 +96,7 @@ export const handleNetworkRemove: Handle<NetworkRemove> = (view, { id }) => {
 }
 
 /**
- * Creates new keys for all encrypted networks. No packets are lost while nodes change to the new
+ * Rotates the keys of all encrypted networks. No packets are lost while nodes switch to the new
  * keys (docs/encryption.md).
  */
 export const handleNetworkRotateKeys: Handle<NetworkRotateKeys> = (view, _, { now }) => {
@@ -121,8 +120,8 @@ function checkOverlay(view: View, spec: NetworkSpec): void {
   if (spec.driver !== 'overlay')
     throw refusal(
       `driver "${spec.driver}" is not supported in swarm mode, only "overlay" and "macvlan"`,
-      // Docker treats an unknown driver name as a plugin that is not installed, so the error code
-      // for such a name is `not-found`.
+      // Docker treats an unknown driver name as a missing plugin, so it gets the error code
+      // `not-found`.
       DOCKER_DRIVERS.includes(spec.driver) ? 'invalid-argument' : 'not-found',
     )
   if (spec.configFrom !== '')
@@ -135,8 +134,8 @@ function checkOverlay(view: View, spec: NetworkSpec): void {
 }
 
 /**
- * Checks the settings of a macvlan network. Most settings are refused here, because they belong to
- * the config-only network on each node.
+ * Validates a macvlan network. Most settings are rejected, because they must be set on each node's
+ * config-only network instead.
  */
 function checkMacvlan({ configFrom, ipam, ipv6, options, internal, ingress }: NetworkSpec): void {
   if (configFrom === '')

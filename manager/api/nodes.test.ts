@@ -1,6 +1,6 @@
 /**
- * Tests requests that change and remove nodes. In particular, tests that a manager cannot be
- * demoted if the other managers would then have no majority.
+ * Tests updating and removing nodes. In particular, a manager cannot be demoted if that would cost
+ * the remaining managers their quorum.
  */
 import { describe, expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'
@@ -58,9 +58,8 @@ describe('handleNodeUpdate()', () => {
   })
 
   /**
-   * Each test case lists the managers of a cluster, and whether the first one can be demoted. `A`
-   * is a manager that can be reached, `a` is one that cannot be reached, and `(A)` is already being
-   * demoted.
+   * Each case lists a cluster's managers, and whether the first one can be demoted. `A` is a
+   * reachable manager, `a` is unreachable, and `(A)` is already being demoted.
    */
   const demotions: readonly (readonly [string, 'ok' | 'last' | 'quorum'])[] = [
     ['A', 'last'],

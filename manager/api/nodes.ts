@@ -1,8 +1,8 @@
 /**
- * Handles requests that change a node's role or availability, and requests that remove nodes. A
- * demotion is refused if the managers would lose their quorum. The handlers only change the stored
- * data of the node. Other parts of the manager then adapt its certificate, its tasks and its
- * membership in the Raft group. The certificate of a removed node becomes invalid in the same step.
+ * Handles requests to change a node's role or availability, and to remove nodes. A demotion is
+ * refused if the managers would lose quorum. The handlers change only the stored node object. Other
+ * manager components then update the node's certificate, tasks and Raft membership. Removing a node
+ * revokes its certificate in the same step.
  */
 import { HOUR_MS } from '../../lib/clock.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -24,8 +24,8 @@ import { ANNOTATIONS_BYTES_MAX, checkAnnotations, checkSize } from './validate.t
 const DRAIN_DEADLINE_MS = HOUR_MS
 
 /**
- * Stores the new settings of a node. A new role takes effect when the node has received a
- * certificate for it.
+ * Stores a node's new settings. A role change takes effect once the node receives a certificate for
+ * the new role.
  */
 export const handleNodeUpdate: Handle<NodeUpdate> = (view, request, context) => {
   const node = getNode(view, request.id)
@@ -48,8 +48,8 @@ export const handleNodeUpdate: Handle<NodeUpdate> = (view, request, context) => 
 }
 
 /**
- * Returns the cluster time at which the drain of a node must be finished. If the node is already
- * being drained, this time only changes if the request contains another deadline.
+ * Returns a node's drain deadline in cluster time. If the node is already draining, the deadline
+ * changes only if the request specifies a different one.
  */
 function getDrainUntilMs(node: Node, spec: NodeSpec, now: number): number {
   if (spec.availability !== 'drain') return 0
@@ -92,8 +92,8 @@ function getNode(view: View, id: string): Node {
 }
 
 /**
- * Throws an error if the cluster would not have a majority of reachable managers without this node.
- * Managers that are already being demoted are not counted.
+ * Throws if the cluster would lack a quorum of reachable managers without this node. Managers that
+ * are already being demoted do not count.
  */
 function requireQuorum(view: View, node: Node, context: HandlerContext): void {
   const others = [...view.nodes.by('manager', 'manager')].filter(

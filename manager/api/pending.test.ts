@@ -1,6 +1,6 @@
 /**
- * Tests the detailed error messages of tasks for which there is no suitable node, and the list of
- * resources that services have reserved.
+ * Tests the detailed error messages for unschedulable tasks, and the list of resources reserved by
+ * services.
  */
 import { expect, test } from 'vitest'
 import type { Node, Task } from '../../proto/gen/objects.ts'

@@ -16,15 +16,15 @@ import type { View } from '../store/view.ts'
 const NAMES_MAX = 3
 
 /**
- * Explains why tasks cannot be scheduled, for one view of the cluster's state. The reservations on
- * each node are summed only once and then cached.
+ * Explains why tasks cannot be scheduled, for one view of the cluster state. Each node's
+ * reservations are summed once and cached.
  */
 export class PendingTasks {
   readonly #view: View
   readonly #reservations = new Map<string, readonly Reservation[]>()
   /**
-   * A cache of the explanations why tasks are pending. All tasks with the same version of a
-   * service's spec share one entry, because they wait for the same reasons.
+   * A cache of explanations for pending tasks. Tasks with the same service spec version share an
+   * entry, because they are pending for the same reasons.
    */
   readonly #known = new Map<string, string>()
 
@@ -33,8 +33,8 @@ export class PendingTasks {
   }
 
   /**
-   * If the task is waiting for a node, adds the detailed reasons for this to its error message.
-   * Otherwise returns the task unchanged.
+   * If the task is waiting for a node, adds a detailed explanation to its error message. Otherwise
+   * returns the task unchanged.
    */
   explain(task: Task): Task {
     const { status } = task
@@ -77,8 +77,8 @@ export class PendingTasks {
   }
 
   /**
-   * Describes which resources are missing on the node that comes closest to the task's needs. If
-   * some nodes meet the constraints of the task, only these are considered.
+   * Describes the missing resources on the node that comes closest to fitting the task. If any
+   * nodes satisfy the task's constraints, only those are considered.
    */
   #describeResources(task: Task, nodes: readonly Node[]): string {
     const allowed = nodes.filter((node) => meetsConstraints(task, node))
@@ -222,7 +222,7 @@ function describeUnavailable(nodes: readonly Node[]): string {
     .join('; ')
 }
 
-/** Returns the names of the first few nodes, followed by the number of the others. */
+/** Returns the names of the first few nodes, followed by a count of the rest. */
 function listNames(nodes: readonly Node[]): string {
   const names = nodes.slice(0, NAMES_MAX).map(nameOfNode)
   const more = nodes.length - names.length

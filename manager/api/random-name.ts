@@ -1,6 +1,6 @@
 /**
- * Creates names in Docker's style, such as `calm_heron`, for services that a user has not named. If
- * several random names are already taken, digits are added, so a free name is always found.
+ * Generates Docker-style names, such as `calm_heron`, for unnamed services. After several
+ * collisions it appends digits, so it always finds a free name.
  */
 import type { Random } from '../../lib/random.ts'
 

@@ -1,7 +1,7 @@
 /**
- * Replaces the registry credentials of services. Each service contains its own copy of the
- * credentials, with which nodes pull its images. This file finds the copies for a registry and
- * replaces those that are outdated. `http/renew-credentials.ts` decides which copies are outdated.
+ * Replaces the registry credentials of services. Each service has its own copy of the credentials,
+ * which nodes use to pull its images. This file finds the copies for a registry and replaces the
+ * outdated ones. `http/renew-credentials.ts` decides which copies are outdated.
  */
 import { parseReference } from '../../lib/image-reference.ts'
 import type { RegistryAuthCopy, RegistryAuthRenew } from '../../proto/gen/control.ts'
@@ -10,13 +10,13 @@ import type { Change } from '../store/change.ts'
 import type { Handle } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
 
-/** The registry credentials of a service, and the image that is pulled with them. */
+/** A service's registry credentials, and the image that they are used to pull. */
 export type Copy = RegistryAuthCopy & { readonly image: string }
 
 /**
- * Replaces outdated registry credentials of services. This does not count as an update: running
+ * Replaces outdated registry credentials in services. This does not count as an update: running
  * tasks, updates and jobs continue, and the service can still be rolled back to its previous spec.
- * Credentials that have changed since the request was created are not replaced.
+ * Credentials that changed after the request was created are left alone.
  */
 export const handleRegistryAuthRenew: Handle<RegistryAuthRenew> = (
   view,
@@ -43,14 +43,11 @@ export const handleRegistryAuthRenew: Handle<RegistryAuthRenew> = (
   return { changes: [...changes, ...revisions], reply: {} }
 }
 
-/**
- * Returns all credentials that services use for images of this registry. Identical ones are
- * returned only once.
- */
+/** Returns the distinct credentials that services use for images from this registry. */
 export function listCopies(view: View, registry: string): readonly Copy[] {
   const copies = new Map<string, Copy>()
-  // Credentials in the stored revisions of stacks are included too, because a rollback of a stack
-  // may use them to create removed services again.
+  // Include the credentials in stored stack revisions, because a stack rollback may use them to
+  // recreate removed services.
   const former = [...view.stacks.list()].flatMap(({ services }) => services)
   const present = [...view.services.list()].flatMap((service) => [
     service.previousSpec,

@@ -149,8 +149,8 @@ describe('a deploy token', () => {
       await shop('POST /tsswarm/v1/stacks/blog/rollback'),
       await shop('DELETE /tsswarm/v1/stacks/blog'),
       await shop('POST /tsswarm/v1/stacks/shop', foreignKey('other data')),
-      // This deployment contains the correct data of another stack's secret. It must be refused
-      // like a wrong guess, so that the reply reveals nothing.
+      // This deployment correctly guesses the data of another stack's secret. It must be refused
+      // exactly like a wrong guess, so that the reply reveals nothing.
       await shop('POST /tsswarm/v1/stacks/shop', foreignKey('data of blog')),
       await shop('POST /networks/create', { ...inStack('shop', 'x'), Driver: 'bridge' }),
     ]

@@ -1,7 +1,7 @@
 /**
- * Checks the writes of callers with limited rights (docs/access.md). The leader first evaluates the
- * request as usual, and then checks each resulting change. So the same rules apply to every way of
- * changing an object, including rollbacks, deployments of stacks and new versions of secrets.
+ * Authorises writes by callers with limited rights (docs/access.md). The leader evaluates the
+ * request as usual, and then checks each resulting change. As a result, the same rules cover every
+ * way of changing an object, including rollbacks, stack deployments and new secret versions.
  */
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -42,10 +42,7 @@ type Body = NonNullable<WriteRequest['body']>
 type Annotated = { readonly annotations: Annotations | undefined }
 type ScopedKind = 'service' | 'secret' | 'config' | 'network'
 
-/**
- * The permission that each kind of request needs. Requests that are not listed are only for
- * administrators.
- */
+/** The permission required for each kind of request. Unlisted requests are admin-only. */
 const PERMISSIONS: Readonly<Partial<Record<Body['kind'], Permission>>> = {
   serviceCreate: 'service:create',
   serviceUpdate: 'service:update',
@@ -114,8 +111,8 @@ function findStack(body: Body): string | undefined {
 }
 
 /**
- * Throws if the caller may not change this stack. A caller that is limited by labels may change any
- * stack whose services all have these labels.
+ * Throws if the caller may not change this stack. A caller restricted to certain labels may change
+ * a stack only if all of its services have those labels.
  */
 function checkStack(view: View, caller: ApiCaller, name: string): void {
   if (!isScoped(caller) || caller.stacks.includes(name)) return
@@ -183,17 +180,16 @@ function checkService(write: Write, was: Service | undefined, is: Service | unde
     return
   checkObject(write, 'service', was?.spec, is?.spec)
   // Scaling or restarting a service needs no grants, even if the service uses privileges that the
-  // caller lacks. Changing what its containers run does need these grants, because the caller's
-  // code would get the same privileges.
+  // caller lacks. Changing what its containers run does need grants, because the caller's code
+  // would run with those privileges.
   if (is?.spec === undefined || (was?.spec !== undefined && runsTheSame(was.spec, is.spec))) return
   const needed = listNeededGrants(write.after, write.caller, is.spec.task)
   checkGrants(write.caller, needed, `deploy service ${nameOf(is.spec)}`)
 }
 
 /**
- * Returns whether the change is only an automatic restart after a dependency of the service has
- * changed. The service's owner has configured such restarts, so they are allowed even outside the
- * caller's scope.
+ * Returns whether the change is just an automatic restart triggered by a changed dependency. The
+ * service's owner opted in to these restarts, so they are allowed even outside the caller's scope.
  */
 function isDependentRestart(was: ServiceSpec, is: ServiceSpec): boolean {
   const task = is.task && { ...is.task, forceUpdate: was.task?.forceUpdate ?? 0 }
@@ -209,9 +205,9 @@ function runsTheSame(...specs: readonly [ServiceSpec, ServiceSpec]): boolean {
 }
 
 /**
- * Prevents the theft of registry credentials. A service keeps its credentials if an update contains
- * none, so a caller could otherwise obtain them by pointing the service's image at the caller's own
- * registry.
+ * Prevents theft of registry credentials. A service keeps its credentials if an update omits them,
+ * so without this check a caller could capture them by pointing the service's image at a registry
+ * that the caller controls.
  */
 function checkCredentials({ caller, before }: Write, body: Body, changes: readonly Change[]): void {
   for (const { id, spec } of listChanged(changes)) {
@@ -274,15 +270,15 @@ function checkName({ caller, before }: Write, kind: ScopedKind, spec: Annotated 
 }
 
 function checkRevision(caller: ApiCaller, stack: Stack | undefined): void {
-  // Revisions without services are not checked. Such a revision only records the last revision
-  // number of a removed stack, and removing any stack may delete an old one.
+  // Skip revisions without services. They only record a removed stack's last revision number, and
+  // removing any stack may delete an old one.
   if (stack === undefined || stack.services.length === 0 || isStackInScope(caller, stack)) return
   throw newDenial(caller, `may not change stack ${stack.name}`)
 }
 
 /**
- * Checks a change of the cluster's settings. Only administrators may change certificates or keys,
- * because whoever controls them could become an administrator.
+ * Authorises a change to the cluster settings. Only administrators may change certificates or keys,
+ * because anyone who controls them could become an administrator.
  */
 function checkCluster(caller: ApiCaller, was: Cluster | undefined, is: Cluster | undefined): void {
   const [before, after] = [was, is].map((cluster) => {
@@ -296,8 +292,8 @@ function checkCluster(caller: ApiCaller, was: Cluster | undefined, is: Cluster |
 }
 
 /**
- * Refuses a deployment that contains an object outside the caller's scope, even if the object does
- * not change. The caller could otherwise test whether it has guessed the data of a secret.
+ * Refuses a deployment that includes an out-of-scope object, even an unchanged one. Otherwise the
+ * caller could use deployments to verify guesses at a secret's data.
  */
 function checkUnchanged(write: Write, { kind, id, action }: ObjectChange): void {
   if (action !== 'none' || (kind !== 'secret' && kind !== 'config')) return

@@ -44,7 +44,7 @@ import { findImageReader, listImagePeers } from '../model/image-peers.ts'
 import { listSigners, signingRoot, trustedRoots } from '../model/root-ca.ts'
 import type { View } from '../store/view.ts'
 
-/** The functions of the daemon that the gRPC services call. */
+/** The daemon functions that the gRPC services call. */
 export type RpcHost = {
   readonly clusterId: string
   /**
@@ -59,20 +59,14 @@ export type RpcHost = {
   readonly readClaims: (certificate: Uint8Array | string) => CertificateClaims
   readonly wallMs: () => number
   readonly view: () => View
-  /**
-   * Returns the cluster's state with a linearizable read, which includes all changes that were
-   * confirmed to clients.
-   */
+  /** Returns the cluster state with a linearizable read, which includes all acknowledged writes. */
   readonly read: () => Promise<View>
   readonly write: (request: WriteRequest) => Promise<WriteReply>
   readonly forwards: (stream: BidiStream<ForwardedWrite, ForwardOutcome>) => Promise<void>
   readonly relay: (request: RelayRequest) => Promise<RelayReply>
   readonly command: (nodeId: string, command: AgentCommand, hops: number) => Promise<boolean>
   readonly digest: (index: number) => Promise<Uint8Array>
-  /**
-   * Records that another manager has checked its connection to this manager. `raftId` identifies
-   * that manager.
-   */
+  /** Records a connection check from another manager, identified by `raftId`. */
   readonly probed: (raftId: number) => void
   readonly session: (
     nodeId: string,
@@ -84,13 +78,13 @@ export type RpcHost = {
     nodeId: string,
     stream: BidiStream<FromContainer, ToContainer>,
   ) => Promise<void>
-  /** Returns the addresses (host:port) at which the managers accept connections from nodes. */
+  /** Returns the addresses (host:port) where managers accept connections from nodes. */
   readonly managerAddrs: () => readonly string[]
 }
 
 /**
- * Adds the only gRPC service that accepts nodes without a certificate. It sends them the cluster's
- * root certificate, and gives a certificate to each node with a valid join token.
+ * Adds the only gRPC service that accepts nodes without a certificate. It serves the cluster's root
+ * certificate, and issues certificates to nodes with a valid join token.
  */
 export function addBootstrapService(server: RpcServer, host: RpcHost): void {
   addService(
@@ -229,8 +223,8 @@ export function addMemberServices(server: RpcServer, host: RpcHost): void {
 }
 
 /**
- * Issues a new certificate for the calling node. The certificate contains the role that the
- * cluster's state gives to this node.
+ * Issues a new certificate for the calling node, with the role recorded for it in the cluster
+ * state.
  */
 export async function renewCertificateOf(
   host: RpcHost,
@@ -243,9 +237,9 @@ export async function renewCertificateOf(
 }
 
 /**
- * Refuses another manager's periodic connection check if that manager's certificate has expired by
- * the local clock. The certificate was valid when the connection was opened, so the local clock is
- * probably wrong, and new connections would fail. A leader that refuses these checks hands over the
+ * Rejects another manager's periodic connection check if its certificate has expired according to
+ * the local clock. The certificate was valid when the connection opened, so the local clock is
+ * probably wrong, and new connections would fail. A leader that rejects these checks transfers
  * leadership.
  */
 function refuseExpired(host: RpcHost, { certificate }: CallContext): void {
@@ -266,7 +260,7 @@ type Issue = {
 }
 
 /**
- * Signs a certificate. Returns it after the leader has checked the request again and recorded the
+ * Signs a certificate, and returns it once the leader has revalidated the request and recorded the
  * certificate.
  */
 async function issue(host: RpcHost, csrPem: string, wanted: Issue): Promise<CertificateReply> {
@@ -309,8 +303,8 @@ async function issue(host: RpcHost, csrPem: string, wanted: Issue): Promise<Cert
 }
 
 /**
- * Requests the certificate from the external CAs, one after another, until one of them signs it. If
- * none does, the manager signs it itself, provided that it has the key of the root certificate.
+ * Asks each external CA in turn to sign the certificate. If none does, the manager signs it itself,
+ * provided that it has the root key.
  */
 async function sign(
   host: RpcHost,

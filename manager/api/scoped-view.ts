@@ -25,7 +25,7 @@ const MAY_READ: Readers = {
     may(caller, 'service:read', task.serviceAnnotations?.labels ?? NO_LABELS),
   secrets: (caller, { spec }) => mayReadShared(caller, 'secret', spec),
   configs: (caller, { spec }) => mayReadShared(caller, 'config', spec),
-  // The ingress network is visible regardless of the caller's scope, because every published port
+  // The ingress network is visible to all callers regardless of scope, because every published port
   // uses it.
   networks: (caller, { spec }) =>
     mayReadShared(caller, 'network', spec) ||
@@ -69,7 +69,7 @@ export function labelsOf(spec: Annotated | undefined): ReadonlyMap<string, strin
   return spec?.annotations?.labels ?? NO_LABELS
 }
 
-/** Returns the part of the view that the caller may read. The tables are filtered as they are read. */
+/** Returns the part of the view that the caller may read. Tables are filtered lazily. */
 export function scopeView(view: View, caller: ApiCaller): View {
   if (caller.isAdmin) return view
   const scope = <K extends TableName>(name: K, table: TableView<Tables[K]>): TableView<Tables[K]> =>
@@ -94,7 +94,7 @@ export function scopeView(view: View, caller: ApiCaller): View {
 
 /**
  * Returns the changes that the caller may read. If an object enters or leaves the caller's scope,
- * the result is a reset, after which the subscriber reads the whole state again.
+ * returns a reset instead, which makes the subscriber reread the whole state.
  */
 export function scopeDelivery(delivery: Delivery, caller: ApiCaller): Delivery {
   if (delivery.kind === 'reset') return delivery
@@ -130,10 +130,7 @@ function withoutKeys({ rootCa, ...cluster }: Cluster): Cluster {
 
 class FilteredTable<T> implements TableView<T> {
   readonly #table: TableView<T>
-  /**
-   * Returns the object in the form in which the caller may see it, or undefined if it is hidden
-   * from the caller.
-   */
+  /** Returns the object as the caller may see it, or undefined if it is hidden from the caller. */
   readonly #show: (object: T) => T | undefined
 
   constructor(table: TableView<T>, show: (object: T) => T | undefined) {

@@ -1,8 +1,7 @@
 /**
- * Handles requests that create, update and remove secrets and configs. The data of a stored secret
- * or config never changes. To replace the data, a second object with the same name is created,
- * which is a new version, and the services are updated to it. Secrets and configs that a service
- * uses cannot be removed.
+ * Handles requests to create, update and remove secrets and configs. Their stored data is
+ * immutable. Replacing the data creates a new version, which is a second object with the same name,
+ * and switches the services over to it. Secrets and configs in use by a service cannot be removed.
  */
 import { equalBytes } from '../../lib/crypto.ts'
 import { isEqual } from '../../lib/equal.ts'
@@ -62,9 +61,9 @@ export const handleConfigCreate: Handle<ConfigCreate> = (view, request, { random
 }
 
 /**
- * Updates a secret. If the request contains new data and allows replacing the old data, a new
- * version of the secret is created, and the services that use the secret are updated to it.
- * Otherwise only the labels can be changed. The name always stays the same.
+ * Updates a secret. If the request has new data and allows replacement, creates a new version and
+ * switches the secret's services over to it. Otherwise only the labels can change. The name never
+ * changes.
  */
 export const handleSecretUpdate: Handle<SecretUpdate> = (view, request, context) =>
   update(view, 'secret', request, context)
@@ -90,8 +89,7 @@ function update(
   if (request.replaceData) return replace(view, kind, { object, spec: request.spec }, context)
   const before = object.spec ?? emptySecretSpec
   const annotations = takeLabels(before, request.spec)
-  // If neither the data nor the labels have changed, nothing is stored. This is often the case when
-  // a stack is deployed again.
+  // Store nothing if the data and labels are unchanged, which is common when a stack is redeployed.
   if (isEqual(annotations, before.annotations)) return { changes: [], reply: { id: object.id } }
   const changed = { ...object, spec: { ...before, annotations } }
   return {
@@ -101,8 +99,8 @@ function update(
 }
 
 /**
- * Creates a secret or config. If there is already one with this name, creates a new version of it.
- * Services keep using the old version until they are updated.
+ * Creates a secret or config, or a new version of it if the name already exists. Services keep
+ * using the old version until they are updated.
  */
 export function putVersion(
   view: View,
@@ -129,9 +127,9 @@ export function putVersion(
 }
 
 /**
- * Stores new data as the newest version of a secret or config, and updates all services to it. The
- * services are updated even if the newest version already has the same data, because some of them
- * may have been rolled back to an older version.
+ * Stores new data as the newest version of a secret or config, and switches all of its services
+ * over to that version. They are switched even if the data is unchanged, because some may have been
+ * rolled back to an older version.
  */
 function replace(
   view: View,
@@ -152,8 +150,8 @@ function replace(
 
 /**
  * Returns the newest version of a secret or config, and the change that stores it. If an older
- * version has the same data, it becomes the newest one again. So services that were rolled back to
- * that version need not restart.
+ * version has the same data, it becomes the newest again, so services that were rolled back to it
+ * do not have to restart.
  */
 function newVersion(
   kind: Kind,

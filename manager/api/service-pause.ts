@@ -1,5 +1,5 @@
 /**
- * Pauses or resumes the update or rollback of a service on a user's request. Only the update status
+ * Pauses or resumes a service update or rollback at the user's request. Only the update status
  * changes, so the service can still be rolled back to its previous spec.
  */
 import { SwarmError } from '../../lib/errors.ts'

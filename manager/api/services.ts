@@ -1,9 +1,8 @@
 /**
- * Handles requests that create, update and remove services. Only the stored service is changed
- * here, and the orchestrator then adapts its tasks. The spec of a service is stored as the user
- * sent it, with two exceptions. A service without a name gets a random one. If the registry
- * credentials are missing, they are copied from the previous spec, because clients cannot read
- * them.
+ * Handles requests to create, update and remove services. Only the stored service changes here, and
+ * the orchestrator then reconciles its tasks. The spec is stored as the user sent it, with two
+ * exceptions: an unnamed service gets a random name, and missing registry credentials are copied
+ * from the previous spec, because clients cannot read them back.
  */
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -57,7 +56,7 @@ export const handleServiceCreate: Handle<ServiceCreate> = (view, request, contex
   return created
 }
 
-/** Creates the service without checking whether services wait for each other in a cycle. */
+/** Creates the service without checking for dependency cycles. */
 export const createService: Handle<ServiceCreate> = (view, request, { random, wallMs }) => {
   const asked = request.spec ?? emptyServiceSpec
   const isNamed = (asked.annotations?.name ?? '') !== ''
@@ -90,8 +89,8 @@ export const createService: Handle<ServiceCreate> = (view, request, { random, wa
 }
 
 /**
- * Stores a new spec for the service. The old spec is kept, so that the user can return to it. A
- * rollback exchanges the two specs, and the service's update status shows that a user requested it.
+ * Stores a new spec for the service, and keeps the old one for rollback. A rollback swaps the two
+ * specs, and is marked as user-requested in the service's update status.
  */
 export const handleServiceUpdate: Handle<ServiceUpdate> = (view, request, context) => {
   const service = getService(view, request.id)
@@ -102,7 +101,10 @@ export const handleServiceUpdate: Handle<ServiceUpdate> = (view, request, contex
   return { changes: withDependents(view, changes), reply: { id: service.id } }
 }
 
-/** Adds the restarts of services that depend on the changed ones. Refuses circular dependencies. */
+/**
+ * Extends `changes` with restarts of the services that depend on the changed ones. Rejects
+ * dependency cycles.
+ */
 export function withDependents(view: View, changes: readonly Change[]): readonly Change[] {
   const draft = new Draft(view)
   draft.apply(changes)
@@ -139,8 +141,8 @@ export function changeSpec(
   const isOfStack = findStackName(service) !== undefined
   const spec = isOfStack ? keepEquivalent(before, complete) : complete
   if (isEqual(spec, before) && isSettled(service, keepsJob)) return []
-  // A job does not run again if only its registry credentials have changed, or if it was rebuilt
-  // and the image is the same. The new values are still stored.
+  // A job does not rerun if only its registry credentials changed, or if a rebuild produced the
+  // same image. The new values are still stored.
   const isSameJob = keepsJob && isSameSpec(withoutBuild(spec), withoutBuild(before))
   const jobStatus = isSameJob
     ? service.jobStatus
@@ -151,10 +153,10 @@ export function changeSpec(
 }
 
 /**
- * Returns whether an update with an unchanged spec can be ignored. `docker stack deploy` sends all
- * services of a stack, even unchanged ones. Storing them again would replace the previous spec,
- * which is needed for a rollback, and disturb a running update. Such an update is not ignored if it
- * continues a paused update, or if it runs a job again.
+ * Returns whether an update with an unchanged spec can be ignored. `docker stack deploy` resends
+ * all of a stack's services, even unchanged ones. Storing them again would overwrite the previous
+ * spec, which a rollback needs, and disrupt an update in progress. The exceptions are updates that
+ * resume a paused update or rerun a job.
  */
 function isSettled({ updateStatus, jobStatus }: Service, keepsJob: boolean): boolean {
   const isPaused = updateStatus?.state === 'paused' || updateStatus?.state === 'rollback-paused'
@@ -181,10 +183,9 @@ export type NewestVersion = {
 }
 
 /**
- * Updates all services that use an older version of these secrets or configs to the newest one.
- * This has the same effect as an update by a user, except that jobs do not run again. A service
- * that uses several of them is updated only once, so that a rollback returns to the spec that its
- * tasks really had.
+ * Switches all services that use older versions of these secrets or configs to the newest ones.
+ * This works like a user update, except that jobs do not rerun. A service that uses several of them
+ * is updated only once, so that a rollback restores a spec that its tasks actually ran.
  */
 export function referToVersions(
   view: View,
@@ -212,8 +213,8 @@ export function referToVersions(
 }
 
 /**
- * Returns the service with a new spec. The last spec that was allowed to start is kept as the
- * previous spec, for a rollback.
+ * Returns the service with a new spec. The most recent spec whose tasks were allowed to start is
+ * kept as the rollback target.
  */
 function withSpec(service: Service, spec: ServiceSpec): Service {
   const updated: Service = {
@@ -227,8 +228,8 @@ function withSpec(service: Service, spec: ServiceSpec): Service {
 }
 
 /**
- * Rolls the service back to its previous spec, because a user has requested this. The current spec
- * becomes the previous one, so a second rollback undoes the first.
+ * Rolls the service back to its previous spec at the user's request. The current spec becomes the
+ * previous one, so a second rollback undoes the first.
  */
 function rollBackByHand(
   view: View,
@@ -248,8 +249,8 @@ function rollBackByHand(
     previousSpec: service.spec,
     previousSpecVersion: service.specVersion,
     jobStatus,
-    // Jobs have no update status, because their tasks are not replaced one after another. The whole
-    // job runs again instead.
+    // Jobs have no update status, because they do not get rolling updates. The whole job reruns
+    // instead.
     updateStatus: jobStatus === undefined ? rolledBack.updateStatus : undefined,
   }
   const changes = withDependents(view, [{ kind: 'update', table: 'services', object }])
@@ -275,9 +276,9 @@ function nextJobStatus(
 }
 
 /**
- * Removes a service. Its tasks are removed later, when their containers have stopped. Docker's
- * clients remove the services of a stack one by one. Therefore, the stored revisions of a stack are
- * removed together with its last service.
+ * Removes a service. Its tasks are removed later, once their containers have stopped. Removing a
+ * stack's last service also deletes the stack's revisions, because Docker clients remove a stack by
+ * removing its services one by one.
  */
 export const handleServiceRemove: Handle<ServiceRemove> = (view, { id }) => {
   const stack = findStackName(getService(view, id))

@@ -1,8 +1,8 @@
 /**
- * SpecHistory caches recent specs of services in memory. If a client's update is based on an older
- * version of a service, that version is needed for a three-way merge with newer changes. Each
- * manager collects the specs from the log entries that it applies. If they need too much memory,
- * the oldest ones are discarded first.
+ * SpecHistory caches recent service specs in memory. When a client's update is based on an older
+ * version of a service, that version is the base for a three-way merge with newer changes. Each
+ * manager collects the specs from the log entries that it applies, and evicts the oldest ones at a
+ * memory limit.
  */
 import type { Service } from '../../proto/gen/objects.ts'
 import { emptyServiceSpec, encodeServiceSpec, type ServiceSpec } from '../../proto/gen/specs.ts'
@@ -14,9 +14,9 @@ const BYTES_MAX = 8 * 2 ** 20
 type Former = {
   readonly id: string
   readonly spec: ServiceSpec
-  /** The oldest version of the service that is known to have had this spec. */
+  /** The earliest service version known to have this spec. */
   readonly from: number
-  /** The version of the service in which another spec replaced this one. */
+  /** The service version that replaced this spec. */
   readonly until: number
   readonly bytes: number
 }
@@ -24,11 +24,11 @@ type Former = {
 export class SpecHistory {
   readonly #stop: () => void
   readonly #bytesMax: number
-  /** The previous specs of all services. The oldest one comes first. */
+  /** The previous specs of all services, oldest first. */
   readonly #formers: Former[] = []
   #bytes = 0
   /**
-   * The history contains every change of a spec since this version of the cluster's state. Earlier
+   * The history of spec changes is complete from this version of the cluster state onward. Earlier
    * changes may be missing.
    */
   #begin = Number.POSITIVE_INFINITY
@@ -41,8 +41,8 @@ export class SpecHistory {
   }
 
   /**
-   * Returns the spec that the service had in this version. Returns undefined if that spec is no
-   * longer in memory.
+   * Returns the service's spec as of this version, or undefined if that spec is no longer in
+   * memory.
    */
   find(service: Service, version: number): ServiceSpec | undefined {
     const present = service.meta?.version ?? 0

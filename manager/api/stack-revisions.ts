@@ -1,6 +1,6 @@
 /**
- * Stores the revisions of stacks, to which a rollback can return. `stacks.ts` deploys them. The
- * functions in `model/stacks.ts` read them.
+ * Stores stack revisions, which are the targets of rollbacks. `stacks.ts` deploys them, and
+ * `model/stacks.ts` reads them.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
@@ -28,9 +28,9 @@ export const REVISIONS_MAX = 10
 const REVISION_BYTES_MAX = 900_000
 
 /**
- * Stores the current specs of the stack's services as a new revision, unless they are the same as
- * in the last revision. If the stack has no services left, all its revisions are removed, because
- * such a stack is no longer listed.
+ * Stores the current specs of the stack's services as a new revision, unless they match the last
+ * revision. If the stack has no services left, removes all its revisions, because an empty stack is
+ * no longer listed.
  */
 export function addRevision(draft: Draft, name: string, random: Random): void {
   const { view } = draft
@@ -60,10 +60,10 @@ export function addRevision(draft: Draft, name: string, random: Random): void {
 }
 
 /**
- * Returns the service specs of a revision for a rollback. Existing services keep their current
- * registry credentials, which may have been renewed. Removed services get the credentials from the
- * revision. Two kinds of jobs are left out, because the rollback would start them: removed jobs,
- * and changed jobs that still wait for other services.
+ * Returns a revision's service specs for a rollback. Existing services keep their current registry
+ * credentials, which may have been renewed. Removed services get the revision's credentials. Two
+ * kinds of jobs are omitted because the rollback would start them: removed jobs, and changed jobs
+ * that are still waiting for other services.
  */
 export function listFormerSpecs(view: View, { services }: Stack): readonly ServiceSpec[] {
   return services.flatMap((spec) => {
@@ -75,10 +75,9 @@ export function listFormerSpecs(view: View, { services }: Stack): readonly Servi
 }
 
 /**
- * Completes the rollback of a stack. Services do not wait for their dependencies, because the
- * restored revision has already run with them. Jobs get their former settings but do not run again,
- * because a database migration must not be repeated with an older program. `before` is the state
- * before the rollback.
+ * Completes a stack rollback. Services do not wait for their dependencies, because the restored
+ * revision already ran with them. Jobs get their old settings but do not rerun, because a database
+ * migration must not be repeated by an older program. `before` is the state before the rollback.
  */
 export function finishRollback(before: View, draft: Draft, name: string): void {
   for (const service of listStackServices(draft.view, name)) {

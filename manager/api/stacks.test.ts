@@ -237,8 +237,7 @@ describe('handleStackDeploy()', () => {
     deploy(store, [web('v2')])
     expect(find(store, 'web').waitsFor).toEqual(['db'])
 
-    // A rollback must return to the version that is running, and not to the version that has never
-    // started.
+    // A rollback must restore the running version, not the one that never started.
     deploy(store, [web('v3')])
     expect(find(store, 'web').previousSpec?.task?.container?.image).toBe('v1')
   })
@@ -343,8 +342,8 @@ describe('handleStackDeploy()', () => {
 })
 
 /**
- * Deploys the stack `shop` with these services. `data` contains its configs, each with a content of
- * one byte. Returns the changes that were made.
+ * Deploys the `shop` stack with these services, and returns the changes. `data` lists its configs,
+ * each holding a single byte.
  */
 function deploy(
   store: Store,

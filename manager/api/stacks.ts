@@ -1,8 +1,8 @@
 /**
- * Handles requests that deploy, roll back and remove stacks (docs/stacks.md). All objects of a
- * stack are changed in one step. If one of them cannot be changed, nothing changes. Stacks are
- * recognised by Docker's label on their services, so stacks that were created with Docker's clients
- * also count. Each deployment is stored as a revision, to which users can return.
+ * Handles requests to deploy, roll back and remove stacks (docs/stacks.md). A stack's objects
+ * change atomically: if one change fails, nothing changes. Stacks are identified by Docker's label
+ * on their services, so this includes stacks created by Docker clients. Each deployment is stored
+ * as a revision that users can roll back to.
  */
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -56,8 +56,8 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
   const [current] = listRevisions(view, name)
   checkExpected(name, current, request.expectedRevision)
   const draft = new Draft(view)
-  // Other clients may have changed the stack since its last deployment. The present state is
-  // therefore stored as a revision of its own, so that a rollback returns to it.
+  // Other clients may have changed the stack since its last deployment. Store the current state as
+  // its own revision, so that a rollback restores it.
   addRevision(draft, name, context.random)
   const formerRevision = listRevisions(draft.view, name)[0]?.revision ?? 0
   const outcomes = request.networks.map((spec) => deployNetwork(draft, spec, context))
@@ -77,10 +77,10 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
 }
 
 /**
- * Completes the deployment of a stack whose services depend on each other. If a service has
- * changed, the services that depend on it are restarted if their dependency requires this. Throws
- * an error if services would wait for each other in a cycle. `view` is the state before the
- * deployment. Returns the result for each object of the stack, including these restarts.
+ * Completes the deployment of a stack with service dependencies. Restarts the dependents of changed
+ * services if they are configured to restart, and throws on a dependency cycle. `view` is the state
+ * before the deployment. Returns the outcome for each object in the stack, including these
+ * restarts.
  */
 function finishOrder(
   view: View,
@@ -105,8 +105,8 @@ function finishOrder(
 }
 
 /**
- * Returns the changes that a deployment would make, and the state of the cluster that would result
- * from them. Nothing is stored.
+ * Returns the changes that a deployment would make, and the resulting cluster state. Nothing is
+ * stored.
  */
 export function planDeployment(
   view: View,
@@ -149,8 +149,8 @@ export type PlannedChanges = {
 }
 
 /**
- * Deploys the services of an earlier revision again. They use the versions of secrets and configs
- * that they had at that time.
+ * Redeploys the services of an earlier revision, with the secret and config versions that they used
+ * at the time.
  */
 export const handleStackRollback: Handle<StackRollback> = (view, request, context) => {
   const { name } = request
@@ -170,8 +170,8 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
     )
   }
   const draft = new Draft(view)
-  // The current state is first stored as a revision, so that changes made by other clients since
-  // the last deployment can be restored later.
+  // First store the current state as a revision, so that any changes other clients made since the
+  // last deployment can be restored later.
   addRevision(draft, name, context.random)
   const stack = { name, services: listFormerSpecs(view, wanted) }
   if (stack.services.length === 0)
@@ -205,8 +205,7 @@ export const handleStackRemove: Handle<StackRemove> = (view, { name, expectedRev
       checkUnused(draft.view, kind, [id])
       draft.apply([{ kind: 'remove', table: TABLES[kind], id }])
       const isListed = outcomes.some((each) => each.kind === kind && each.name === nameOf(spec))
-      // Several versions of a secret or config have the same name, but the result for users lists
-      // this name only once.
+      // All versions of a secret or config share a name, so list that name only once in the result.
       if (!isListed) outcomes.push(outcomeOf(kind, nameOf(spec), id, 'remove'))
     }
   draft.apply(endRevisions(view, name))
@@ -245,8 +244,8 @@ function checkExpected(
 }
 
 /**
- * Creates a network of the stack. Networks cannot be changed, so an error is thrown if the network
- * already exists with other settings.
+ * Creates one of the stack's networks. Networks are immutable, so this throws if the network
+ * already exists with different settings.
  */
 function deployNetwork(draft: Draft, spec: NetworkSpec, context: HandlerContext): ObjectChange {
   const name = nameOf(spec)
@@ -279,7 +278,7 @@ type FileObject = { readonly id: string; readonly spec: SecretSpec }
 type DeployedFile = {
   readonly kind: FileKind
   readonly object: FileObject
-  /** Whether the deployment has changed which version of the secret or config is the newest one. */
+  /** Whether the deployment made a different version of the secret or config the newest. */
   readonly isReplaced: boolean
   readonly outcome: ObjectChange
 }
@@ -291,9 +290,8 @@ function deployFile(
 ): DeployedFile {
   const [known] = listVersions(draft.view, kind, nameOf(spec)).slice(-1)
   const labels = known?.spec?.annotations?.labels
-  // True if the secret or config already exists and does not belong to this stack. It then gets the
-  // new data but keeps its own labels. If it got the label of this stack, it would later be removed
-  // together with the stack.
+  // True if the secret or config already exists outside this stack. If so, it gets the new data but
+  // keeps its own labels. With this stack's label, it would later be removed along with the stack.
   const isForeign =
     labels !== undefined && labels.get(STACK_LABEL) !== spec.annotations?.labels.get(STACK_LABEL)
   const owned = isForeign ? { ...spec, annotations: { name: nameOf(spec), labels } } : spec
@@ -304,10 +302,9 @@ function deployFile(
 }
 
 /**
- * If the deployment has created new versions of secrets or configs, this function also updates the
- * services that use them but are not part of the request. Returns the services that restart because
- * of this. Unchanged secrets and configs are ignored, because a service may have been rolled back
- * to an older version on purpose.
+ * Updates the services outside the request that use a secret or config replaced by this deployment.
+ * Returns the services that restart as a result. Unchanged secrets and configs are ignored, because
+ * a service may have been deliberately rolled back to an older version.
  */
 function updateOtherUsers(draft: Draft, files: readonly DeployedFile[]): readonly ObjectChange[] {
   const changes = referToVersions(
@@ -321,8 +318,8 @@ function updateOtherUsers(draft: Draft, files: readonly DeployedFile[]): readonl
 }
 
 /**
- * If the service refers to a secret or config by its name and not by an ID, this function adds the
- * ID of the newest version with that name.
+ * Resolves the secrets and configs that a service references only by name to the IDs of their
+ * newest versions.
  */
 function withReferences({ view }: Draft, spec: ServiceSpec): ServiceSpec {
   const { task } = spec
@@ -343,9 +340,9 @@ function withReferences({ view }: Draft, spec: ServiceSpec): ServiceSpec {
 type StackServices = { readonly name: string; readonly services: readonly ServiceSpec[] }
 
 /**
- * Creates or updates the services of a stack. A deployment may move a published port from one
- * service to another. So the check for port conflicts ignores the old ports of these services, and
- * uses only the new ports of those that were already updated.
+ * Creates or updates a stack's services. A deployment may move a published port from one service to
+ * another, so the port conflict check ignores these services' old ports. It considers only the new
+ * ports of the services updated so far.
  */
 function deployServices(
   draft: Draft,
@@ -369,9 +366,8 @@ function deployServices(
 }
 
 /**
- * Returns the service without the published ports that a user has chosen, so that another service
- * of the stack can get them. Ports whose number was assigned automatically are kept, because they
- * never move to another service.
+ * Returns the service without its user-chosen published ports, so that another service in the stack
+ * can claim them. Automatically assigned ports are kept, because they never move between services.
  */
 function withoutPorts(service: Service): Service {
   const { spec } = service
@@ -411,8 +407,8 @@ function deployService(
 }
 
 /**
- * Returns whether a job has failed. This is the case if, in one of its slots, no task has completed
- * and no task can still complete.
+ * Returns whether a job has failed, meaning that one of its slots has no completed task and no task
+ * that can still complete.
  */
 function hasFailed(view: View, service: Service): boolean {
   const slots = new Map<string, boolean>()
@@ -448,8 +444,8 @@ function keepDigest({ spec: before }: Service, spec: ServiceSpec): ServiceSpec {
 }
 
 /**
- * Keeps the service's counter of forced updates, which Compose files do not contain. A different
- * value would restart all tasks.
+ * Preserves the service's `forceUpdate` counter, which Compose files do not contain. Changing it
+ * would restart all tasks.
  */
 function keepForced({ spec: before }: Service, spec: ServiceSpec): ServiceSpec {
   const { task } = spec

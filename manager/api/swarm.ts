@@ -1,6 +1,6 @@
 /**
- * Handles requests that create the cluster, change its settings, or replace its join tokens and its
- * unlock key. The limits of the settings are also checked here. The rules for certificates are in
+ * Handles requests to create the cluster, change its settings, or rotate its join tokens and unlock
+ * key. Also checks that the settings are within their limits. The certificate rules are in
  * `manager/ca`.
  */
 import { DAY_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
@@ -35,8 +35,8 @@ import { checkPools } from './validate-pools.ts'
 const HEARTBEAT_MIN_MS = SECOND_MS
 const HEARTBEAT_MAX_MS = MINUTE_MS
 /**
- * The largest number of old snapshots that users can choose to keep. The snapshots use space on the
- * disks of the managers.
+ * The maximum number of old Raft snapshots that users can choose to keep. Snapshots take up disk
+ * space on the managers.
  */
 const OLD_SNAPSHOTS_MAX = 100
 /**
@@ -47,8 +47,8 @@ const EXTERNAL_CAS_MAX = 5
 const NODE_CERT_EXPIRY_MAX_MS = 10 * 365 * DAY_MS
 
 /**
- * The network through which published ports are reached on all nodes. Each new swarm gets it with
- * the same settings as in Docker Swarm. Users can remove it and create another one.
+ * The ingress network, which makes published ports reachable on all nodes. Every new swarm gets one
+ * with Docker Swarm's settings. Users can remove it and create their own.
  */
 const INGRESS: NetworkSpec = {
   ...emptyNetworkSpec,
@@ -83,8 +83,8 @@ export const handleClusterCreate: Handle<ClusterCreate> = (view, { cluster, node
 }
 
 /**
- * Stores new settings of the cluster. If the request asks for new join tokens, the old ones become
- * invalid immediately.
+ * Stores new cluster settings. If the request rotates the join tokens, the old ones become invalid
+ * immediately.
  */
 export const handleClusterUpdate: Handle<ClusterUpdate> = (view, request, { random }) => {
   const cluster = getCluster(view)
@@ -120,8 +120,8 @@ function nextUnlockKey(
 }
 
 /**
- * Checks the settings of the cluster. Throws SwarmError `invalid-argument` that names the wrong
- * setting as Docker spells it.
+ * Validates the cluster settings. Throws SwarmError `invalid-argument` with Docker's name for the
+ * invalid setting.
  */
 function checkClusterSpec(spec: ClusterSpec): void {
   if (spec.annotations?.name !== CLUSTER_NAME)
@@ -154,8 +154,8 @@ function checkExternalCas({ externalCas }: ClusterSpec): void {
 }
 
 /**
- * Throws an error if neither the managers nor an external CA could sign certificates with these
- * settings. No node could then join or renew its certificate.
+ * Throws if these settings would leave neither the managers nor an external CA able to sign
+ * certificates. Without a signer, no node could join or renew its certificate.
  */
 function checkSomebodySigns(spec: ClusterSpec, rootCa: RootCa = emptyRootCa): void {
   const root = signingRoot(rootCa)

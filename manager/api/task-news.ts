@@ -1,8 +1,8 @@
 /**
- * TaskNews is the compact form in which a manager stores an event of a task. There are about three
- * events for each started task, and most are never read. Their complete text would need three times
- * as much memory. So an event only refers to strings that the task already contains, and its text
- * is created when a client reads it.
+ * TaskNews is the compact form that a manager uses to store a task event. Each started task
+ * produces about three events, and most are never read. Their full text would take three times as
+ * much memory, so an event only references strings that the task already holds. Its text is built
+ * when a client reads it.
  */
 import { type HealthState, HealthStateNumber, type Task } from '../../proto/gen/objects.ts'
 import { type TaskState, TaskStateNumber } from '../../proto/gen/types.ts'
@@ -32,8 +32,8 @@ export type TaskNews = {
   readonly slot: number
   readonly origin: Origin
   /**
-   * The values of the task that users see: `was` before the change, and `is` after it. If they have
-   * not changed, both fields contain the same object.
+   * The task's user-visible values before (`was`) and after (`is`) the change. If they are
+   * unchanged, both fields point to the same object.
    */
   readonly was: Facts
   readonly is: Facts
@@ -47,8 +47,7 @@ export type TaskNews = {
 }
 
 /**
- * The data that all tasks with the same spec have in common. Their events share one object to save
- * memory.
+ * The data common to all tasks with the same spec. Their events share one object to save memory.
  */
 export type Origin = {
   readonly serviceId: string
@@ -73,14 +72,12 @@ export class TaskNoter {
     serviceLabels: NO_LABELS,
   }
   /**
-   * The combinations of state and health that tasks can have. Events refer to these shared objects
-   * to save memory. There are at most a hundred of them.
+   * An intern table of task state and health combinations. Events share these objects to save
+   * memory. There are at most a hundred.
    */
   readonly #facts = new Map<number, Facts>()
 
-  /**
-   * Returns the event for a change of a task. Returns undefined if users cannot see a difference.
-   */
+  /** Returns the event for a task change, or undefined if the change is not visible to users. */
   note(
     action: SwarmEvent['action'],
     was: Task | undefined,
@@ -137,8 +134,8 @@ export class TaskNoter {
 }
 
 /**
- * Creates the complete event with its text. The attributes have the same names as the labels of the
- * container. The name of the task has the format in which Docker names its container.
+ * Expands a compact task event into a full one. The attributes are named like the container's
+ * labels, and the task name follows Docker's container naming format.
  */
 export function putIntoWords(news: TaskNews): SwarmEvent {
   const { action, id, origin, container, exitCode, error, was, is } = news
@@ -166,7 +163,7 @@ export function putIntoWords(news: TaskNews): SwarmEvent {
   }
 }
 
-/** Returns the size in bytes that the text of the event will have, without the labels. */
+/** Returns the size of the event's text once expanded, in bytes, excluding labels. */
 export function measureNews({ id, nodeId, origin, error }: TaskNews): number {
   const { serviceId, service, image } = origin
   const nameLength = service.length + id.length
@@ -191,9 +188,9 @@ function inWords({ state, isWanted, health }: Facts): Attributes {
 }
 
 /**
- * Returns the events of the task's container. Agents report a container only after it has started,
- * so `create` and `start` are reported together. If the node was removed, it is unknown when the
- * container ended, so there is no event for its end.
+ * Returns the events for the task's container. Agents report a container only after it has started,
+ * so `create` and `start` are emitted together. If the node was removed, there is no exit event,
+ * because the exit time is unknown.
  */
 function findContainerNews(was: Task | undefined, is: Task | undefined): ContainerNews | undefined {
   const container = (is ?? was)?.status?.container

@@ -1,6 +1,6 @@
 /**
- * Tests the history of CPU and memory usage and its routes: sums, gaps, the fine and the coarse
- * resolution, and the size limits.
+ * Tests the CPU and memory usage history and its routes: totals, gaps, fine and coarse resolution,
+ * and size limits.
  */
 import { expect, test } from 'vitest'
 import { emptyNodeUsage, type NodeUsage } from '../../proto/gen/container-streams.ts'
@@ -21,7 +21,7 @@ function usage(millicores: number, serviceIds: readonly string[] = []): NodeUsag
   return { ...emptyNodeUsage, millicores, memoryBytes: 1_000, services }
 }
 
-/** Reports and samples the usage of the node `n1` every 5 s. */
+/** Reports the usage of node `n1` and takes a sample every 5 s. */
 function run(history: UsageHistory, fromMs: number, toMs: number, at: (ms: number) => number) {
   for (let nowMs = fromMs; nowMs < toMs; nowMs += 5_000) {
     history.report('n1', usage(at(nowMs)), nowMs)

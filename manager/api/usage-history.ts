@@ -15,7 +15,7 @@ const POINTS = 360
 /** The last hour has one point every 10 s, and the last day has one point every 4 minutes. */
 const FINE_STEP_MS = 10_000
 const COARSE_STEP_MS = HISTORY_MS / POINTS
-/** At most this many services have a history. Each history needs 6 KB. */
+/** The maximum number of services with a usage history. Each history takes 6 KB. */
 export const SERVICE_HISTORIES_MAX = 4_000
 /** How long a node's usage report stays valid. After that, the node's usage is unknown. */
 export const REPORT_LIFE_MS = 30_000
@@ -38,8 +38,8 @@ export type Point = {
 type Report = { readonly usage: NodeUsage; readonly atMs: number }
 
 /**
- * Records the CPU and memory usage of nodes and services. All times are milliseconds of a monotonic
- * clock.
+ * Records the CPU and memory usage of nodes and services. All times are in milliseconds on a
+ * monotonic clock.
  */
 export class UsageHistory {
   readonly #reports = new Map<string, Report>()
@@ -87,7 +87,9 @@ export class UsageHistory {
         addTo(services, id, load, nowMs)
   }
 
-  /** Returns the points of the last `spanMs` in the finest resolution that covers them. */
+  /**
+   * Returns the data points for the last `spanMs`, at the finest resolution that covers that span.
+   */
   read({ kind, id }: Subject, spanMs: number, nowMs: number): readonly Point[] {
     const { fine, coarse } = this.#series[kind].get(id) ?? newSeries()
     return (spanMs <= FINE_STEP_MS * POINTS ? fine : coarse).read(spanMs, nowMs)
@@ -134,7 +136,7 @@ class RingBuffer {
     this.#addToMean(this.#memory, memoryBytes)
   }
 
-  /** Returns the points from the oldest to the newest. */
+  /** Returns the data points, oldest first. */
   read(spanMs: number, nowMs: number): readonly Point[] {
     const count = Math.min(POINTS, Math.ceil(spanMs / this.#stepMs))
     const first = Math.floor(nowMs / this.#stepMs) - count + 1

@@ -11,8 +11,8 @@ import { hasUlimit, NO_LIMIT } from '../../proto/ulimit.ts'
 import { HOST_NETWORK } from '../model/networks.ts'
 
 /**
- * The maximum size of a seccomp profile in bytes. The limit is necessary because every task of the
- * service contains a copy of the profile. Docker's default profile has about 13,000 bytes.
+ * The maximum size of a seccomp profile, in bytes. It is limited because every task of the service
+ * holds a copy. Docker's default profile is about 13,000 bytes.
  */
 const SECCOMP_PROFILE_BYTES_MAX = 65_536
 const OOM_SCORE_MAX = 1_000

@@ -1,8 +1,8 @@
 /**
- * Checks a service's settings for tasks on unreachable nodes (docs/disconnect.md). A user can
- * require that two tasks of the same replica never run at the same time. Times that are too short
- * to guarantee this are refused, and so are contradictory settings. `manager/model/disconnect.ts`
- * computes how long it takes until a task is guaranteed to have stopped.
+ * Validates a service's settings for tasks on unreachable nodes (docs/disconnect.md). Users can
+ * require that two tasks of the same replica never run at once. Timeouts too short to guarantee
+ * this are rejected, as are contradictory settings. `manager/model/disconnect.ts` computes when a
+ * task is guaranteed to have stopped.
  */
 import { formatMilliseconds as format } from '../../lib/amount.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -11,7 +11,7 @@ import { getFenceMs, getStopGraceMs } from '../model/disconnect.ts'
 import { heartbeatPeriodOf } from '../model/heartbeat.ts'
 import type { View } from '../store/view.ts'
 
-/** A node is declared down after this number of heartbeat periods without a heartbeat. */
+/** A node is declared down after missing heartbeats for this many periods. */
 const CONTACT_PERIODS = 5
 
 export function checkDisconnect(spec: ServiceSpec): void {
@@ -52,8 +52,8 @@ function checkFence({ lostAfterMs, stopAfterMs }: Disconnect, spec: ServiceSpec)
 }
 
 /**
- * Throws SwarmError `invalid-argument` if the service's setting `StopAfter` is too short. A healthy
- * node would then stop the service's tasks between two heartbeats.
+ * Throws SwarmError `invalid-argument` if the service's `StopAfter` is so short that a healthy node
+ * would stop its tasks between two heartbeats.
  */
 export function checkStopAfter(view: View, spec: ServiceSpec): void {
   const stopAfterMs = spec.task?.disconnect?.stopAfterMs ?? 0
@@ -68,7 +68,7 @@ export function checkStopAfter(view: View, spec: ServiceSpec): void {
 
 /**
  * Throws SwarmError `invalid-argument` if the cluster's new heartbeat period is too long for an
- * existing service. A healthy node would then stop the service's tasks between two heartbeats.
+ * existing service, so that a healthy node would stop the service's tasks between two heartbeats.
  */
 export function checkHeartbeatPeriod(view: View, periodMs: number): void {
   for (const { spec } of view.services.list()) {

@@ -1,6 +1,6 @@
 /**
- * Checks the command of a health check. Docker stores any command, and ignores a malformed one when
- * the container runs. tsswarm refuses a malformed command.
+ * Validates a health check's command. tsswarm rejects a malformed command, whereas Docker stores it
+ * and ignores it when the container runs.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Healthcheck } from '../../proto/gen/specs.ts'

@@ -1,18 +1,18 @@
 /**
- * Checks a container's access to its host: privileges, devices, disk space, and whether it shares
- * processes and memory with the host. Docker has these options only for standalone containers, but
- * here services can use them too. The rules and messages are those of `docker run`. If Docker would
- * ignore one of two options, their combination is refused.
+ * Validates a container's access to its host: privileges, devices, disk space, and sharing
+ * processes and memory with the host. Docker offers these options only for standalone containers,
+ * but tsswarm allows them for services too. The rules and error messages follow `docker run`.
+ * Combinations where Docker would ignore one of the options are rejected.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { ContainerSpec, Device } from '../../proto/gen/specs.ts'
 
 /**
- * The smallest limit for a container's disk space that a user can set, in bytes. With less space,
- * the container's file system could not be created.
+ * The minimum disk space limit for a container, in bytes. With less space, its file system could
+ * not be created.
  */
 const ROOT_BYTES_MIN = 16 * 2 ** 20
-/** The format of the name of a CDI device: vendor.com/class=name. */
+/** The format of a CDI device name: vendor.com/class=name. */
 const CDI_NAME = /^[A-Za-z][\w.-]*\/[A-Za-z][\w-]*=[A-Za-z0-9][\w.:-]*$/
 
 export function checkHostAccess(container: ContainerSpec): void {

@@ -1,7 +1,7 @@
 /**
- * Checks which options of a mount can be combined. The messages are Docker's, but Docker checks
- * these options only when it creates a container. Conditions that depend on the node, such as the
- * existence of a folder, are checked later on the node.
+ * Validates combinations of mount options. The error messages match Docker's, although Docker
+ * checks these options only when it creates a container. Node-specific conditions, such as whether
+ * a directory exists, are checked later on the node.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Mount } from '../../proto/gen/specs.ts'
@@ -30,8 +30,8 @@ export function checkMountDetails(mount: Mount): void {
 }
 
 /**
- * Returns whether a relative path stays within its starting folder, although it may contain `..`.
- * Only the text is checked, not the files on the disk.
+ * Returns whether a relative path stays within its base directory after resolving `..`. The check
+ * is purely lexical and does not access the file system.
  */
 function isLocal(path: string): boolean {
   if (path.startsWith('/') || path.includes('\0')) return false

@@ -1,7 +1,7 @@
 /**
- * Checks the networks and published ports of a service against the other objects in the cluster. As
- * in Docker, names of networks are replaced by IDs. A port that another service already publishes
- * is refused.
+ * Validates a service's networks and published ports against the other objects in the cluster. As
+ * in Docker, network names are resolved to IDs. A port that another service already publishes is
+ * rejected.
  */
 import { addressAt, findAddress, findSubnet, formatAddress, isInSubnet } from '../../lib/cidr.ts'
 import { type Code, SwarmError } from '../../lib/errors.ts'
@@ -19,14 +19,14 @@ import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 
 /**
- * The networks `bridge` and `none` exist on every Docker host, but services cannot use them. The
- * third network that every host has, `host`, is allowed.
+ * Docker's built-in networks that services cannot use. The third built-in network, `host`, is
+ * allowed.
  */
 const NODE_NETWORKS = ['bridge', 'none']
 
 /**
- * Returns the spec with the IDs of its networks instead of their names. Throws an error if a
- * network does not exist or cannot be used by services.
+ * Returns the spec with its network names resolved to IDs. Throws if a network does not exist or
+ * cannot be used by services.
  */
 export function resolveNetworks(view: View, spec: ServiceSpec): ServiceSpec {
   const { task } = spec
@@ -104,8 +104,8 @@ function resolve(view: View, attachment: NetworkAttachment): NetworkAttachment {
 }
 
 /**
- * Checks that a fixed IP address of a service is within one of the network's subnets. If no subnets
- * have been assigned to the network yet, those in its spec are used for the check.
+ * Checks that a service's static IP address is within one of the network's subnets. If the network
+ * has no allocated subnets yet, uses those in its spec.
  */
 function checkFixed(network: Network, text: string): void {
   const address = findAddress(text)

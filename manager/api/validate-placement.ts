@@ -1,7 +1,7 @@
 /**
- * Checks the settings that determine on which nodes a service's tasks run: preferences, strategy,
+ * Validates the settings that control where a service's tasks run: preferences, strategy,
  * affinities, generic resources and the disruption budget. As in Docker Swarm, a preference for a
- * node label is accepted even if no node has this label.
+ * node label is accepted even if no node has that label.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { type DisruptionBudget, emptyPlacement, type ServiceSpec } from '../../proto/gen/specs.ts'

@@ -1,5 +1,5 @@
 /**
- * Checks the address pools of a new swarm and the UDP port of its overlay networks. Neither can be
+ * Validates a new swarm's address pools and its UDP port for overlay traffic. Neither can be
  * changed later.
  */
 import { findSubnet, overlaps } from '../../lib/cidr.ts'

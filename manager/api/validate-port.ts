@@ -1,8 +1,8 @@
 /**
- * Checks the published ports of services (docs/networking.md): port numbers, addresses, and whether
- * tasks can see the address of the client. For IPv4, the node's kernel forwards packets to tasks,
- * so the client's address is preserved. For IPv6 and loopback addresses, the daemon copies the data
- * of each connection. This works only for TCP and UDP, and tasks cannot see the client's address.
+ * Validates the published ports of services (docs/networking.md): port numbers, addresses, and
+ * whether tasks can see the client's address. For IPv4, the node's kernel forwards packets to
+ * tasks, which preserves the client's address. For IPv6 and loopback addresses, the daemon proxies
+ * each connection. The proxy supports only TCP and UDP, and hides the client's address from tasks.
  */
 
 import { defined } from '../../lib/assert.ts'

@@ -1,6 +1,6 @@
 /**
- * Tests the references of services to secrets and configs. Also tests that secrets and configs in
- * use cannot be removed.
+ * Tests how services reference secrets and configs, and that secrets and configs in use cannot be
+ * removed.
  */
 import { expect, test } from 'vitest'
 import {

@@ -1,7 +1,7 @@
 /**
- * Checks which secrets and configs a service uses. They must exist, and each needs its own path in
- * the container. A secret or config that a service uses cannot be removed. Where Docker Swarm has
- * an error message for a case, the message is the same.
+ * Validates a service's secrets and configs. They must exist, and each needs its own path in the
+ * container. A secret or config in use by a service cannot be removed. Error messages match Docker
+ * Swarm's where it has an equivalent.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { type FileKind, locateFile } from '../../proto/file-target.ts'
@@ -17,8 +17,8 @@ const FIELDS = { secret: 'Secrets', config: 'Configs' } as const
 const MODE_MAX = 0o7777
 
 /**
- * Checks the settings with which a container uses secrets and configs. Whether these exist is
- * checked later. Throws SwarmError `invalid-argument` that names the wrong field.
+ * Validates a container's secret and config references. Whether the referenced objects exist is
+ * checked later. Throws SwarmError `invalid-argument` with the name of the invalid field.
  */
 export function checkReferences({ secrets, configs }: ContainerSpec): void {
   const targets = new Map<string, FileReference>()
@@ -37,9 +37,7 @@ export function checkReferences({ secrets, configs }: ContainerSpec): void {
     }
 }
 
-/**
- * Checks how a container uses one secret or config. Returns the path of its file in the container.
- */
+/** Validates one secret or config reference, and returns its file path in the container. */
 function checkReference(kind: FileKind, { id, name, target, mode }: FileReference): string {
   const field = `ContainerSpec.${FIELDS[kind]}`
   if (id === '' || name === '')
@@ -54,8 +52,8 @@ function checkReference(kind: FileKind, { id, name, target, mode }: FileReferenc
 }
 
 /**
- * Checks that the secrets and configs of a service exist. Throws SwarmError `invalid-argument` that
- * names the missing ones.
+ * Checks that a service's secrets and configs exist. Throws SwarmError `invalid-argument` listing
+ * the missing ones.
  */
 export function checkReferenced(view: View, spec: Pick<ServiceSpec, 'task'>): void {
   for (const kind of ['secret', 'config'] as const) {

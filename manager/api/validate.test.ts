@@ -1,6 +1,6 @@
 /**
- * Tests every rule for the spec of a service. Each test case makes one change to a valid spec and
- * contains the expected error message, which must name the field.
+ * Tests every validation rule for service specs. Each case makes one change to a valid spec and
+ * gives the expected error message, which must name the field.
  */
 import { describe, expect, test } from 'vitest'
 import type { Service } from '../../proto/gen/objects.ts'

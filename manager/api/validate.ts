@@ -1,8 +1,8 @@
 /**
- * Checks every field of a service's spec. The error messages name the field as Docker spells it.
- * Where Docker Swarm has a message for a case, the message is the same. Unsupported options are
- * refused and never ignored. This file looks only at the spec itself. Conflicts with other objects,
- * such as a name that is already taken, are found elsewhere.
+ * Validates every field of a service spec. Error messages use Docker's field names, and match
+ * Docker Swarm's where it has an equivalent. Unsupported options are rejected, never ignored. This
+ * file looks only at the spec itself. Conflicts with other objects, such as a duplicate name, are
+ * detected elsewhere.
  */
 import { type Code, SwarmError } from '../../lib/errors.ts'
 import { parseReference } from '../../lib/image-reference.ts'
@@ -48,22 +48,22 @@ export const SERVICE_SPEC_BYTES_MAX = 400_000
 /** The maximum size in bytes of a node's settings, and of the labels of other objects. */
 export const ANNOTATIONS_BYTES_MAX = 16_384
 /**
- * The maximum number of tasks of a service. Managers keep all tasks in memory. Without this limit,
- * a typing error such as an extra zero could use up all of it.
+ * The maximum number of tasks per service. Managers keep all tasks in memory, so without a limit, a
+ * typo such as an extra zero could exhaust it.
  */
 const REPLICAS_MAX = 100_000
 const CPU_NANO_MIN = 1_000_000
 const MEMORY_BYTES_MIN = 4 * 2 ** 20
 const SWAPPINESS_MAX = 100
 /**
- * The ID of the dummy task and node with which the templates in a spec are test-expanded. It has
- * the maximum length, so that results that are too long are detected too.
+ * The dummy task and node ID for trial expansion of a spec's templates. It has the maximum ID
+ * length, so that overlong results are caught too.
  */
 const TRIED_ID = 'x'.repeat(25)
 const TRIED = { id: TRIED_ID, nodeId: TRIED_ID, serviceId: TRIED_ID, slot: 1 }
 const TRIED_HOST = { hostname: 'node', platform: { architecture: 'x86_64', os: 'linux' } }
 
-/** Throws an error that names the wrong field if a service with this spec could not run. */
+/** Throws if a service with this spec could not run. The error names the invalid field. */
 export function checkServiceSpec(spec: ServiceSpec): void {
   checkServiceName(spec.annotations?.name ?? '')
   checkAnnotations(spec.annotations)
@@ -81,8 +81,8 @@ export function checkServiceSpec(spec: ServiceSpec): void {
 }
 
 /**
- * Checks the labels of an object. Throws SwarmError `invalid-argument` if the name of a label is
- * empty, or if a name or value contains a zero byte.
+ * Validates an object's labels. Throws SwarmError `invalid-argument` if a label name is empty, or
+ * if a name or value contains a NUL byte.
  */
 export function checkAnnotations(annotations: Annotations | undefined): void {
   for (const [key, value] of annotations?.labels ?? [])

@@ -33,8 +33,8 @@ function call(part: Partial<CertificateClaims>, roles: readonly string[]) {
 }
 
 test.each([
-  // Each row contains the name of a node, the role in its certificate, and the role with which the
-  // node may make calls.
+  // Each row lists a node's name, the role in its certificate, and the role that it is authorised
+  // to act in.
   ['worker', 'worker', 'worker'],
   ['worker', 'manager', 'worker'],
   ['manager', 'manager', 'manager'],

@@ -12,8 +12,7 @@ import type { CertificateClaims } from './signer.ts'
 const REMOVED = 'was removed from the cluster'
 
 /**
- * Returns whether a manager has refused a call because the calling node was removed from the
- * cluster.
+ * Returns whether a manager refused a call because the calling node was removed from the cluster.
  */
 export function isRemovalRefusal(error: unknown): boolean {
   if (!(error instanceof SwarmError) || error.code !== 'permission-denied') return false
@@ -21,11 +20,13 @@ export function isRemovalRefusal(error: unknown): boolean {
 }
 
 /**
- * Returns the id and the role of the calling node. TLS has already verified the node's certificate,
- * whose contents are in `claims`. Throws SwarmError 'permission-denied' if the node may not call
- * the method. The validity period of the certificate is not checked here, because the connection is
- * closed when the certificate expires (`node/manager/listener.ts`). Nodes can therefore still reach
- * a manager whose clock has jumped.
+ * Returns the ID and role of the calling node. `claims` holds the contents of its certificate,
+ * which TLS has already verified. Throws SwarmError 'permission-denied' if the node may not call
+ * the method.
+ *
+ * The certificate's validity period is not checked here, because the connection is closed when the
+ * certificate expires (`node/manager/listener.ts`). This lets nodes keep using a manager whose
+ * clock has jumped.
  */
 export function authorize(
   view: View,
@@ -45,8 +46,8 @@ export function authorize(
 }
 
 /**
- * Returns the role with which a node may make calls: manager if both its certificate and the
- * replicated state say so, and worker otherwise. Returns undefined if the node was removed.
+ * Returns a node's effective role: manager if both its certificate and the replicated state say so,
+ * and worker otherwise. Returns undefined if the node was removed.
  */
 export function findRole(
   view: View,
@@ -81,8 +82,8 @@ export function barredUntilMs(view: View, nodeId: string): number {
 }
 
 /**
- * Returns the role that the replicated state gives to a node. A manager that is being demoted
- * counts as a manager until it has left the Raft group.
+ * Returns a node's role according to the replicated state. A manager that is being demoted counts
+ * as a manager until it leaves the Raft group.
  */
 function storedRole(desired: NodeRole | undefined, isMember: boolean): NodeRole {
   return desired === 'manager' || isMember ? 'manager' : 'worker'

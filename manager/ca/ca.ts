@@ -1,9 +1,8 @@
 /**
- * The rules of the certificate authority (CA): the role in a node's certificate, the initial state
- * of the cluster, and the rotation of join tokens. Any manager can sign a certificate. The leader
- * then checks the request again before it records the certificate. So a join token that was
- * replaced in the meantime has no effect. `certificate-life.ts` determines how long certificates
- * are valid.
+ * The rules of the certificate authority (CA): the role in a node's certificate, the cluster's
+ * initial state, and join token rotation. Any manager can sign a certificate, but the leader
+ * revalidates the request before recording it. This catches join tokens that were rotated in the
+ * meantime. `certificate-life.ts` determines how long certificates are valid.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
@@ -36,7 +35,7 @@ export const CLUSTER_NAME = 'default'
 export const NODE_CERT_EXPIRY_MIN_MS: number = 3_600_000
 
 /**
- * The default settings of a new cluster. They are those of Docker Swarm, except that nodes send
+ * The default settings for a new cluster. They match Docker Swarm's, except that nodes send
  * heartbeats more often.
  */
 export const defaultClusterSpec: ClusterSpec = {
@@ -50,9 +49,8 @@ export const defaultClusterSpec: ClusterSpec = {
 }
 
 /**
- * Returns the initial state of a new cluster. It contains the given root certificate, the join
- * tokens for workers and managers, and an unlock key if the managers are to be locked after a
- * restart.
+ * Returns the initial state of a new cluster: the given root certificate, the worker and manager
+ * join tokens, and an unlock key if autolock is enabled.
  */
 export function newCluster(
   root: Pick<RootCa, 'certificatePem' | 'keyPem' | 'digest'>,
@@ -143,9 +141,8 @@ export function planJoin(view: View, token: string): NodeRole {
 }
 
 /**
- * Returns the role in the new certificate of a node that renews its certificate. It is the role
- * that the user has set for the node. A demoted manager gets a worker's certificate only after it
- * has left the Raft group.
+ * Returns the role for a node's renewed certificate, which is the role that the user set for the
+ * node. A demoted manager gets a worker certificate only after it has left the Raft group.
  */
 export function planRenewal(view: View, nodeId: string): NodeRole {
   const node = view.nodes.get(nodeId)
@@ -191,8 +188,8 @@ export const handleCertificateIssue: Handle<CertificateIssue> = (view, request, 
   const node = view.nodes.get(nodeId)
   if (isJoin) {
     if (node !== undefined) throw new SwarmError('already-exists', `node ${nodeId} exists already`)
-    // A node that was removed from the cluster must not be created a second time. This could happen
-    // if its original request to join arrives again later.
+    // Do not recreate a node that was removed from the cluster. This could happen if its original
+    // join request is replayed.
     if (getCluster(view).revoked.has(nodeId))
       throw new SwarmError('already-exists', `node ${nodeId} was removed from the cluster already`)
     const created = newNode(nodeId, role, {
@@ -207,8 +204,8 @@ export const handleCertificateIssue: Handle<CertificateIssue> = (view, request, 
     ...node,
     certificateRole: role,
     certificatePem,
-    // The latest expiry of all the node's certificates is stored, because the managers do not know
-    // which one the node uses. If the node is removed, it stays revoked at least until that time.
+    // Store the latest expiry among the node's certificates, because the managers do not know which
+    // one it uses. If the node is removed, it stays revoked at least until then.
     certificateExpiresMs: Math.max(node.certificateExpiresMs, expiresMs),
   }
   return { changes: [{ kind: 'update', table: 'nodes', object: renewed }], reply: { id: nodeId } }

@@ -1,6 +1,6 @@
 /**
- * Tests how long certificates are valid and when they are renewed, with correct and with wrong
- * clocks of managers and nodes.
+ * Tests certificate lifetimes and renewal times, with both correct and skewed clocks on managers
+ * and nodes.
  */
 import { describe, expect, test } from 'vitest'
 import { cluster, type Part } from '../../test/build.ts'
@@ -20,8 +20,8 @@ const DAY_MS = 24 * HOUR_MS
 const NOW_MS = 1_900_000_000_000
 
 /**
- * Returns the contents of a certificate that is valid for 90 days. The clock of the manager that
- * signed it is `aheadDays` days ahead.
+ * Returns the contents of a 90-day certificate signed by a manager whose clock is `aheadDays` days
+ * fast.
  */
 function signed(aheadDays: number, role: CertificateClaims['role'] = 'worker'): CertificateClaims {
   const forMonths = cluster({ spec: { nodeCertExpiryMs: 90 * DAY_MS } })
@@ -77,9 +77,9 @@ test.each([
 
 describe('Offers', () => {
   /**
-   * Offers new certificates to a node one after another, as if several managers had signed them.
-   * Returns for each certificate whether the node accepts it immediately. The second result is the
-   * best certificate that was offered, or undefined if none is better than the node's own.
+   * Offers a node a series of certificates, as if from different managers. Returns whether the node
+   * accepts each one immediately, and the best offer overall, which is undefined if none beats the
+   * node's current certificate.
    */
   function offered(
     held: CertificateClaims,

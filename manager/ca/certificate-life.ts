@@ -1,10 +1,9 @@
 /**
- * Determines how long node certificates are valid, when nodes renew them, and which certificate a
- * node uses if several managers have signed one (see "Wrong clocks" in docs/certificates.md). A
- * manager signs with the time of its own clock, and the node checks the certificate with its own
- * clock. If the clocks differ, it is unknown which one is wrong. So the validity begins long before
- * a certificate is signed, and a node asks another manager if a new certificate expires too early.
- * `ca.ts` determines the roles in certificates.
+ * Determines how long node certificates are valid, when nodes renew them, and which one a node
+ * picks if several managers sign one (see "Wrong clocks" in docs/certificates.md). A manager signs
+ * using its own clock, and the node verifies using its own. If the clocks disagree, neither side
+ * knows which is wrong. So certificates are backdated, and a node asks another manager if a new
+ * certificate expires too soon. `ca.ts` determines the roles in certificates.
  */
 import { DAY_MS } from '../../lib/clock.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -14,8 +13,8 @@ import type { CertificateClaims } from './signer.ts'
 export const NODE_CERT_EXPIRY_MS: number = 90 * DAY_MS
 /**
  * Certificates are backdated by ten years, so that they are valid immediately even if the signing
- * manager's clock is ahead. A joining node depends on this, because it has no other certificate
- * with which it could request a better one.
+ * manager's clock is ahead. Joining nodes rely on this, because they have no other certificate to
+ * use for requesting a better one.
  */
 export const BACKDATE_MS: number = 3_650 * DAY_MS
 
@@ -28,20 +27,20 @@ export function certificateLife(cluster: Cluster, wallMs: number): Life {
 }
 
 /**
- * Returns the wall-clock time in milliseconds at which a node must renew its certificate. This time
- * is chosen at random between 50 and 80 % of the certificate's lifetime. `fraction` is the random
- * number, from 0 to 1.
+ * Returns when a node should renew its certificate, in wall-clock milliseconds. The time is
+ * jittered between 50% and 80% of the certificate's lifetime, using `fraction`, a random number
+ * from 0 to 1.
  */
 export function renewalMs(life: Life, fraction: number): number {
   const lifetimeMs = getLifetimeMs(life)
   return life.notAfterMs - lifetimeMs + Math.floor(lifetimeMs * (0.5 + 0.3 * fraction))
 }
 
-/** Returns the time from the signing of a certificate to its expiry. */
+/** Returns the time from a certificate's signing to its expiry. */
 export function getLifetimeMs({ notBeforeMs, notAfterMs }: Life): number {
   const datedBackMs = notBeforeMs + BACKDATE_MS
-  // Certificates are normally backdated by ten years, which do not count as lifetime. An external
-  // CA may not backdate them, and the validity then begins at the time of signing.
+  // Exclude the usual ten years of backdating from the lifetime. An external CA might not backdate,
+  // in which case the validity period starts at signing.
   return notAfterMs - (datedBackMs < notAfterMs ? datedBackMs : notBeforeMs)
 }
 
@@ -58,8 +57,8 @@ export class Offers<T> {
   #best: { readonly offer: T; readonly notAfterMs: number } | undefined
 
   /**
-   * `held` describes the certificate that the node has now. A new certificate is chosen only if it
-   * is better than this one.
+   * `held` describes the node's current certificate. An offered certificate is chosen only if it is
+   * better.
    */
   constructor(held: CertificateClaims) {
     this.#held = held
@@ -79,8 +78,8 @@ export class Offers<T> {
   }
 
   /**
-   * The offered certificate that expires last. Undefined if the node should keep its current
-   * certificate, because no offer has a different role or a later expiry.
+   * The offered certificate with the latest expiry. Undefined if no offer has a different role or a
+   * later expiry than the node's current certificate, so the node should keep it.
    */
   get best(): T | undefined {
     return this.#best?.offer

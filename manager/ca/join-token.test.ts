@@ -1,4 +1,4 @@
-/** Tests the format of join tokens, and the role that each token gives to a node. */
+/** Tests the format of join tokens, and the role that each token grants. */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'
 import { emptyRootCa } from '../../proto/gen/objects.ts'

@@ -1,8 +1,8 @@
 /**
  * Join tokens have the form `SWMTKN-1-<digest of the root certificate>-<secret>`, as in Docker
- * Swarm. With the digest, a joining node checks that it has reached the right cluster before it
- * sends the secret. The secret proves that the node may join, and determines whether it becomes a
- * worker or a manager. When a token is rotated, only its secret changes.
+ * Swarm. A joining node uses the digest to verify that it has reached the right cluster before
+ * sending the secret. The secret proves that the node may join, and determines whether it becomes a
+ * worker or a manager. Rotating a token changes only its secret.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Random } from '../../lib/random.ts'

@@ -1,6 +1,6 @@
 /**
- * Tests which managers must leave the Raft group, and that the stored data of each node shows
- * whether it is a member of this group.
+ * Tests which managers must leave the Raft group, and that each stored node records whether it is a
+ * member.
  */
 import { expect, test } from 'vitest'
 import type { Node } from '../../proto/gen/objects.ts'

@@ -1,8 +1,8 @@
 /**
- * Compares the members of the Raft group with the roles that users have set for the nodes
- * (`Node.spec.role`). The result says which members must leave the group, and updates the list of
- * members in the nodes' data (`Node.member`). Promotions are not handled here: a new manager first
- * gets its certificate, and then asks to join the group itself.
+ * Reconciles the Raft group's membership with the roles that users set for the nodes
+ * (`Node.spec.role`). The result lists the members that must leave the group, and updates each
+ * node's `Node.member` field. Promotions are not handled here: a new manager first gets its
+ * certificate and then asks to join the group itself.
  */
 import type { Node } from '../../proto/gen/objects.ts'
 import type { Member } from '../../proto/gen/types.ts'
@@ -10,13 +10,10 @@ import type { Change } from '../store/change.ts'
 import type { View } from '../store/view.ts'
 
 export type RolePlan = {
-  /**
-   * Changes to the nodes' data, so that `Node.member` shows the current members of the Raft group.
-   */
+  /** The node updates that bring `Node.member` in line with the Raft group's current membership. */
   readonly changes: readonly Change[]
   /**
-   * The Raft ids of managers that must leave the Raft group, because users have demoted or removed
-   * their nodes.
+   * The Raft IDs of managers that must leave the group because their nodes were demoted or removed.
    */
   readonly leaving: readonly number[]
 }
@@ -27,9 +24,9 @@ export function planRoles(view: View, members: readonly Member[]): RolePlan {
   const memberOf = new Map(members.map((member) => [member.nodeId, member]))
   for (const member of members)
     if (view.nodes.get(member.nodeId)?.spec?.role !== 'manager') leaving.push(member.raftId)
-  // The map ensures that each node is processed once. A node can have several members in the Raft
-  // group, but `Node.member` can name only one. Processing the node once per member would make this
-  // field flip between them in every run.
+  // Use a map so that each node is processed once. A node can have several Raft members, but
+  // `Node.member` holds only one, so processing the node once per member would flip the field
+  // between them on every run.
   const nodes = new Map([...view.nodes.by('manager', 'manager')].map((node) => [node.id, node]))
   for (const { nodeId } of members) {
     const node = view.nodes.get(nodeId)

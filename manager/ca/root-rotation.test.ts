@@ -1,6 +1,6 @@
 /**
- * Tests the replacement of the root certificate: how it is requested, which root certificates nodes
- * trust meanwhile, and when it ends.
+ * Tests root certificate rotation: how it is requested, which roots nodes trust during it, and when
+ * it ends.
  */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'

@@ -12,10 +12,7 @@ import { newJoinToken } from './join-token.ts'
 
 const NOTHING: Outcome = { changes: [], nextMs: undefined }
 
-/**
- * Ends the rotation of the root certificate as soon as every node has a certificate that was signed
- * with the next root.
- */
+/** Finishes a root rotation as soon as every node has a certificate signed by the new root. */
 export function reconcileRoot({ view, random }: Round): Outcome {
   const [cluster] = view.clusters.list()
   const next = cluster?.rootCa?.next
@@ -29,10 +26,7 @@ export function reconcileRoot({ view, random }: Round): Outcome {
   }
 }
 
-/**
- * Returns the data that the cluster stores for this root certificate. It contains new join tokens
- * for workers and managers.
- */
+/** Returns the stored form of a root certificate, including new worker and manager join tokens. */
 export function newRootCa(
   root: Pick<RootCa, 'certificatePem' | 'keyPem' | 'digest'>,
   random: Random,

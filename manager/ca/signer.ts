@@ -14,7 +14,7 @@ export type CertificateClaims = {
   readonly nodeId: string
   readonly role: NodeRole
   readonly clusterId: string
-  /** The start of the certificate's validity, as wall-clock time in milliseconds. */
+  /** The start of the certificate's validity period, in wall-clock milliseconds. */
   readonly notBeforeMs: number
   readonly notAfterMs: number
 }
@@ -25,9 +25,9 @@ export type CertificateClaims = {
  */
 export interface ExternalSigner {
   /**
-   * Requests a certificate with these contents from the external server at `url`. The server
-   * determines the validity period itself. Throws SwarmError 'unavailable' if the server does not
-   * answer within five seconds, or if its certificate has other contents.
+   * Requests a certificate with these contents from the external CA at `url`, which chooses the
+   * validity period itself. Throws SwarmError 'unavailable' if the CA does not respond within five
+   * seconds or returns a certificate with different contents.
    */
   sign(
     url: string,
@@ -45,9 +45,9 @@ export interface Signer {
    */
   createRoot(nowMs: number): Promise<KeyAndCertificate>
   /**
-   * Checks a root certificate that a user has provided, and converts its key to the usual format.
-   * Throws SwarmError 'invalid-argument' if the certificate is not that of a CA, does not match the
-   * key, expires within a year, or has a weak key.
+   * Validates a user-supplied root certificate and normalises its key format. Throws SwarmError
+   * 'invalid-argument' if the certificate is not a CA certificate, does not match the key, expires
+   * within a year, or has a weak key.
    */
   readRoot(given: KeyAndCertificate, nowMs: number): Promise<KeyAndCertificate>
   /**

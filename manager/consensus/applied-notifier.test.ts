@@ -1,6 +1,6 @@
 /**
- * Tests how messages from the main thread to the consensus thread are delayed. No message may get
- * lost, and the messages keep their order.
+ * Tests the batching of messages from the main thread to the consensus thread. Messages must not be
+ * lost or reordered.
  */
 import { expect, test } from 'vitest'
 import { AppliedNotifier } from './applied-notifier.ts'

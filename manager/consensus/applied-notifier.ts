@@ -1,13 +1,12 @@
 /**
- * AppliedNotifier batches the main thread's reports of its applied index to the consensus thread,
- * which uses them to free the memory of log entries. The reports are not urgent, and each one would
- * wake the consensus thread. So only the newest is kept, and it is sent with the next message of
- * another kind or after 40 ms. All other messages are sent in order when the main thread has
- * finished its current work.
+ * AppliedNotifier batches the main thread's applied-index reports to the consensus thread, which
+ * uses them to free log entries. The reports are not urgent, and each one would wake the consensus
+ * thread. So only the newest is kept, and it is sent with the next message of another kind or after
+ * 40 ms. All other messages are sent in order once the main thread finishes its current work.
  */
 import type { ConsensusInput } from './consensus-interface.ts'
 
-/** The maximum delay of a report about applied entries, in milliseconds. */
+/** The maximum delay for an applied-index report, in milliseconds. */
 const HOLD_MS = 40
 
 export class AppliedNotifier {
@@ -22,9 +21,9 @@ export class AppliedNotifier {
   }
 
   /**
-   * Returns the messages to send now, in order. The main thread calls this method when it has
-   * finished its current work. The result is empty if only a report about applied entries is
-   * waiting and its delay has not ended.
+   * Returns the messages to send now, in order. The main thread calls this when it finishes its
+   * current work. The result is empty if the only pending message is an applied-index report that
+   * is not due yet.
    */
   take(nowMs: number): readonly ConsensusInput[] {
     const isLate = this.#applied !== undefined && nowMs - this.#toldMs >= HOLD_MS

@@ -11,9 +11,8 @@
 import type { MainEvent } from './consensus-interface.ts'
 
 /**
- * On a follower, the minimum interval between two deliveries of committed log entries to the main
- * thread, in milliseconds. Any other event is delivered immediately, together with the waiting
- * entries.
+ * The minimum interval between deliveries of committed entries to a follower's main thread, in
+ * milliseconds. Any other event is delivered immediately and flushes the pending entries.
  */
 const HOLD_MS = 10
 
@@ -23,8 +22,8 @@ export class CommitNotifier {
   #toldMs = Number.NEGATIVE_INFINITY
 
   /**
-   * Adds new events for the main thread. If the events must be delivered now, returns all waiting
-   * events in order. Otherwise returns an empty list, and the events wait.
+   * Queues events for the main thread. If delivery is due, returns all queued events in order.
+   * Otherwise returns an empty list.
    */
   add(
     events: readonly MainEvent[],

@@ -1,9 +1,8 @@
 /**
- * Compaction decides when the main thread must make a snapshot of its state, so that the log can be
- * truncated. A snapshot is due after a certain number of entries or bytes. A snapshot is also due
- * immediately after a member was added, because a new member rejects snapshots that were made
- * before it joined. This file only makes the decision. `consensus.ts` requests the snapshot and
- * writes it to disk.
+ * Compaction decides when the main thread must snapshot its state so that the log can be truncated.
+ * A snapshot is due after a certain number of entries or bytes. It is also due as soon as a member
+ * is added, because a new member rejects snapshots taken before it joined. This file only makes the
+ * decision. `consensus.ts` requests the snapshot and writes it to disk.
  */
 
 import type { Entry } from '../raft/message.ts'
@@ -12,7 +11,7 @@ import type { ConsensusConfig } from './consensus-interface.ts'
 export class Compaction {
   #interval: ConsensusConfig['snapshotInterval']
   #snapshotIndex: number
-  /** Whether the main thread has been asked for a snapshot and has not answered yet. */
+  /** Whether a snapshot request to the main thread is outstanding. */
   #isAsked = false
   /**
    * A new snapshot is needed immediately if the newest one is older than this log index. 0 means
@@ -20,9 +19,7 @@ export class Compaction {
    */
   #neededAt = 0
   #oldSnapshots = 0
-  /**
-   * The size in bytes of the data in all log entries that were appended since the last snapshot.
-   */
+  /** The total data size of the log entries appended since the last snapshot, in bytes. */
   #bytes = 0
 
   constructor(interval: ConsensusConfig['snapshotInterval'], snapshotIndex: number) {
@@ -58,8 +55,8 @@ export class Compaction {
   }
 
   /**
-   * Records that the main thread has answered the request for a snapshot. The caller must call this
-   * method even if it does not use the snapshot.
+   * Records that the main thread answered the snapshot request. Call this even if the snapshot is
+   * discarded.
    */
   answered(): void {
     this.#isAsked = false
@@ -83,9 +80,8 @@ export class Compaction {
   }
 
   /**
-   * Returns whether a snapshot must be requested from the main thread now. If the result is true,
-   * this method also records the request. `appliedIndex` is the index of the last entry that the
-   * main thread has applied.
+   * Returns whether to request a snapshot from the main thread now, and if so, records the request.
+   * `appliedIndex` is the last index that the main thread applied.
    */
   ask(appliedIndex: number): boolean {
     if (this.#isAsked) return false

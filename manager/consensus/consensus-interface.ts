@@ -33,27 +33,24 @@ export type ConsensusInput =
   /** Reports that the main thread has applied all entries up to `index`. */
   | { readonly kind: 'applied'; readonly index: number }
   /**
-   * The answer of the main thread to a request for a snapshot. It contains the state at the log
-   * index `index`, so the log can then be truncated.
+   * The main thread's answer to a snapshot request. It contains the state as of `index`, which
+   * allows the log to be truncated.
    */
   | { readonly kind: 'snapshot'; readonly index: number; readonly store: Uint8Array }
   | { readonly kind: 'change-members'; readonly id: number; readonly change: MembershipChange }
   /**
-   * Requests a transfer of the leadership to another voter, if one is available. The voter with the
-   * most log entries is chosen.
+   * Requests a leadership transfer to the voter with the longest log, if another voter is
+   * available.
    */
   | { readonly kind: 'transfer' }
   /** Reports whether a quorum of the members can connect to this manager's control port. */
   | { readonly kind: 'reached'; readonly isReached: boolean }
   /**
-   * Reports the main thread's progress counter, once per tick. If the counter does not change, the
-   * main thread makes no progress.
+   * Reports the main thread's progress counter, once per tick. If the counter stops changing, the
+   * main thread is stalled.
    */
   | { readonly kind: 'main-progress'; readonly counter: number }
-  /**
-   * Reports whether the disk with the log is full. While the disk is full, nothing can be written
-   * to the log.
-   */
+  /** Reports whether the log's disk is full. Nothing can be written to the log while it is. */
   | { readonly kind: 'disk'; readonly isFull: boolean }
   | { readonly kind: 'peer'; readonly raftId: number; readonly state: 'connected' | 'closed' }
   | {
@@ -62,10 +59,7 @@ export type ConsensusInput =
       readonly outcome: 'finished' | 'failed'
     }
   | { readonly kind: 'unreachable'; readonly raftId: number }
-  /**
-   * The settings for the log and for snapshots, which the main thread has read from the cluster's
-   * spec.
-   */
+  /** The log and snapshot settings, which the main thread reads from the cluster spec. */
   | {
       readonly kind: 'settings'
       readonly snapshotEntries: number
@@ -74,8 +68,8 @@ export type ConsensusInput =
     }
 
 /**
- * Data to write to disk. When the data is durable, the input `persisted` reports this to the state
- * machine. The data must be written in the order of `sequence`.
+ * Data to write to disk, in `sequence` order. Once it is durable, the caller reports this with the
+ * `persisted` input.
  */
 export type Persist = {
   readonly sequence: number
@@ -84,8 +78,8 @@ export type Persist = {
   /** A snapshot from the leader, which replaces the whole log. */
   readonly snapshot: Snapshot | undefined
   /**
-   * A snapshot of this member's own state. When it is written, the log can be truncated up to
-   * `compactIndex`. All older snapshot files except the newest `oldSnapshots` can be removed.
+   * A snapshot of this member's own state. Once it is written, the log can be truncated up to
+   * `compactIndex`, and only the `oldSnapshots` most recent earlier snapshots need to be kept.
    */
   readonly compaction:
     | {
@@ -129,8 +123,8 @@ export type MainEvent =
   | { readonly kind: 'members-changed'; readonly id: number }
   | { readonly kind: 'members-refused'; readonly id: number; readonly reason: string }
   /**
-   * Tells the main thread whether the disk is full. While the disk is full, the main thread refuses
-   * changes, because they would have to wait until the disk has space again.
+   * Tells the main thread whether the disk is full. If it is, the main thread rejects writes, which
+   * would otherwise block until space is freed.
    */
   | { readonly kind: 'disk'; readonly isFull: boolean }
   /**
@@ -142,7 +136,7 @@ export type MainEvent =
 /** A member of the Raft group, and whether this node can exchange messages with it. */
 export type MemberState = Member & {
   readonly isVoter: boolean
-  /** Whether messages can be exchanged with this member now. Always true for this node itself. */
+  /** Whether this member is currently connected. Always true for the local node. */
   readonly isConnected: boolean
 }
 
@@ -151,7 +145,7 @@ export type ConsensusReady = {
   /** Messages that can be sent immediately, before the data in `persist` is durable. */
   readonly send: readonly Message[]
   readonly events: readonly MainEvent[]
-  /** The reason why the process must end, or undefined if it can continue. */
+  /** The reason that the process must exit, or undefined if it can continue. */
   readonly fatal: string | undefined
 }
 
@@ -178,9 +172,9 @@ export type ConsensusConfig = {
    */
   readonly messageBytesMax?: number
   /**
-   * The maximum total size of the entries that are committed but that the main thread has not
-   * applied yet. A single larger entry is still delivered. The default is 8 MiB. Tests use a small
-   * value so that a slow main thread soon reaches the limit.
+   * The maximum total size of committed entries waiting for the main thread to apply them. A single
+   * larger entry is still delivered. The default is 8 MiB. Tests use a small value so that a slow
+   * main thread quickly hits the limit.
    */
   readonly committedBytesMax?: number
 }

@@ -1,7 +1,6 @@
 /**
- * Tests the class Consensus with groups of members that are connected in memory. Their main threads
- * apply entries immediately unless a test stalls them. The rules of Raft itself are tested in
- * `manager/raft`.
+ * Tests the Consensus class with groups of members connected in memory. Their main threads apply
+ * entries immediately unless a test stalls them. Raft itself is tested in `manager/raft`.
  */
 import { expect, test } from 'vitest'
 import { silentLog } from '../../lib/log.ts'
@@ -71,8 +70,8 @@ class Peer {
   }
 
   /**
-   * Carries out everything that the member requests, such as disk writes. Returns the messages that
-   * the member sends to others.
+   * Performs all of the member's pending actions, such as disk writes, and returns its outgoing
+   * messages.
    */
   pump(): readonly Message[] {
     const sent: Message[] = []
@@ -106,7 +105,7 @@ class Peer {
     this.consensus.tick()
   }
 
-  /** Lets the main thread of this member continue after a stall. */
+  /** Resumes this member's stalled main thread. */
   release(): void {
     this.isStalled = false
     if (this.#held !== undefined) this.consensus.step({ kind: 'applied', index: this.#held })
@@ -145,7 +144,7 @@ class Peer {
 
 class Group {
   readonly peers: Peer[]
-  /** A filter with which a test simulates message loss. It returns true for messages to drop. */
+  /** A filter for simulating message loss. It returns true for messages to drop. */
   drops: (message: Message) => boolean = () => false
 
   constructor(voters: readonly number[], options: Pick<ConsensusConfig, 'messageBytesMax'> = {}) {
@@ -267,8 +266,8 @@ test.for(Array.from({ length: 12 }, (_, tick) => tick))(
     const leader = group.leader()
     group.tick(20 + ticks)
 
-    // Requests a transfer of the leadership while the followers' answers to the leader's latest
-    // messages have not arrived yet.
+    // Requests a leadership transfer while the followers' replies to the leader's latest messages
+    // are still in flight.
     leader.consensus.tick()
     leader.consensus.step({ kind: 'transfer' })
     group.settle()
@@ -297,8 +296,8 @@ test('a leader that the others cannot call hands over to one that they can call'
   const soon = group.peers.filter((peer) => !peer.isCut).map(roleOf)
   group.tick(200)
 
-  // Neither of the two remaining managers can be reached on its control port, so both wait at
-  // first. One of them must still become leader in the end, because there is no better candidate.
+  // Both remaining managers have unreachable control ports, so both hold off at first. One must
+  // eventually become leader anyway, because there is no better candidate.
   expect(soon).toEqual(['follower', 'follower'])
   expect([leader, next]).toContain(group.leader())
 })
@@ -398,8 +397,8 @@ test('nothing is appended behind a pending membership change, so a leaving membe
   group.step(leader, { kind: 'change-members', id: 7, change }, proposal(leader, 'later'))
   group.until(() => leader.committed().includes('later'))
 
-  // Simulates a crash of the leader right after the membership change: the entries that follow the
-  // change are removed from its disk.
+  // Simulates a leader crash right after the membership change by removing all later entries from
+  // its disk.
   const at = leaving.disk.entries.at(-1)?.index ?? 0
   const entries = leader.disk.entries.filter(({ index }) => index <= at)
   const hardState = { ...leader.disk.hardState, commit: at - 1 }

@@ -57,9 +57,8 @@ import { StorageQueue } from './storage-queue.ts'
 import { findPromotable, findSuccessor, type LeaderSight } from './succession.ts'
 
 /**
- * The maximum election timeout, in ticks, after the connection from the leader has closed. The
- * leader has then probably failed, so each follower waits only for a short random time before it
- * starts an election.
+ * The maximum election timeout, in ticks, once the leader's connection has closed. The leader has
+ * probably failed, so each follower waits only a short random time before starting an election.
  */
 const ELECTION_TICKS_AFTER_CLOSE = 3
 /** A learner forgets its leader after this many ticks without a message from the leader. */
@@ -70,9 +69,8 @@ const LEARNER_PATIENCE_TICKS = 5 * ELECTION_TICKS
  */
 const LEADERLESS_TICKS = 100
 /**
- * If the other managers cannot reach the leader's control port, the leader asks each of them once
- * to take over the leadership. If none has taken over after this many ticks (30 s), it asks them
- * again.
+ * A leader whose control port is unreachable asks each of the other managers once to take over. If
+ * none has done so after this many ticks (30 s), it asks them again.
  */
 const UNREACHED_AGAIN_TICKS = 600
 
@@ -88,9 +86,9 @@ export class Consensus {
   readonly #queue: StorageQueue = new StorageQueue()
   readonly #leaderStream: LeaderStream = new LeaderStream()
   readonly #watchdog: MainThreadWatchdog = new MainThreadWatchdog()
-  /** The current time, as the number of ticks since the start of this process. */
+  /** The current time, in ticks since this process started. */
   #now = 0
-  /** The tick at which the last message of each member arrived, by Raft id. */
+  /** The tick when each member's last message arrived, keyed by Raft ID. */
   #heardTick = new Map<number, number>()
 
   /** The index of the last entry that the main thread has applied. */
@@ -99,11 +97,11 @@ export class Consensus {
   #role: Role = 'follower'
   #term = 0
   #leader = 0
-  /** The last term in which this member was the leader and committed an entry. */
+  /** The last term in which this member committed an entry as leader. */
   #committedTerm = 0
 
   /**
-   * Proposals of this term that Raft cannot accept yet, in order. `#proposeHeld` proposes them
+   * The queue of proposals from this term that Raft cannot accept yet. `#proposeHeld` proposes them
    * later.
    */
   #held: Uint8Array[] = []
@@ -116,19 +114,19 @@ export class Consensus {
    */
   #announcement: number | 'due' = 0
   /**
-   * The Raft ids of members that need a newer snapshot than the present one, because they joined
-   * after it was made.
+   * The Raft IDs of members that need a newer snapshot, because they joined after the current one
+   * was taken.
    */
   #unsent: number[] = []
   #isDiskFull = false
   /** Whether a quorum of the members can connect to this manager's control port. */
   #isReached = true
   /**
-   * The members that this leader has asked in vain to take over, because its own control port is
-   * unreachable. They may be unreachable too.
+   * The members that did not take over when this leader asked them to because its control port is
+   * unreachable. Their ports may be unreachable too.
    */
   #unwilling = new Set<number>()
-  /** The number of ticks for which there has been no active leader. */
+  /** The number of ticks since the group last had an active leader. */
   #leaderlessTicks = 0
   #fatal: string | undefined
   /**
@@ -170,8 +168,8 @@ export class Consensus {
 
   /**
    * Whether all membership changes are complete: this leader knows of no pending change, and a
-   * quorum has persisted that the last change is committed. From then on, a quorum of the other
-   * members can elect a new leader without this member.
+   * quorum has persisted a commit index that covers the last one. From then on, the other members
+   * can elect a new leader without this one.
    */
   get isMembershipSettled(): boolean {
     if (this.#role !== 'leader' || !this.#changes.isEmpty || this.#isNewLeader()) return false
@@ -201,9 +199,9 @@ export class Consensus {
   }
 
   /**
-   * Returns whether this manager may become leader. It may not if it could not answer requests, for
-   * example because its disk is full. If the others cannot reach it, it may lead only after a
-   * period without any leader, which suggests that no manager is reachable.
+   * Returns whether this manager is fit to lead. It is unfit if it could not serve requests, for
+   * example because its disk is full. If the others cannot reach it, it may lead only after the
+   * group has been leaderless for a while, which suggests that no manager is reachable.
    */
   #isFit(): boolean {
     const isNeeded = this.#leaderlessTicks >= LEADERLESS_TICKS
@@ -370,9 +368,9 @@ export class Consensus {
     })
     if (!this.#raft.knows(message.from)) return
     this.#heardTick.set(message.from, this.#now)
-    // A message of type `timeout-now` asks this manager to take over the leadership. If this
-    // manager is not able to lead, for example because its disk is full, it ignores the message.
-    // The old leader then gives up the transfer after an election timeout and continues to lead.
+    // `timeout-now` asks this manager to take over as leader. Ignore it if this manager is unfit to
+    // lead, for example because its disk is full. The current leader then abandons the transfer
+    // after an election timeout and keeps leading.
     if (message.type === 'timeout-now' && !this.#isFit()) return
     refuseRestoredCopy(message, { term: this.#term, lastIndex: this.#storage.lastIndex() })
     this.#raft.step(message)
@@ -402,8 +400,8 @@ export class Consensus {
     this.#group.install({ index: snapshot.index, confState, members })
     this.#compaction.saved(snapshot.index)
     this.#compaction.answered()
-    // The main thread installs this snapshot instead of applying the entries that it covers. So
-    // these entries are removed from the queue of entries that wait to be applied.
+    // Drop the queued entries that this snapshot covers, because the main thread installs the
+    // snapshot instead of applying them.
     this.#queue.dropApplying(snapshot.index)
     const { index, term } = snapshot
     this.#out.events.push({ kind: 'install', index, term, store })
@@ -423,8 +421,8 @@ export class Consensus {
       })
     }
     this.#queue.addApply(index, message.responses)
-    // A new leader can only confirm reads after it has committed an entry of its own term. This
-    // leader has just committed the first such entry, so it can confirm the waiting reads now.
+    // A new leader can confirm reads only after committing an entry from its own term. If this is
+    // the first such entry, the pending reads can now be confirmed.
     const isOwn = this.#role === 'leader' && message.entries.at(-1)?.term === this.#term
     if (isOwn && this.#committedTerm < this.#term) {
       this.#committedTerm = this.#term
@@ -439,25 +437,24 @@ export class Consensus {
     this.#isChanging = false
     const { added, proposer, request } =
       change.context.length === 0 ? emptyMembershipContext : decodeMembershipContext(change.context)
-    // A new member rejects snapshots that were made before it joined. So a newer snapshot is
-    // needed.
+    // Request a new snapshot, because a new member rejects snapshots taken before it joined.
     if (added.some((member) => !this.#group.has(member.raftId))) this.#compaction.need(entry.index)
     this.#group.apply(entry.index, confState, added)
     if (proposer === this.raftId && request !== 0) {
       this.#changes.applied(request)
       this.#out.events.push({ kind: 'members-changed', id: request })
     }
-    // Members persist that a membership change is committed only when a later entry arrives. So the
-    // leader must propose another entry.
+    // Members persist the commit of a membership change only when a later entry arrives, so the
+    // leader must propose one.
     if (this.#role === 'leader' && confState.votersOutgoing.length === 0) this.#announcement = 'due'
     this.#publishMembers()
   }
 
   /**
-   * Proposes an empty entry after a membership change, so that all members store that the change is
-   * committed. The log on disk stores a commit index only together with the next entry. If all
-   * managers were killed before that entry, some would restart with the old members and others with
-   * the new ones. Then they might not be able to elect a leader.
+   * Proposes an empty entry after a membership change, so that all members persist the change's
+   * commit. The log writes a new commit index to disk only together with the next entry. If all
+   * managers crashed before that entry, some would restart with the old membership and others with
+   * the new one, and they might be unable to elect a leader.
    */
   #announceChange(): void {
     if (this.#announcement !== 'due' || this.#role !== 'leader') return
@@ -480,9 +477,9 @@ export class Consensus {
   }
 
   /**
-   * Proposes data from the main thread. Data for an earlier term is dropped, because the main
-   * thread has already been notified that the term has ended. A single proposal of the current term
-   * is never dropped, because later proposals depend on it.
+   * Proposes data from the main thread. Data from an earlier term is dropped, because the main
+   * thread has already been notified that the term ended. Proposals from the current term are never
+   * dropped individually, because later proposals depend on them.
    */
   #propose(input: { readonly term: number; readonly data: Uint8Array }): void {
     if (this.#role !== 'leader' || this.#term !== input.term) return
@@ -519,9 +516,9 @@ export class Consensus {
   }
 
   /**
-   * Returns whether this node is a leader that has not committed an entry of its term yet. Raft
-   * cannot answer reads before this first commit, and would store every repetition of a read
-   * request. So no read requests are passed to Raft until the commit.
+   * Returns whether this node is a leader that has not yet committed an entry in its term. Raft
+   * cannot answer reads until then, and would buffer every retry of a read request, so read
+   * requests are withheld from Raft until that commit.
    */
   #isNewLeader(): boolean {
     if (this.#role !== 'leader') return false
@@ -606,9 +603,9 @@ export class Consensus {
   }
 
   /**
-   * Forgets the leader if this member is a learner and has received nothing from the leader for too
-   * long. A voter would start an election in this case, but a learner cannot do that. Without this
-   * check, a learner that was removed or replaced would wait for its old leader forever.
+   * Forgets the leader if this member is a learner and the leader has been silent for too long. A
+   * voter would start an election, but a learner cannot. Without this check, a removed or replaced
+   * learner would wait for its old leader forever.
    */
   #watchSilentLeader(): void {
     const { voters, votersOutgoing } = this.confState
@@ -656,9 +653,8 @@ export class Consensus {
 }
 
 /**
- * Returns whether the message contains a snapshot that the receiver would reject, because the
- * snapshot was made before the receiver joined. In that case, a newer snapshot is already being
- * made.
+ * Returns whether the message carries a snapshot that predates the receiver's joining, and that the
+ * receiver would therefore reject. In that case, a newer snapshot is already in progress.
  */
 function isUseless({ snapshot, to }: Message): boolean {
   if (snapshot === undefined) return false

@@ -1,17 +1,16 @@
 /**
- * LeaderStream detects that the connection on which the leader sends its messages has been closed
- * for 100 ms. The leader's process has then most likely ended, so the follower does not wait for
- * its full election timeout. The detection starts again if the connection reopens or the leader
- * changes.
+ * LeaderStream detects when the leader's connection to this follower has been closed for 100 ms.
+ * That most likely means that the leader's process has died, so the follower does not wait for its
+ * full election timeout. The timer resets if the connection reopens or the leader changes.
  */
 
-/** How long the connection to the leader must stay closed before this is reported: 100 ms. */
+/** How long the leader's connection must stay closed before it is reported as lost (100 ms). */
 const CLOSED_TICKS = 2
 
 export class LeaderStream {
   /**
-   * The tick at which the connection to the leader was closed. Undefined while the connection is
-   * open, and after its loss has been reported.
+   * The tick when the leader's connection closed. Undefined while it is open, and after the loss
+   * has been reported.
    */
   #closedTick: number | undefined
 
@@ -19,7 +18,7 @@ export class LeaderStream {
     this.#closedTick = state === 'closed' ? now : undefined
   }
 
-  /** Forgets the state of the connection, because the leader has changed. */
+  /** Resets the connection state after a leader change. */
   reset(): void {
     this.#closedTick = undefined
   }

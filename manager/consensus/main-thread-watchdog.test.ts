@@ -1,4 +1,4 @@
-/** Tests what happens if the main thread makes no progress. Times are in ticks of 50 ms. */
+/** Tests what happens when the main thread stalls. Times are in 50 ms ticks. */
 import { expect, test } from 'vitest'
 import { MAIN_DEAD_TICKS, MAIN_STALLED_TICKS, MainThreadWatchdog } from './main-thread-watchdog.ts'
 

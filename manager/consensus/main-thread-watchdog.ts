@@ -1,28 +1,25 @@
 /**
- * MainThreadWatchdog checks whether the main thread makes progress. The main thread increments a
- * counter each time it has finished its current work. If the counter stays the same for 3 s, this
- * manager must not lead or confirm reads, because it could not answer requests. After 30 s, the
- * process ends so that systemd or another supervisor can restart it. This file only measures the
- * time. `consensus.ts` takes the actions.
+ * MainThreadWatchdog detects a stalled main thread. The main thread increments a counter whenever
+ * it finishes its current work. If the counter does not change for 3 s, this manager must not lead
+ * or confirm reads, because it cannot serve requests. After 30 s, the process exits so that systemd
+ * or another supervisor can restart it. This file only keeps time. `consensus.ts` acts on the
+ * result.
  */
 
 /**
- * After this many ticks (3 s) without progress of the main thread, the manager gives up the
- * leadership and refuses reads.
+ * If the main thread stalls for this many ticks (3 s), the manager gives up leadership and refuses
+ * reads.
  */
 export const MAIN_STALLED_TICKS = 60
-/** If the main thread makes no progress for this number of ticks (30 s), the process ends. */
+/** If the main thread stalls for this many ticks (30 s), the process exits. */
 export const MAIN_DEAD_TICKS = 600
-/**
- * The interval between attempts to transfer the leadership: 500 ms. Several attempts may be
- * necessary, because a transfer can fail.
- */
+/** The retry interval for leadership transfers (500 ms), which can fail. */
 const HAND_OVER_RETRY_TICKS = 10
 
 export class MainThreadWatchdog {
   /**
-   * The last known value of the counter that the main thread increments in each round of its loop.
-   * -1 if no value has been recorded yet.
+   * The last observed value of the main thread's progress counter, or -1 before the first
+   * observation.
    */
   #counter = -1
   #stalledTicks = 0
@@ -48,8 +45,8 @@ export class MainThreadWatchdog {
   }
 
   /**
-   * Whether a leader should transfer the leadership now. True when the main thread has been stalled
-   * for 3 s, and then at regular intervals until it makes progress.
+   * Whether a leader should transfer leadership now. True once the main thread has been stalled for
+   * 3 s, and then periodically until it recovers.
    */
   get isHandOverDue(): boolean {
     return this.isStalled && (this.#stalledTicks - MAIN_STALLED_TICKS) % HAND_OVER_RETRY_TICKS === 0

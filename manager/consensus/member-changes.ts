@@ -1,9 +1,8 @@
 /**
- * MemberChanges is the queue of requests to add or remove members of the Raft group. The changes
- * are proposed one after another, because Raft accepts no second change while one is pending. Each
- * request gets one answer: applied, refused, or an unknown outcome if its deadline passes.
- * `succession.ts` decides which changes are safe, and `raft/configuration.ts` computes their
- * result.
+ * MemberChanges queues requests to add or remove Raft members. The changes are proposed one at a
+ * time, because Raft allows only one pending change. Each request gets exactly one answer: applied,
+ * refused, or outcome unknown if its deadline passes. `succession.ts` decides which changes are
+ * safe, and `raft/configuration.ts` computes their result.
  */
 import { emptyMembershipContext, encodeMembershipContext } from '../../proto/gen/consensus.ts'
 import type { ConfChangeSingle, ConfChangeV2 } from '../raft/message.ts'
@@ -12,8 +11,8 @@ import type { RaftGroup } from './raft-group.ts'
 import { type LeaderSight, refuseRemoval } from './succession.ts'
 
 /**
- * The time limit for a membership change: 10 s, in ticks. If the change has not been applied by
- * then, the answer to the request is "outcome unknown".
+ * The timeout for a membership change, in ticks (10 s). If the change is not applied by then, the
+ * request is answered with "outcome unknown".
  */
 const MEMBERSHIP_DEADLINE_TICKS = 200
 
@@ -27,8 +26,8 @@ type Pending = {
 export type MemberRefusal = { readonly id: number; readonly reason: string }
 
 /**
- * The functions of Raft that are needed to propose membership changes. Raft accepts only one
- * membership change at a time, and none while it transfers the leadership.
+ * The Raft functions needed to propose membership changes. Raft accepts only one membership change
+ * at a time, and none during a leadership transfer.
  */
 export type ChangeProposer = {
   readonly sight: () => LeaderSight
@@ -100,9 +99,9 @@ export class MemberChanges {
 }
 
 /**
- * Returns the single steps of a membership change. If a node gets a new member in the Raft group,
- * the steps also remove the node's older members. This function looks up the older members itself,
- * because the caller may not know all of them yet.
+ * Breaks a membership change down into individual steps. Adding a member also removes any older
+ * members on the same node. They are looked up here because the caller may not know all of them
+ * yet.
  */
 function listSteps(change: MembershipChange, group: RaftGroup): readonly ConfChangeSingle[] {
   switch (change.kind) {

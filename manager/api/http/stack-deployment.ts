@@ -1,6 +1,6 @@
 /**
- * Converts the deployment of a stack from and to JSON, and either applies it or plans it as a dry
- * run. The routes in `routes/stacks.ts` and `routes/stack-files.ts` both use these functions.
+ * Converts a stack deployment to and from JSON, and either applies it or plans it as a dry run.
+ * These functions are shared by `routes/stacks.ts` and `routes/stack-files.ts`.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import type { ObjectChange, StackDeploy, WriteReply } from '../../../proto/gen/control.ts'
@@ -123,7 +123,7 @@ export const CHANGES_SCHEMA: JsonObject & {
   },
 }
 
-/** Returns the objects of a stack in the format of a deployment, without the data of secrets. */
+/** Returns a stack's objects in the format of a deploy request, without secret data. */
 export function describeStack(view: View, name: string): JsonObject {
   const services = listStackServices(view, name)
   if (services.length === 0) throw new SwarmError('not-found', `nothing found in stack: ${name}`)
@@ -154,8 +154,8 @@ export function describeStack(view: View, name: string): JsonObject {
 type Labelled = { readonly annotations: Annotations | undefined }
 
 /**
- * Replaces the IDs of networks in a service's spec with their names, because requests that deploy a
- * stack also use names.
+ * Replaces the network IDs in a service spec with names, which is how deploy requests refer to
+ * networks.
  */
 function withNetworkNames(view: View, spec: ServiceSpec): ServiceSpec {
   const { task } = spec
@@ -167,7 +167,7 @@ function withNetworkNames(view: View, spec: ServiceSpec): ServiceSpec {
   return { ...spec, networksBesideTask: false, task: { ...task, networks } }
 }
 
-/** Checks the JSON of a deployment, and converts it to a request for the leader. */
+/** Validates a deployment's JSON and converts it to a request for the leader. */
 export function readDeployment(name: string, body: unknown): StackDeploy {
   const { services, networks, ...rest } = deployment.read(body, '')
   return {
@@ -203,7 +203,7 @@ function withCredentials({ spec, registryAuth }: Deployed): ServiceSpec {
   return { ...spec, task: { ...task, container: { ...task.container, registryAuth } } }
 }
 
-/** Builds the HTTP reply after the leader has stored a change of a stack. */
+/** Builds the HTTP reply after the leader has stored a stack change. */
 export async function describeReply(
   api: Api,
   name: string,

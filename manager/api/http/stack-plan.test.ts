@@ -1,4 +1,4 @@
-/** Tests how the plan for the deployment of a stack shows the differences between two specs. */
+/** Tests how a stack's deployment plan shows the differences between two specs. */
 import { expect, test } from 'vitest'
 import { listDifferences } from './stack-plan.ts'
 

@@ -1,7 +1,7 @@
 /**
- * Describes what the deployment of a stack would change: the changed fields of each object, and the
- * number of tasks that would restart. Nothing is deployed, but the changes are computed with the
- * same code as for a real deployment.
+ * Describes what deploying a stack would change: each object's changed fields, and how many tasks
+ * would restart. Nothing is deployed, but the changes are computed by the same code as in a real
+ * deployment.
  */
 import type { Service } from '../../../proto/gen/objects.ts'
 import { emptyServiceSpec } from '../../../proto/gen/specs.ts'
@@ -21,8 +21,8 @@ export type Difference = {
 }
 
 /**
- * Returns the objects that a deployment of the stack would change. Each of them contains the
- * changed fields, and the number of tasks that would restart or end.
+ * Returns the objects that deploying the stack would change, each with its changed fields and the
+ * number of tasks that would restart or stop.
  */
 export function describePlan(
   view: View,
@@ -53,13 +53,13 @@ function toJson({ spec = emptyServiceSpec }: Service): unknown {
   return serviceSpec.write(spec)
 }
 
-/** Matches a password in the arguments of a command or in the options of a volume. */
+/** Matches a password in command arguments or volume options. */
 const PASSWORD = /(pass|passwd|password|secret|token)=[^,\s]+/gi
 
 /**
- * Removes the values of environment variables from the plan and keeps only their names. The values
- * are often passwords, and plans may be seen by many people, for example in a code review. In other
- * settings, only texts such as `password=…` are hidden.
+ * Redacts environment variable values from the plan, keeping only the names. The values are often
+ * passwords, and plans may be widely shared, for example in a code review. In other settings, only
+ * patterns such as `password=…` are redacted.
  */
 function withoutValues({ Path, Before, After }: Difference): Difference {
   const isEnvironment = Path === 'TaskTemplate.ContainerSpec.Env'
@@ -78,8 +78,8 @@ function withoutValues({ Path, Before, After }: Difference): Difference {
 }
 
 /**
- * Returns the number of running tasks that would restart because of the new spec. If the service
- * would be removed, returns the number of all its running tasks.
+ * Returns how many running tasks the new spec would restart. If the service would be removed, all
+ * of its running tasks count.
  */
 function countRestarts(view: View, service: Service, changed: Service | undefined): number {
   const running = [...view.tasks.by('service', service.id)].filter((task) =>
@@ -90,8 +90,8 @@ function countRestarts(view: View, service: Service, changed: Service | undefine
 }
 
 /**
- * Returns the values that differ between two specs. For a list, only the items that differ are
- * returned. If only the order of the items has changed, the whole list is returned.
+ * Returns the values that differ between two specs. For a list, returns only the differing items,
+ * or the whole list if just the order changed.
  */
 export function listDifferences(
   before: unknown,

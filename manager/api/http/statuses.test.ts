@@ -1,8 +1,8 @@
 /**
- * Tests every HTTP status that the official API definition lists for a supported operation. For the
- * operations that only tsswarm has, the statuses are listed in the server's own API document. This
- * file contains a request for each status, and the test fails if one is missing. To get the status
- * 500, the test makes the backend fail. ApiClient checks the contents of the replies.
+ * Tests every HTTP status that Docker's API definition lists for a supported operation. For
+ * tsswarm's own operations, the statuses come from the server's OpenAPI document. This file must
+ * contain a request for each status, or the test fails. Status 500 is triggered by making the
+ * backend fail. ApiClient validates the reply bodies.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { request as httpRequest } from 'node:http'
@@ -93,8 +93,8 @@ describe('a client meets', () => {
 })
 
 /**
- * Returns a request that the API answers with the given status. It covers the two statuses that
- * most operations return for the same reason: 404 for a missing object, and 503 on a worker.
+ * Returns a request that produces the given status. Covers the two statuses common to most
+ * operations: 404 for a missing object, and 503 on a worker.
  */
 function defaultCall(status: number): Call {
   if (status === 404) return { id: 'nothing' }
@@ -105,7 +105,7 @@ type World = {
   readonly client: ApiClient
   readonly backend: TestBackend
   readonly ids: Ids
-  /** Makes all later calls of the backend fail. */
+  /** Makes all subsequent backend calls fail. */
   readonly breakBackend: () => void
 }
 
@@ -129,10 +129,7 @@ async function newWorld(call: Call): Promise<World> {
   return { client, backend, ids, breakBackend }
 }
 
-/**
- * Sends a request that turns its connection into a two-way stream. Returns the HTTP status of the
- * reply.
- */
+/** Sends a connection upgrade request and returns the reply's HTTP status. */
 async function upgrade(backend: TestBackend, path: string): Promise<number | undefined> {
   const folder = mkdtempSync(join(tmpdir(), 'tsswarm-statuses-'))
   const socketPath = join(folder, 'docker.sock')

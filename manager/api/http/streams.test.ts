@@ -1,4 +1,4 @@
-/** Tests replies that are sent as a stream: events of the swarm, and logs of tasks. */
+/** Tests the streaming replies for swarm events and task logs. */
 
 import { describe, expect, test } from 'vitest'
 import { silentLog } from '../../../lib/log.ts'
@@ -31,9 +31,8 @@ describe('events', () => {
 
     const all = linesOf(await client.ask(`GET /events?since=${NOW_S}&until=${NOW_S}`))
 
-    // Compares the events with Docker's official API definition. Fields that this definition lacks
-    // are removed first: `EventID` exists only in tsswarm, and `status`, `id` and `from` come from
-    // early versions of Docker.
+    // Validate the events against Docker's API definition, after removing the fields that it lacks:
+    // `EventID` is a tsswarm extension, and `status`, `id` and `from` are legacy Docker fields.
     for (const { status, id, from, EventID, ...event } of all) {
       expect(EventID).toMatch(/^\d+\.\d+\.\d+$/)
       const { ID, Attributes } = Object(event['Actor'])
@@ -116,8 +115,8 @@ describe('events', () => {
     expect([first?.what, second?.what]).toEqual(['config create a', 'config create b'])
     expect(await read(first?.id ?? '')).toEqual([second])
     expect(await read(second?.id ?? '')).toEqual([])
-    // The first event tells the client that earlier events are missing, because the test starts
-    // with an existing state and no history.
+    // The first event reports a gap, because the test starts with existing state but no event
+    // history.
     const [gap, ...rest] = await read('0.1.1')
     expect(gap?.what).toBe('daemon gap alpha')
     expect(rest).toEqual([first, second])

@@ -1,7 +1,7 @@
 /**
- * Reads times in query parameters. A time is either a number of seconds since 1970, such as
- * `1700000000.5`, or a string in the format of RFC 3339. The filter `until` also accepts a duration
- * such as `1h`. For all other parameters, clients convert durations to times before they send them.
+ * Parses times in query parameters. A time is either a Unix timestamp in seconds, such as
+ * `1700000000.5`, or an RFC 3339 string. The `until` filter also accepts a duration such as `1h`.
+ * For all other parameters, clients convert durations to times before sending them.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Filters } from './query.ts'
@@ -14,8 +14,8 @@ const UNITS_MS: ReadonlyMap<string, number> = new Map([
 ])
 
 /**
- * Returns the time as wall-clock time in milliseconds, or undefined if the string is empty. If the
- * string is invalid, throws SwarmError `invalid-argument` that names the parameter.
+ * Parses a time into wall-clock milliseconds. Returns undefined for an empty string. For an invalid
+ * one, throws SwarmError `invalid-argument` with the parameter's name.
  */
 export function parseTime(text: string, parameter: string): number | undefined {
   if (text === '') return undefined
@@ -32,9 +32,9 @@ function readTime(text: string): number {
 }
 
 /**
- * Returns a function that checks whether an object was created before the time in the filter
- * `until`. If this time is invalid, `newUntilTest` itself throws the error. So the client gets the
- * error even if there are no objects to check.
+ * Returns a predicate that checks whether an object was created before the time in the `until`
+ * filter. An invalid time throws immediately, so the client gets the error even if there are no
+ * objects to check.
  */
 export function newUntilTest(filters: Filters, nowMs: number): (createdMs: number) => boolean {
   const limits = filters.get('until')?.map((text) => parseUntil(text, nowMs))
@@ -42,8 +42,8 @@ export function newUntilTest(filters: Filters, nowMs: number): (createdMs: numbe
 }
 
 /**
- * Returns the value of the filter `until` as wall-clock time in milliseconds. The value is either a
- * time, or a duration such as `1h30m`, which is subtracted from the current time.
+ * Parses the `until` filter into wall-clock milliseconds. The value is either a time, or a duration
+ * such as `1h30m` before the current time.
  */
 function parseUntil(text: string, nowMs: number): number {
   const parts = /^(?:\d+(?:\.\d+)?(?:ms|h|m|s))+$/.test(text)

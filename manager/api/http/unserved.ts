@@ -5,8 +5,8 @@
 import { SwarmError } from '../../../lib/errors.ts'
 
 /**
- * The error messages for operations that tsswarm does not support. Each one has a pattern for the
- * paths of these operations, without the API version. The first pattern that matches is used.
+ * The error messages for unsupported operations, each with a pattern that matches their paths
+ * without the API version. The first match wins.
  */
 const SENTENCES: readonly (readonly [RegExp, string])[] = [
   [
@@ -30,8 +30,8 @@ const SENTENCES: readonly (readonly [RegExp, string])[] = [
 ]
 
 /**
- * Returns the error for a request that the server cannot handle. Its code is `unimplemented` if the
- * operation belongs to the Docker Engine API, and `not-found` for any other path.
+ * Returns the error for a request that has no route: `unimplemented` for a Docker Engine API
+ * operation, and `not-found` for any other path.
  */
 export function newUnserved(url: string): SwarmError {
   const path = (url.split('?')[0] ?? '').replace(/^\/(?:v\d+\.\d+\/)?/, '')

@@ -1,6 +1,6 @@
 /**
- * Tests the forced removal of a node that is still running. Its tasks must continue until their
- * replacements on other nodes are running.
+ * Tests the forced removal of a running node. Its tasks must keep running until their successors
+ * are running on other nodes.
  */
 import { expect, test } from 'vitest'
 import { ApiClient, member } from '../../../test/api-client.ts'

@@ -1,6 +1,6 @@
 /**
- * Drains a running node, with a short deadline, before a user removes it by force. Without this
- * step, its services would be interrupted until their new tasks are running on other nodes.
+ * Drains a running node, with a short deadline, before it is forcibly removed. Without this step,
+ * its services would be interrupted until their new tasks start on other nodes.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Node } from '../../../proto/gen/objects.ts'
@@ -12,14 +12,13 @@ import type { Backend } from '../backend.ts'
 import { untilState } from './await-state.ts'
 
 /**
- * The maximum time by which the removal of the node is delayed, in milliseconds. Many clients wait
- * at most 30 s for a reply.
+ * How long draining may delay a node's removal, in milliseconds. Many clients time out after 30 s.
  */
 const DEADLINE_MS = 20_000
 
 /**
- * Moves the tasks of a node to other nodes, and waits until this is done or the deadline has
- * passed. Tasks that cannot run elsewhere stay on the node.
+ * Moves a node's tasks to other nodes, and waits until they have moved or the deadline passes.
+ * Tasks that cannot run elsewhere stay on the node.
  */
 export async function vacateNode(backend: Backend, id: string): Promise<void> {
   for (;;) {
@@ -35,8 +34,8 @@ export async function vacateNode(backend: Backend, id: string): Promise<void> {
       await backend.write({ kind: 'nodeUpdate', nodeUpdate: { id, version, spec } })
       break
     } catch (error) {
-      // The error "update out of sequence" means that another client has changed the node in the
-      // meantime. The loop then reads the node again and retries.
+      // "update out of sequence" means that another client changed the node concurrently. In that
+      // case, reread the node and retry.
       if (!(error instanceof SwarmError && error.message === 'update out of sequence')) throw error
     }
   }
@@ -44,9 +43,9 @@ export async function vacateNode(backend: Backend, id: string): Promise<void> {
 }
 
 /**
- * Returns the node if it must be drained before its removal, that is, if it is running and has
- * tasks of replicated services. Tasks of other services cannot move. Returns undefined for a
- * manager, because managers cannot be removed.
+ * Returns the node if it needs draining before removal, meaning that it is running and has tasks of
+ * replicated services. Other tasks cannot move. Returns undefined for a manager, because managers
+ * cannot be removed.
  */
 function findOccupied(view: View, id: string): Node | undefined {
   const node = view.nodes.get(id)

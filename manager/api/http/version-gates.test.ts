@@ -1,6 +1,6 @@
 /**
- * Some features for images, disk usage and registries depend on the API version of the client. This
- * file tests that each version from 1.24 to 1.50 has the same features as in Docker.
+ * Tests the image, disk usage and registry features that depend on the client's API version. Each
+ * version from 1.24 to 1.50 must have the same features as in Docker.
  */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../../../lib/errors.ts'

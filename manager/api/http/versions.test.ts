@@ -1,7 +1,7 @@
 /**
- * Tests every version of the Docker Engine API that has changed something for swarms. With each of
- * these versions, every operation must succeed, and the reply must match the official definition of
- * version 1.50. The differences between the versions are tested elsewhere.
+ * Tests every Docker Engine API version that introduced a swarm-related change. In each version,
+ * every operation must succeed, and its reply must match Docker's definition of API 1.50. The
+ * differences between versions are tested elsewhere.
  */
 import { expect, test } from 'vitest'
 import {

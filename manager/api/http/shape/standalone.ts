@@ -131,7 +131,7 @@ function describe(status: StandaloneStatus, nowMs: number): string {
 }
 
 /**
- * Returns the networks of the container by name. Its addresses are included only while it is
+ * Returns the container's networks by name. Addresses are included only while the container is
  * running.
  */
 function networksToJson(
@@ -182,8 +182,8 @@ function endpointToJson(
 }
 
 /**
- * Returns the top-level fields in which older clients expect the container's address on the default
- * network.
+ * Returns the legacy top-level fields that older clients read to get the container's address on the
+ * default network.
  */
 function defaultNetworkToJson(bridge: JsonObject | undefined): JsonObject {
   const names = ['EndpointID', 'Gateway', 'IPAddress', 'IPPrefixLen', 'MacAddress']
@@ -222,8 +222,8 @@ function portToJson(port: PortConfig): readonly JsonObject[] {
 }
 
 /**
- * Returns the addresses at which a published port is open. If the user has not chosen an address,
- * the port is open at all IPv4 and IPv6 addresses.
+ * Returns the addresses that a published port listens on. Unless the user chose an address, these
+ * are the IPv4 and IPv6 wildcard addresses.
  */
 function listAddresses({ address }: PortConfig): readonly string[] {
   return address === '' ? ['0.0.0.0', '::'] : [address]

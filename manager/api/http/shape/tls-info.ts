@@ -1,8 +1,7 @@
 /**
- * Converts the root certificate that a node or the cluster trusts to Docker's JSON. Clients compare
- * the values of each node with those of the cluster to find nodes that still need a new
- * certificate. Node.js does not provide one of these values, the encoded subject, so this file
- * extracts it from the certificate.
+ * Converts the root certificate trusted by a node or the cluster to Docker's JSON. Clients compare
+ * each node's values with the cluster's to find nodes that still need a new certificate. Node.js
+ * does not expose the DER-encoded subject, so this file extracts it from the certificate.
  */
 import { X509Certificate } from 'node:crypto'
 
@@ -25,8 +24,8 @@ const known = new Map<string, TlsInfo | undefined>()
 const KNOWN_MAX = 8
 
 /**
- * Returns the data of the root certificate for Docker's JSON. Returns undefined if there is no
- * certificate or if it cannot be read.
+ * Returns a root certificate's details for Docker's JSON, or undefined if the certificate is
+ * missing or cannot be parsed.
  */
 export function tlsInfo(rootPem: string): TlsInfo | undefined {
   if (known.has(rootPem)) return known.get(rootPem)
@@ -47,7 +46,7 @@ function readInfo(rootPem: string): TlsInfo | undefined {
       CertIssuerPublicKey: key.toString('base64'),
     }
   } catch {
-    // A root certificate that cannot be parsed is treated as if the node had reported none.
+    // Treat an unparsable root certificate as missing.
     return undefined
   }
 }
@@ -63,10 +62,7 @@ function subjectOf(certificate: Buffer): Buffer {
   return certificate.subarray(at, endOf(certificate, at))
 }
 
-/**
- * Returns the offset at which the contents of a DER sequence begin. `at` is the offset of the
- * sequence's header.
- */
+/** Returns the offset of a DER sequence's contents. `at` is the offset of its header. */
 function enter(der: Buffer, at: number): number {
   if (der[at] !== SEQUENCE) throw new RangeError('no sequence where a certificate has one')
   return at + headerOf(der, at).length

@@ -1,6 +1,6 @@
 /**
- * Converts the resource usage of a container to the JSON of `docker stats`. As Docker's clients
- * expect, CPU times are in nanoseconds, and the previous values are included.
+ * Converts a container's resource usage to the JSON that `docker stats` expects. CPU times are in
+ * nanoseconds, and the previous sample is included.
  */
 import type { ContainerUsage, InterfaceUsage } from '../../../../proto/gen/container-streams.ts'
 import type { Task } from '../../../../proto/gen/objects.ts'
@@ -30,8 +30,8 @@ export function usageToJson(
     memory_stats: {
       usage: usage.memoryBytes,
       limit: usage.memoryLimitBytes,
-      // The memory that the container uses as a file cache. Clients subtract it from the used
-      // memory. The name of the field depends on the host's version of cgroups.
+      // The container's file cache, which clients subtract from its memory usage. The field name
+      // depends on the host's cgroup version.
       stats: { [usage.unified ? 'inactive_file' : 'total_inactive_file']: usage.memoryFileBytes },
     },
     blkio_stats: {

@@ -1,11 +1,11 @@
 /**
- * Refuses all volume drivers except `local`, for the volumes of services and nodes. The error
- * message names alternatives.
+ * Rejects all volume drivers except `local`, for both service and node volumes. The error message
+ * suggests alternatives.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { Field } from './shape.ts'
 
-/** Describes the field for the driver of a volume. It must be empty or `local`. */
+/** Describes a volume's driver field, which must be empty or `local`. */
 export function volumeDriver<T>(): Field<T> {
   return {
     read: (value, json, path) => {

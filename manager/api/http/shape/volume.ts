@@ -1,7 +1,4 @@
-/**
- * Converts a volume of a node to Docker's JSON. The size of the volume is included only for `docker
- * system df`.
- */
+/** Converts a node's volume to Docker's JSON. Its size is included only for `docker system df`. */
 import type { Volume } from '../../../../proto/volume-options.ts'
 import { formatTime, type JsonObject } from './objects.ts'
 
