@@ -1,8 +1,8 @@
 /**
  * Runs the data-driven test files from etcd-io/raft against the Raft core. It also checks that the
  * test runner detects wrong expectations and reports where a file is malformed. The data files must
- * be next to the repository, not inside it. If they are missing, one test prints a notice, or fails
- * when run in CI.
+ * be next to the repository, not inside it. Missing data files are reported, but cause a failure
+ * only in CI.
  */
 import { spawnSync } from 'node:child_process'
 import {
