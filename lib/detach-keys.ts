@@ -23,8 +23,8 @@ export class DetachKeys {
   }
 
   /**
-   * Returns the input to forward to the container's process. `isDetached` is true if the user has
-   * typed the detach sequence. Any input after that sequence is discarded.
+   * Returns the input to forward to the container's process. `isDetached` is true if the user typed
+   * the detach sequence. Any input after the sequence is discarded.
    */
   pass(typed: Uint8Array): { readonly data: Uint8Array; readonly isDetached: boolean } {
     const passed: number[] = []

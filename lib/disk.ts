@@ -1,42 +1,39 @@
 /**
- * The interface Disk: synchronous access to files below one directory. It is synchronous because
- * the consensus thread has to wait for fsync anyway. `node/io/disk.ts` implements it, and
- * `test/sim/disk.ts` simulates it. Written data is durable only after `sync`, and changed file
- * names only after `syncDirectory`. A failed sync is never retried, because the page cache may
- * already have dropped the data that it could not write.
+ * The Disk interface: synchronous access to the files under one directory. It is synchronous
+ * because the consensus thread has to wait for fsync anyway. `node/io/disk.ts` implements it, and
+ * `test/sim/disk.ts` simulates it. Written data is durable only after `sync`, and directory changes
+ * only after `syncDirectory`. A failed sync is never retried, because the page cache may have
+ * already dropped the data that it could not write.
  */
 import { type Code, SwarmError } from './errors.ts'
 
 /**
- * Access to files below one directory, the root. Paths are relative to the root, with `/` between
- * names. The empty path is the root itself. All methods throw SwarmErrors that `newDiskError`
- * creates. `facts.kind` in such an error is the kind of failure.
+ * Access to the files under a root directory. Paths are relative to the root and use `/` as the
+ * separator. The empty path is the root itself. On failure, methods throw a SwarmError from
+ * `newDiskError`, with the kind of failure in `facts.kind`.
  */
 export interface Disk {
   /** Returns the names in a directory, sorted by code unit. `.` and `..` are left out. */
   list(directory: string): readonly string[]
   /** Returns the length of a file in bytes. */
   size(path: string): number
-  /** Returns `length` bytes from `offset` on, or fewer if the file ends before. */
+  /** Reads `length` bytes starting at `offset`, or fewer if it reaches the end of the file. */
   read(path: string, offset: number, length: number): Uint8Array
   /**
-   * Creates a file of `sizeBytes` zero bytes and reserves its disk space. Throws if the file
+   * Creates a zero-filled file of `sizeBytes` and preallocates its disk space. Throws if the file
    * exists.
    */
   create(path: string, sizeBytes: number): void
   /**
-   * Writes the bytes at `offset`. The file becomes longer if necessary. The bytes can be lost in a
-   * crash until `sync` is called.
+   * Writes the bytes at `offset`, extending the file if necessary. The write is not durable until
+   * `sync` is called.
    */
   write(path: string, offset: number, bytes: Uint8Array): void
-  /**
-   * Shortens the file to `sizeBytes`. The new length survives a crash. Throws if the file would
-   * become longer.
-   */
+  /** Durably truncates the file to `sizeBytes`. Throws if that is larger than the current size. */
   truncate(path: string, sizeBytes: number): void
   /**
-   * Makes sure that the file's bytes and length survive a crash. The name of a new file survives a
-   * crash only after `syncDirectory`.
+   * Makes the file's contents and length durable. A new file's directory entry is durable only
+   * after `syncDirectory`.
    */
   sync(path: string): void
   /**
@@ -45,13 +42,13 @@ export interface Disk {
    */
   makeDirectory(path: string): void
   /**
-   * Renames a file. An existing file `to` is replaced atomically. The change can be lost in a crash
-   * until `syncDirectory` is called.
+   * Renames a file, atomically replacing `to` if it exists. The rename is not durable until
+   * `syncDirectory` is called.
    */
   rename(from: string, to: string): void
-  /** Removes the file. The removal can be lost in a crash until `syncDirectory` is called. */
+  /** Removes the file. The removal is not durable until `syncDirectory` is called. */
   remove(path: string): void
-  /** Makes sure that all creations, renames and removals in the directory survive a crash. */
+  /** Makes all creations, renames and removals in the directory durable. */
   syncDirectory(directory: string): void
 }
 
@@ -82,8 +79,8 @@ const REASON_BY_KIND: Readonly<Record<DiskErrorKind, string>> = {
 }
 
 /**
- * Returns the error for a failed operation on a Disk, with the facts `kind`, `operation` and
- * `file`. `cause` is the original error of the operating system.
+ * Returns the error for a failed Disk operation, with `kind`, `operation` and `file` in its
+ * `facts`. `cause` is the underlying OS error.
  */
 export function newDiskError(
   kind: DiskErrorKind,

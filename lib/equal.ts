@@ -1,7 +1,7 @@
 /**
- * Deep equality for plain data as `proto/gen` creates it: objects, arrays, maps, byte arrays and
- * primitives. An undefined field equals a missing one. The order of a map's entries does not
- * matter, because maps are sorted when they are encoded.
+ * Deep equality for the plain data that `proto/gen` creates: objects, arrays, maps, byte arrays and
+ * primitives. An undefined field equals a missing one. The order of map entries does not matter,
+ * because maps are sorted when encoded.
  */
 
 /** Whether both values have the same content. */

@@ -1,11 +1,11 @@
 /**
- * SwarmError: the only error type for requests that are refused or cannot be carried out. Its codes
- * have the names of gRPC's status codes. `proto/grpc.ts` converts the code to a gRPC status, and
- * `manager/api/http/errors.ts` to Docker's HTTP status. A bug is reported with an AssertionError
- * (`lib/assert.ts`), never with a SwarmError.
+ * SwarmError is the only error type for requests that are refused or cannot be carried out. Its
+ * codes are named after gRPC's status codes. `proto/grpc.ts` converts the code to a gRPC status,
+ * and `manager/api/http/errors.ts` converts it to Docker's HTTP status. Bugs throw an
+ * AssertionError (`lib/assert.ts`), never a SwarmError.
  */
 
-/** gRPC's status codes by name, in the order of their numbers (0 to 16). */
+/** The names of gRPC's status codes, in numeric order (0 to 16). */
 export const CODES = [
   'ok',
   'cancelled',
@@ -30,11 +30,11 @@ export type Code = (typeof CODES)[number]
 
 export type ErrorOptions = {
   readonly cause?: unknown
-  /** Whether the failed call can be retried without the risk that it takes effect twice. */
+  /** Whether the failed call is safe to retry, with no risk of taking effect twice. */
   readonly retriable?: boolean
   /**
-   * Values that help to understand the error, such as names, ids and indexes. They are used in logs
-   * and tests and must never contain a secret.
+   * Structured context for the error, such as names, IDs and indexes. These values appear in logs
+   * and tests, and must never contain a secret.
    */
   readonly facts?: Readonly<Record<string, string | number | boolean | undefined>>
 }

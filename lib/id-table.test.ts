@@ -1,6 +1,6 @@
 /**
- * Performs random operations on the table and on a Map, and compares the results. Some of the ids
- * have equal hashes.
+ * Performs random operations on the table and on a Map, and compares the results. Some of the IDs
+ * have colliding hashes.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'

@@ -1,14 +1,14 @@
 /**
- * IdTable: a hash table of values by id, for inserting hundreds of thousands of values at once. A
- * Map is slow at that, because it reads every key string again whenever it grows, which causes many
- * cache misses. This table keeps the hashes in one array of numbers, and reads an id only if the
- * hash matches. It does not store the ids, but gets them from the values. It uses open addressing
- * with linear probing.
+ * IdTable is a hash table keyed by ID, built for inserting hundreds of thousands of values at once.
+ * A Map is slow at this, because it rereads every key string whenever it grows, which causes many
+ * cache misses. This table keeps the hashes in one numeric array, and reads an ID only if its hash
+ * matches. IDs are not stored separately but read from the values. It uses open addressing with
+ * linear probing.
  */
 const CAPACITY_MIN = 16
 /**
- * The table has between `PLACES_MIN` and `PLACES_MAX` slots for each value. The minimum keeps
- * searches short, and the maximum limits the memory.
+ * The table keeps between `PLACES_MIN` and `PLACES_MAX` slots per value. The minimum keeps probe
+ * sequences short, and the maximum bounds memory usage.
  */
 const PLACES_MIN = 2
 const PLACES_MAX = 16
@@ -17,7 +17,7 @@ const PLACES_MAX = 16
  * `id.ts`. Other strings work too, but may collide more often.
  */
 const HASHED_CHARACTERS = 8
-/** The number that marks a free slot in the list of hashes. */
+/** The sentinel hash value that marks a free slot. */
 const FREE = 0
 
 export class IdTable<V> {
@@ -44,7 +44,7 @@ export class IdTable<V> {
     return this.#values[this.#find(id)]
   }
 
-  /** Adds the value. If the table contains a value with the same id, it is replaced. */
+  /** Adds the value, replacing any existing value with the same ID. */
   set(value: V): void {
     const id = this.#idOf(value)
     const at = this.#find(id)

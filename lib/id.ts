@@ -1,7 +1,6 @@
 /**
- * Creates object ids in Docker Swarm's format. An id consists of the last 25 digits of a random
- * number of 17 bytes in base 36. The highest bit of the number is set. Raft ids are different: they
- * are numbers below 2^53.
+ * Creates object IDs in Docker Swarm's format: the last 25 base-36 digits of a random 17-byte
+ * number whose highest bit is set. Raft IDs are different: they are numbers below 2^53.
  */
 import type { Random } from './random.ts'
 
@@ -10,8 +9,8 @@ export const ID_LENGTH = 25
 /** Returns a new id of 25 lower-case letters and digits. */
 export function newId(random: Random): string {
   const bytes = random.bytes(17)
-  // The random bytes are converted to a number in three parts of up to six bytes. Six bytes fit
-  // into a safe integer, so this is faster than processing 17 single bytes.
+  // Convert the random bytes to a number in three chunks of up to six bytes. Six bytes fit in a
+  // safe integer, so this is faster than processing 17 bytes one at a time.
   const [high, middle, low] = [
     numberOf(bytes, 0, 5),
     numberOf(bytes, 5, 11),

@@ -1,8 +1,8 @@
 /**
- * Parses image references as users write them (`nginx`, `ghcr.io/a/b:1`, `a@sha256:…`) into
- * registry, repository, tag and digest, and formats them in the full form that containerd uses as
- * names. Managers validate references with it, and agents parse them. The rules are those of
- * Docker's reference grammar (distribution/reference).
+ * Parses image references (`nginx`, `ghcr.io/a/b:1`, `a@sha256:…`) into registry, repository, tag
+ * and digest, and formats them as the fully qualified names that containerd uses. Managers use it
+ * to validate references, and agents use it to parse them. It follows Docker's reference grammar
+ * (distribution/reference).
  */
 import { SwarmError } from './errors.ts'
 
@@ -60,15 +60,15 @@ export function formatReference(reference: ImageReference): string {
 
 /**
  * Returns the short form that Docker displays, such as `nginx:latest`. It omits the default
- * registry `docker.io` and the folder `library`.
+ * registry `docker.io` and the `library` namespace.
  */
 export function formatFamiliar(reference: ImageReference): string {
   return formatReference(reference).replace(/^docker\.io\/(?:library\/(?=[^/]*$))?/, '')
 }
 
 /**
- * Returns the part of the reference by which a registry finds the image: the digest, or else the
- * tag.
+ * Returns the identifier used to look up the image in a registry: the digest if there is one, or
+ * else the tag.
  */
 export function referenceTarget(reference: ImageReference): string {
   return reference.digest ?? reference.tag ?? 'latest'

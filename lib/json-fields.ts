@@ -21,7 +21,7 @@ export class Fields {
     return value
   }
 
-  /** Returns a field with a whole number that JavaScript can represent exactly. */
+  /** Returns a field that must be a safe integer. */
   integer(name: string): number {
     const value = this.#values[name]
     if (typeof value !== 'number' || !Number.isSafeInteger(value)) {

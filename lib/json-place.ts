@@ -1,7 +1,7 @@
 /**
- * Strictly reads JSON that users wrote by hand. Each value is kept together with its path, so that
- * errors can name it (`syscalls[3].action: must be …`). Unknown members are refused instead of
- * being silently ignored. Null and missing members count as empty.
+ * A strict reader for hand-written JSON. Each value carries its path, so that errors can name it
+ * (`syscalls[3].action: must be …`). Unknown members are refused rather than silently ignored. Null
+ * and missing members count as empty.
  */
 import { SwarmError } from './errors.ts'
 

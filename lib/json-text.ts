@@ -9,7 +9,7 @@ const TOKEN =
   /"(?:[^"\\\p{Cc}]|\\(?:["\\/bfnrt]|u[\da-f]{4}))*"|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:e[+-]?\d+)?|true|false|null|[{}[\],:]/iuy
 const SPACE = /[ \t\r\n]*/y
 
-/** Describes which symbols may come next in the JSON text. */
+/** The tokens that may come next in the JSON text. */
 type Next = 'value' | 'value or ]' | 'name' | 'name or }' | ':' | ', or end'
 
 type Fault = { readonly at: number; readonly reason: string }

@@ -1,9 +1,9 @@
 /**
- * Leniently reads JSON in which any member may be missing, for example from the API or a registry.
- * The functions read a member by its path, and return an empty value if it is missing or has
- * another type. The JSON is never converted to typed objects, because an update must send back the
- * fields that this version does not know. For strict reading, see `json-fields.ts` (files of our
- * own programs) and `json-place.ts` (files of users).
+ * A lenient reader for JSON in which any member may be missing, such as API and registry responses.
+ * The functions read a member by its path, and return an empty value if it is missing or has the
+ * wrong type. The JSON is never converted to typed objects, because an update must preserve fields
+ * that this version does not know about. For strict reading, see `json-fields.ts` (files written by
+ * tsswarm) and `json-place.ts` (files written by users).
  */
 import { SwarmError } from './errors.ts'
 
@@ -29,8 +29,8 @@ export function parseJson(text: string): Json {
 }
 
 /**
- * Parses a JSON object. If the text does not contain an object, throws the SwarmError `data-loss`.
- * `what` is the name of the data in that error.
+ * Parses a JSON object. Throws a SwarmError `data-loss` if the text is anything else. `what` names
+ * the data in the error message.
  */
 export function parseJsonObject(text: Uint8Array | string, what: string): JsonObject {
   const value = parseJson(typeof text === 'string' ? text : new TextDecoder().decode(text))
@@ -97,15 +97,15 @@ export function labelsAt(json: Json, ...path: readonly string[]): ReadonlyMap<st
 }
 
 /**
- * Parses the time at this path, a text in the format of RFC 3339. Returns the time in milliseconds,
- * or undefined if there is no valid time.
+ * Parses the RFC 3339 timestamp at this path. Returns milliseconds, or undefined if the timestamp
+ * is missing or invalid.
  */
 export function timeAt(json: Json, ...path: readonly string[]): number | undefined {
   const ms = Date.parse(textAt(json, ...path))
   return Number.isNaN(ms) ? undefined : ms
 }
 
-/** Returns the object without members that are undefined, because JSON does not support these. */
+/** Returns the object without its undefined members, which JSON cannot represent. */
 export function compact(object: JsonObject): JsonObject {
   return Object.fromEntries(Object.entries(object).filter(([, value]) => value !== undefined))
 }

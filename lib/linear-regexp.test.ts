@@ -1,6 +1,6 @@
 /**
- * Tests regular expressions from users: they match as in Go and never take a long time. Invalid
- * expressions are refused with a reason.
+ * Tests that user-supplied regular expressions match as they do in Go and always finish quickly,
+ * and that invalid ones are refused with a reason.
  */
 import { expect, test } from 'vitest'
 import { compileLinear } from './linear-regexp.ts'

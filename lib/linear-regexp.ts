@@ -1,9 +1,9 @@
 /**
- * Compiles regular expressions from users. As with Go's RE2, the time for a match grows only
- * linearly with the length of the text, so no expression can block the process. V8 contains such an
- * engine, which must be enabled with a flag. This file sets the flag when it is loaded. Other
- * regular expressions are not affected, because each expression must select the engine. The engine
- * does not support lookarounds and backreferences, so these are refused.
+ * Compiles user-supplied regular expressions. As with Go's RE2, matching takes linear time in the
+ * length of the text, so no expression can block the process. V8 has a linear-time engine behind a
+ * flag, which this file sets when it is loaded. Other regular expressions are unaffected, because
+ * each expression must opt in. The engine does not support lookarounds or backreferences, so these
+ * are refused.
  */
 import { setFlagsFromString } from 'node:v8'
 import { SwarmError } from './errors.ts'

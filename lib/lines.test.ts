@@ -1,6 +1,5 @@
 /**
- * Tests how text is split into lines: at newlines, with a last line that has no newline, and with
- * lines that are too long.
+ * Tests splitting text into lines, including an unterminated last line and lines that are too long.
  */
 import { expect, test } from 'vitest'
 import { LINE_BYTES_MAX, splitLines } from './lines.ts'

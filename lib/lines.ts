@@ -1,6 +1,6 @@
 /**
- * Splits output into lines for log readers. Lines that are too long are split too, at the same
- * length as in Docker.
+ * Splits output into lines for log readers. Overlong lines are broken up at the same length as in
+ * Docker.
  */
 
 /** The maximum length of a line in bytes. Longer lines are split into parts of this size. */

@@ -1,6 +1,6 @@
 /**
- * Tests LivedTime, a clock that does not count the time in which the process was suspended. If more
- * than a second has passed between two readings, only one second counts.
+ * Tests LivedTime, a clock that excludes the time that the process spends suspended. A gap between
+ * two readings counts as one second at most.
  */
 import { expect, test } from 'vitest'
 import { LivedTime } from './lived-time.ts'

@@ -1,13 +1,13 @@
 /**
- * "Lived time" is monotonic time minus the periods in which this process was suspended, for example
- * by a live migration or a snapshot of the machine. It is used for timeouts on messages from other
- * nodes. After a suspension, the process reads the clock before it reads the messages that have
- * queued up. With the normal clock, it would wrongly conclude that the other nodes have timed out.
+ * "Lived time" is monotonic time minus the time that this process spent suspended, for example
+ * during a live migration or VM snapshot. It is used for timeouts on messages from other nodes.
+ * When the process resumes, it reads the clock before it reads the queued messages. With the normal
+ * clock, it would wrongly conclude that the other nodes had timed out.
  */
 
 /**
- * A longer gap between two readings of the clock means that the process was probably suspended. The
- * gap is then capped at this many milliseconds.
+ * The most that one gap between clock readings can count, in milliseconds. A longer gap probably
+ * means that the process was suspended.
  */
 export const GAP_MAX_MS = 1_000
 
@@ -16,18 +16,15 @@ export class LivedTime {
   #lookedMs: number
 
   /**
-   * Starts the clock at `nowMs`, the current monotonic time. From then on, it skips the periods in
-   * which the process is suspended.
+   * Starts the clock at `nowMs`, the current monotonic time. From then on, it skips any time that
+   * the process spends suspended.
    */
   constructor(nowMs: number) {
     this.#livedMs = nowMs
     this.#lookedMs = nowMs
   }
 
-  /**
-   * Converts the monotonic time `nowMs` to a time that excludes the periods in which this process
-   * was suspended.
-   */
+  /** Converts the monotonic time `nowMs` to a time that excludes this process's suspensions. */
   at(nowMs: number): number {
     this.#livedMs += Math.min(nowMs - this.#lookedMs, GAP_MAX_MS)
     this.#lookedMs = nowMs

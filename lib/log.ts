@@ -1,6 +1,6 @@
 /**
- * The interface Log: the part of the logging library pino that the project uses. Messages are
- * constant strings, and all variable data is in fields. Secrets, tokens and keys must never be
+ * The Log interface: the subset of the pino logging library that this project uses. Messages are
+ * constant strings, and all variable data goes in fields. Secrets, tokens and keys must never be
  * logged. As a safety net, `node/io/log.ts` redacts them.
  */
 
@@ -15,7 +15,7 @@ export interface Log {
   child(bindings: LogFields): Log
 }
 
-/** A Log without output, for tests and tools. */
+/** A Log that discards everything, for tests and tools. */
 export const silentLog: Log = {
   error: () => undefined,
   warn: () => undefined,

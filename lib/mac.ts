@@ -1,6 +1,6 @@
 /**
- * Derives the MAC addresses of tasks from their IPv4 addresses, as Docker does. So nodes do not
- * need to exchange MAC addresses, and managers can display them.
+ * Derives a task's MAC address from its IPv4 address, as Docker does. This way nodes do not need to
+ * exchange MAC addresses, and managers can display them.
  */
 
 /**
@@ -12,8 +12,8 @@ export function macOf(address: string): string | undefined {
 }
 
 /**
- * Derives the MAC address for a container's interface on the network `bridge` from its IPv4
- * address. It has a different prefix than the addresses of `macOf`.
+ * Derives a container's MAC address on the `bridge` network from its IPv4 address. It uses a
+ * different prefix than `macOf`.
  */
 export function bridgeMacOf(address: string): string | undefined {
   return withPrefix('02:54', address)

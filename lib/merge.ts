@@ -1,8 +1,8 @@
 /**
- * Three-way merge of plain data as `proto/gen` creates it. Two people have changed copies of the
- * same object, and the result contains the changes of both. Objects are merged member by member.
- * Lists are merged item by item if their items have a key. Other lists count as a single value. If
- * both people have changed a value differently, this is a conflict.
+ * A three-way merge for the plain data that `proto/gen` creates. It combines the changes made to
+ * two copies of the same object. Objects are merged member by member. Lists are merged item by item
+ * if their items have a key, and are otherwise treated as a single value. It is a conflict if the
+ * two sides changed the same value in different ways.
  */
 import { isEqual } from './equal.ts'
 
@@ -55,7 +55,7 @@ function mergeValue({ base, mine, theirs }: Sides, path: string, keyOf: KeyOf): 
 }
 
 /**
- * Merges two versions of a map. The entries have the order of `theirs`, followed by the entries
+ * Merges two versions of a map. The result keeps the order of `theirs`, followed by the entries
  * that only `mine` has.
  */
 function mergeMaps(
@@ -83,8 +83,7 @@ type PlainObject = Readonly<Record<string, unknown>>
 
 /**
  * Merges two versions of an object member by member. `base` is their common ancestor, or undefined
- * if both sides have added the object. In that case, a member that only one side has is not a
- * conflict.
+ * if both sides added the object. In that case, a member that only one side has is not a conflict.
  */
 function mergeRecords(
   {

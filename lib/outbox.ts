@@ -7,10 +7,7 @@ import { assert } from './assert.ts'
 
 export class Outbox<T> {
   #waiting: T[] = []
-  /**
-   * The batch that `ready` returned last, if the caller has not confirmed it with `advance` yet.
-   * Otherwise undefined.
-   */
+  /** The last batch returned by `ready`, until the caller acknowledges it with `advance`. */
   #given: readonly T[] | undefined
 
   push(effect: T): void {
@@ -18,9 +15,9 @@ export class Outbox<T> {
   }
 
   /**
-   * Returns the next batch: all effects (requested actions) that were added since the last one, in
-   * order. Returns undefined if there are none, or if the last batch was not confirmed with
-   * `advance` yet.
+   * Returns the next batch: all effects (requested actions) added since the previous batch, in
+   * order. Returns undefined if there are none, or if the previous batch has not been acknowledged
+   * with `advance`.
    */
   ready(): readonly T[] | undefined {
     if (this.#given !== undefined || this.#waiting.length === 0) return undefined
@@ -30,8 +27,8 @@ export class Outbox<T> {
   }
 
   /**
-   * Confirms that the caller has carried out all requested actions in `batch`, or has at least
-   * started them. Only then does `ready` return the next batch.
+   * Acknowledges that the caller has carried out, or at least started, every action in `batch`.
+   * `ready` does not return the next batch until this is called.
    */
   advance(batch: readonly T[]): void {
     assert(batch === this.#given, 'only the batch that was given can be done')

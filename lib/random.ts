@@ -1,5 +1,5 @@
 /**
- * The interface Random, and a seeded generator for the simulator. Random numbers are used for ids,
+ * The Random interface, and a seeded generator for the simulator. Random numbers are used for IDs,
  * tokens and jitter. In production they come from the kernel's secure generator
  * (`node/io/random.ts`). The seeded generator is xoshiro128**, and its seed is expanded with
  * splitmix32. `split(name)` returns an independent generator, so that extra draws in one part of a
@@ -8,14 +8,14 @@
 
 export interface Random {
   bytes(length: number): Uint8Array
-  /** Returns a random whole number from 0 to `below` - 1. `below` must be from 1 to 2^32. */
+  /** Returns a random integer in [0, `below`). `below` must be between 1 and 2^32. */
   integer(below: number): number
 }
 
 export interface SeededRandom extends Random {
-  /** Returns an independent generator for the part of the simulation with this name. */
+  /** Returns an independent generator for the named part of the simulation. */
   split(name: string): SeededRandom
-  /** Returns a random fraction that is at least 0 and less than 1. */
+  /** Returns a random number in [0, 1). */
   fraction(): number
 }
 

@@ -1,6 +1,6 @@
 /**
- * Parses registry credentials as Docker's clients send them in the header X-Registry-Auth, which is
- * base64url of a JSON object. Credentials must never appear in a log or an error message.
+ * Parses the registry credentials that Docker clients send in the X-Registry-Auth header as
+ * base64url-encoded JSON. Credentials must never appear in a log or an error message.
  */
 import { SwarmError } from './errors.ts'
 

@@ -1,6 +1,5 @@
 /**
- * Tests that archives can be read as they were written, whatever the sizes of the chunks are, and
- * that invalid archives are refused.
+ * Tests that archives round-trip regardless of chunk size, and that invalid archives are refused.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'

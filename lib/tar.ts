@@ -1,6 +1,6 @@
 /**
- * Reads and writes tar archives as streams with the library `modern-tar`, and converts its errors
- * to SwarmErrors. Names of entries are not checked or changed, so callers that unpack an archive
+ * Reads and writes tar archives as streams using the `modern-tar` library, and converts its errors
+ * to SwarmErrors. Entry names are not validated or sanitized, so callers that unpack an archive
  * must guard against path traversal themselves.
  */
 import { createTarDecoder, createTarPacker, type TarHeader } from 'modern-tar'
@@ -8,7 +8,7 @@ import { SwarmError } from './errors.ts'
 import { trimEndOf } from './trim-end.ts'
 
 export type TarEntry = {
-  /** The name of the entry, without a slash at the end. */
+  /** The entry's name, without a trailing slash. */
   readonly name: string
   /**
    * The type of the entry. `link` is a symbolic link, and `same` is a hard link to an earlier
@@ -21,7 +21,7 @@ export type TarEntry = {
   readonly gid: number
   /** The size of a file in bytes. 0 for all other entries. */
   readonly sizeBytes: number
-  /** The time of the file's last change, in milliseconds since 1970. */
+  /** The file's modification time, in Unix milliseconds. */
   readonly modifiedMs: number
   /** The target of a symbolic or hard link. Empty for other entries. */
   readonly target: string
@@ -29,10 +29,7 @@ export type TarEntry = {
 
 export type TarPart = {
   readonly entry: TarEntry
-  /**
-   * The contents of a file. They must be read before the next entry is requested, because they are
-   * skipped otherwise.
-   */
+  /** The file's contents. Read them before requesting the next entry, or they are skipped. */
   readonly data: AsyncIterable<Uint8Array>
 }
 
@@ -61,8 +58,8 @@ const KINDS: ReadonlyMap<string, TarEntry['kind']> = new Map([
 ])
 
 /**
- * Returns the entries of an archive. Throws a SwarmError `invalid-argument` if the bytes are not an
- * archive or end too early. If reading `archive` itself fails, that error is thrown unchanged.
+ * Yields an archive's entries. Throws a SwarmError `invalid-argument` if the data is not a tar
+ * archive or is truncated. An error from reading `archive` itself is rethrown unchanged.
  */
 export async function* readTar(archive: Pieces): AsyncGenerator<TarPart> {
   let failure: unknown
@@ -93,8 +90,7 @@ export async function* readTar(archive: Pieces): AsyncGenerator<TarPart> {
       if (!value.body.locked) await value.body.cancel()
     }
   } finally {
-    // Aborting this signal ends the reading of the archive. It also closes the stream from which
-    // the archive is read.
+    // Aborting this signal stops reading the archive and closes the source stream.
     ending.abort()
   }
 }
@@ -111,8 +107,8 @@ async function* readData(
 }
 
 /**
- * Returns a tar archive as a stream. The callback `write` adds the entries, and has to wait if the
- * consumer is slow.
+ * Returns a tar archive as a stream. The `write` callback adds the entries, and a slow consumer
+ * applies backpressure to it.
  */
 export async function* writeTar(
   write: (writer: TarWriter) => Promise<void>,
@@ -123,7 +119,7 @@ export async function* writeTar(
   }
   const writing = write({ add })
     .then(() => controller.finalize())
-    // An error in the callback `write` is passed to the archive's consumer. It is dropped if the
+    // An error from the `write` callback is passed to the archive's consumer, or dropped if the
     // consumer has already stopped reading.
     .catch((error: unknown) => controller.error(error))
   try {

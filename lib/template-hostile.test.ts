@@ -1,4 +1,4 @@
-/** Tests templates that try to take a long time, to use much memory or to reveal secrets. */
+/** Tests hostile templates that try to waste time, exhaust memory or leak secrets. */
 import { describe, expect, test } from 'vitest'
 import { compileTemplate, type TemplateValue } from './template.ts'
 

@@ -1,8 +1,8 @@
 /**
- * The parser for templates in the language of Go's text/template. It supports the part of the
- * language that `--format` and services need: text, fields, pipelines, function calls, `if`,
- * `range`, `with`, variables and trimming. It refuses `define`, `template`, `block` and `break`.
- * `template-scanner.ts` reads the tokens, and `template.ts` evaluates the tree.
+ * The parser for Go text/template syntax. It supports the subset that `--format` and services need:
+ * text, fields, pipelines, function calls, `if`, `range`, `with`, variables and whitespace
+ * trimming. It refuses `define`, `template`, `block` and `break`. `template-scanner.ts` produces
+ * the tokens, and `template.ts` evaluates the tree.
  */
 import { type Piece, scanTemplate, type Token, templateError } from './template-scanner.ts'
 
@@ -54,7 +54,7 @@ export function parseTemplate(source: string): readonly TemplateNode[] {
 type Parsed = {
   readonly nodes: readonly TemplateNode[]
   /**
-   * The `{{end}}` or `{{else}}` at which parsing stopped. Undefined if it reached the end of the
+   * The `{{end}}` or `{{else}}` where parsing stopped. Undefined if it reached the end of the
    * template.
    */
   readonly end: Action | undefined
@@ -109,8 +109,8 @@ class Parser {
   }
 
   /**
-   * Parses the part of the template between `else` and `end`. An `else if` is parsed as an inner
-   * block that ends with the same `end`.
+   * Parses the part of the template between `else` and `end`. An `else if` is parsed as a nested
+   * block that shares the outer block's `end`.
    */
   #parseElse({ end }: Parsed): Parsed {
     if (end === undefined) return { nodes: [], end }

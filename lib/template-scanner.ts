@@ -1,8 +1,8 @@
 /**
- * The lexer for templates in the language of Go's text/template. It splits a template into text and
- * actions (`{{…}}`), and actions into tokens. Every character is read only once, so the time is
- * linear in the length of the template. `template-parser.ts` builds the tree. A template may
- * contain a secret, so errors name the line and the column, but never quote the template.
+ * The lexer for Go text/template syntax. It splits a template into text and actions (`{{…}}`), and
+ * actions into tokens. It reads each character only once, so it runs in linear time.
+ * `template-parser.ts` builds the tree. A template may contain a secret, so errors give the line
+ * and column but never quote the template.
  */
 import { SwarmError } from './errors.ts'
 
@@ -11,8 +11,8 @@ export type Token = {
   readonly text: string
   readonly at: number
   /**
-   * Whether there is no space between this token and the previous one. In `$service.Name`, this is
-   * the case for `.Name`.
+   * Whether this token directly follows the previous one with no space, like `.Name` in
+   * `$service.Name`.
    */
   readonly isJoined: boolean
 }
@@ -22,10 +22,7 @@ export type Piece =
   | { readonly kind: 'action'; readonly tokens: readonly Token[]; readonly at: number }
 
 const KINDS = ['number', 'sign', 'variable', 'field', 'word'] as const
-/**
- * This expression matches one token. No two of its parts can match the same characters, so it needs
- * little backtracking.
- */
+/** Matches one token. The alternatives do not overlap, so there is little backtracking. */
 const TOKEN = /(-?\d+(?:\.\d+)?)|(:=|[|(),])|(\$\w*)|((?:\.\w+)+|\.)|(\w+)/y
 const SPACE = /\s*/y
 const ESCAPES: Readonly<Record<string, string>> = { n: '\n', t: '\t', r: '\r' }
@@ -58,8 +55,7 @@ export function scanTemplate(source: string): readonly Piece[] {
 }
 
 /**
- * Returns the position after the comment that starts here. Returns undefined if no comment starts
- * here.
+ * Returns the position after the comment that starts at `from`, or undefined if none starts there.
  */
 function skipComment(source: string, from: number): number | undefined {
   const start = skipSpace(source, from)
@@ -69,7 +65,7 @@ function skipComment(source: string, from: number): number | undefined {
   return end + 2
 }
 
-/** Returns the tokens of an action up to `}}`, and the position after it. */
+/** Returns an action's tokens and the position after its closing `}}`. */
 function scanAction(
   source: string,
   from: number,
@@ -107,8 +103,8 @@ function scanToken(source: string, from: number): Scanned {
 }
 
 /**
- * Reads a string in double quotes or backquotes. The result has no quotes, and escapes such as `\n`
- * are replaced.
+ * Reads a string in double quotes or backticks. The result has its quotes removed and escapes such
+ * as `\n` decoded.
  */
 function scanString(source: string, from: number): Scanned | undefined {
   const quote = source[from]

@@ -1,7 +1,4 @@
-/**
- * Tests Go templates as users of `docker … --format` write them, and templates that are not
- * supported.
- */
+/** Tests Go templates typical of `docker … --format`, as well as unsupported templates. */
 import { describe, expect, test } from 'vitest'
 import { compileTemplate, type TemplateValue } from './template.ts'
 

@@ -1,12 +1,12 @@
 /**
- * Evaluates templates in the language of Go's text/template over plain values. It has Docker's
- * functions (`json`, `split`, `join`, `title`, `lower`, `upper`, `pad`, `truncate`, `println`) and
- * Go's own (`eq`, `len`, `index`, `printf`, …). Values are printed as in Go: `true`, `[a b]`,
- * `map[k:v]`, and `<no value>` for missing ones. `template-parser.ts` describes the syntax.
+ * Evaluates Go text/template templates over plain values. It provides Docker's functions (`json`,
+ * `split`, `join`, `title`, `lower`, `upper`, `pad`, `truncate`, `println`) and Go's own (`eq`,
+ * `len`, `index`, `printf`, …). Values are printed as in Go: `true`, `[a b]`, `map[k:v]`, and `<no
+ * value>` for missing ones. `template-parser.ts` describes the syntax.
  *
- * Services contain templates from users, so each evaluation has a budget. The cost of each step,
- * and of each value that is read or created, is subtracted from the budget first. Errors contain a
- * position and never quote the template, because it may contain a secret.
+ * Services contain user-supplied templates, so each evaluation has a budget. Every step, and every
+ * value that is read or created, is charged against it up front. Errors give a position but never
+ * quote the template, because it may contain a secret.
  */
 import { SwarmError } from './errors.ts'
 import {
@@ -51,13 +51,10 @@ const ITEM_COST = 10
 
 type Scope = {
   readonly dot: TemplateValue
-  /**
-   * The variables that were defined in this block. Variables of the surrounding blocks are in
-   * `outer`.
-   */
+  /** The variables defined in this block. Those of the enclosing blocks are in `outer`. */
   readonly variables: Map<string, TemplateValue>
   readonly outer: Scope | undefined
-  /** Whether an unknown field is an error. Otherwise it is printed as `<no value>`. */
+  /** Whether an unknown field causes an error instead of printing as `<no value>`. */
   readonly isStrict: boolean
   readonly functions: Functions
   readonly work: Work
@@ -72,13 +69,13 @@ type Builtin = (args: readonly TemplateValue[], work: Work) => TemplateValue
 
 export type TemplateOptions = {
   /**
-   * Whether an unknown field is an error that lists the known fields. Otherwise it is printed as
+   * Whether an unknown field causes an error that lists the known fields, instead of printing as
    * `<no value>`.
    */
   readonly isStrict: boolean
   /**
-   * The budget for one evaluation, in steps and characters. It must be set for templates from
-   * users.
+   * The budget for one evaluation, in steps and characters. It must be set for user-supplied
+   * templates.
    */
   readonly workMax?: number
   /** A budget that several templates share. The cost of each evaluation is subtracted from it. */
@@ -127,8 +124,8 @@ export function compileTemplate(
 }
 
 /**
- * The remaining budget of one evaluation, which limits its time and memory. Also contains the
- * position in the template that the evaluation has reached.
+ * Tracks one evaluation's remaining budget, which limits its time and memory, and its current
+ * position in the template.
  */
 class Work {
   #left: number
@@ -171,8 +168,8 @@ function fault(reason: string): SwarmError {
 }
 
 /**
- * Evaluates a list of nodes of the template's syntax tree and returns the resulting text. If a node
- * defines a variable, the following nodes can use it.
+ * Evaluates a list of syntax tree nodes and returns the resulting text. A variable defined by one
+ * node is visible to the nodes after it.
  */
 function render(nodes: readonly TemplateNode[], scope: Scope): string {
   let output = ''
@@ -252,8 +249,8 @@ function evaluateCall(
 }
 
 /**
- * Calls a function of the template. The cost of its arguments and of its result is subtracted from
- * the budget, which limits the time and memory of one evaluation.
+ * Calls a template function. Its arguments and result are charged against the budget that limits
+ * the evaluation's time and memory.
  */
 function callFunction(
   { at, name }: Extract<Operand, { readonly kind: 'function' }>,
@@ -370,8 +367,8 @@ function findFunction(name: string, functions: Functions): Builtin | undefined {
 }
 
 /**
- * Throws if the template contains an unknown function. This is checked for all calls, even if they
- * would not be reached, for example in a range over an empty list.
+ * Throws if the template uses an unknown function. Every call is checked, even one that would never
+ * run, such as inside a range over an empty list.
  */
 function checkFunctions(
   source: string,
@@ -394,7 +391,7 @@ function checkFunctions(
   }
 }
 
-/** Formats a value as Go's package `fmt` does. */
+/** Formats a value the way Go's `fmt` package does. */
 export function formatValue(value: TemplateValue): string {
   if (value === undefined || value === null) return '<no value>'
   if (isList(value)) return `[${value.map(formatValue).join(' ')}]`

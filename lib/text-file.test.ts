@@ -1,6 +1,6 @@
 /**
- * Tests the decoding of text files as editors save them, and the errors for files that cannot be
- * decoded.
+ * Tests decoding text files in the encodings that editors produce, and the errors for files that
+ * cannot be decoded.
  */
 import { expect, test } from 'vitest'
 import { savedForms } from '../test/saved-texts.ts'

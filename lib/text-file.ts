@@ -1,8 +1,8 @@
 /**
- * Decodes text files as editors save them: with or without a byte-order mark, in UTF-8 or UTF-16,
- * with any line endings. Other encodings cannot be recognised. Files with bytes that are not valid
- * UTF-8 are therefore refused with the line number, so that no text is damaged. Callers read the
- * file and pass its bytes, and its `name` for error messages.
+ * Decodes text files in the formats that editors produce: UTF-8 or UTF-16, with or without a
+ * byte-order mark, and with any line endings. Other encodings cannot be detected, so invalid UTF-8
+ * is refused with a line number rather than silently corrupted. The caller reads the file and
+ * passes its bytes, along with a `name` for error messages.
  */
 import { SwarmError } from './errors.ts'
 
@@ -31,17 +31,14 @@ export function decodeCharacters(bytes: Uint8Array, name: string): string {
   throw refuse(`${name}: NUL character in line ${line}: save the file as UTF-8`)
 }
 
-/**
- * Decodes a file in the same way as `decodeCharacters`, but replaces invalid bytes and does not
- * refuse them.
- */
+/** Like `decodeCharacters`, but replaces invalid bytes instead of refusing them. */
 export function decodeLeniently(bytes: Uint8Array): string {
   return new TextDecoder(findEncoding(bytes)).decode(bytes)
 }
 
 /**
- * Decodes certificates or keys in PEM format. Invalid characters are accepted, because such files
- * often contain comments in old encodings.
+ * Decodes PEM certificates or keys. Invalid characters are tolerated, because PEM files often
+ * contain comments in legacy encodings.
  */
 export function decodePem(bytes: Uint8Array): string {
   return decodeLeniently(bytes).replace(LINE_END, '\n')
@@ -79,8 +76,8 @@ function findText(bytes: Uint8Array, encoding: string): string | undefined {
 }
 
 /**
- * Returns the number of the first line that is not valid UTF-8. Each line can be checked alone,
- * because a character in UTF-8 never contains the byte of a newline.
+ * Returns the number of the first line that is not valid UTF-8. Lines can be checked independently,
+ * because a multibyte UTF-8 character never contains a newline byte.
  */
 function findInvalidLine(bytes: Uint8Array): number {
   for (let start = 0, line = 1; ; line++) {

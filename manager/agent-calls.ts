@@ -14,21 +14,18 @@ import type { ManagerConfig, ManagerInput, ManagerOutput } from './manager-inter
 import type { View } from './store/view.ts'
 
 /**
- * The maximum number of times that a command is forwarded: once to the leader, and once from there
- * to the manager that has the node's session.
+ * The maximum number of times that a command is forwarded: once to the leader, and once more to the
+ * manager that holds the node's session.
  */
 const HOPS_MAX = 2
 
 type Command = Extract<ManagerInput, { readonly kind: 'command' }>
 
-/** The members of the Raft group and their leader, as far as this manager knows them. */
+/** This manager's view of the Raft group's members and leader. */
 export type Reach = {
   readonly raftId: number
   readonly members: readonly Member[]
-  /**
-   * The manager that leads the cluster. Undefined if this manager leads it, or if no leader is
-   * known.
-   */
+  /** The current leader. Undefined if this manager is the leader or no leader is known. */
   readonly leader: Member | undefined
   /**
    * The components of this manager that run only while it is the leader. Undefined on a follower.
@@ -53,8 +50,8 @@ type CommandAnswer = Extract<ManagerOutput, { readonly kind: 'command-answer' }>
 export class AgentCalls {
   readonly #dispatcher: Dispatcher
   /**
-   * The commands that are still being delivered to agents, by id. A forwarded command uses the same
-   * id in the request to the other manager.
+   * The commands in flight to agents, by ID. A forwarded command keeps the same ID in the request
+   * to the next manager.
    */
   #commands = new Map<number, Command>()
   #lastCommand = 0
@@ -72,7 +69,7 @@ export class AgentCalls {
   }
 
   /**
-   * Informs the dispatcher about an event of an agent's session, or about the answer to one of its
+   * Passes an agent session event to the dispatcher, or the response to one of the dispatcher's own
    * requests.
    */
   step(input: DispatcherInput): void {
@@ -95,8 +92,8 @@ export class AgentCalls {
   }
 
   /**
-   * Passes the leader's reply to relayed heartbeats on to the dispatcher. A reply from another term
-   * is treated as missing.
+   * Gives the dispatcher the leader's reply to a batch of relayed heartbeats. A reply from a
+   * different term counts as no reply.
    */
   relayDone(id: number, reply: RelayReply | undefined, term: number): void {
     const isCurrent = reply !== undefined && reply.term === term
@@ -104,7 +101,7 @@ export class AgentCalls {
   }
 
   /**
-   * Delivers a command to a node's agent if the node has its session with this manager. Otherwise,
+   * Delivers a command to a node's agent if this manager holds the node's session. Otherwise,
    * forwards the command to another manager.
    */
   command(command: Command): void {
@@ -124,9 +121,8 @@ export class AgentCalls {
   }
 
   /**
-   * Passes the result of a Raft ReadIndex request on to the dispatcher, which has asked for it.
-   * `outcome` is the index of the last log entry that this manager has applied, or the error if the
-   * read was refused.
+   * Gives the dispatcher the result of its Raft ReadIndex request. `outcome` is this manager's last
+   * applied log index, or the error if the read was refused.
    */
   readDone(id: number, outcome: number | SwarmError): void {
     const index = outcome instanceof SwarmError ? undefined : outcome
@@ -134,8 +130,8 @@ export class AgentCalls {
   }
 
   /**
-   * Records whether a command has reached its agent, and returns the answer for the manager that
-   * sent the command. Returns undefined if there is no command with this id.
+   * Records whether a command reached its agent, and returns the reply for the manager that sent
+   * it. Returns undefined if the command ID is unknown.
    */
   commandDone(id: number, isDelivered: boolean): CommandAnswer | undefined {
     const command = this.#commands.get(id)
@@ -184,9 +180,9 @@ export class AgentCalls {
 }
 
 /**
- * Returns the manager to which this manager must forward a command for a node. This is the leader
- * or, on the leader itself, the manager that has a session with the node. Returns undefined if
- * there is no such manager, or if the command was forwarded too often.
+ * Returns the next hop for a command to a node. A follower forwards to the leader, and the leader
+ * forwards to the manager that holds the node's session. Returns undefined if there is no such
+ * manager or the command has reached its hop limit.
  */
 function findNextHop(command: Command, reach: Reach): Member | undefined {
   if (command.hops >= HOPS_MAX) return undefined

@@ -1,4 +1,4 @@
-/** Tests the rules of `.dockerignore` files with the patterns that people write. */
+/** Tests `.dockerignore` matching with real-world patterns. */
 import { expect, test } from 'vitest'
 import { parseIgnoreRules } from './ignore.ts'
 

@@ -1,22 +1,22 @@
 /**
- * Decides which files of a build context a `.dockerignore` file excludes. As in Docker, the last
- * pattern that matches a file or one of its parent folders wins, and a pattern that starts with `!`
- * includes files again.
+ * Decides which build context files a `.dockerignore` file excludes. As in Docker, the last pattern
+ * that matches a file or one of its parent folders wins, and a pattern that starts with `!`
+ * re-includes files.
  */
 import { SwarmError } from '../errors.ts'
 
 type Pattern = {
   readonly isExcluding: boolean
   readonly expression: RegExp
-  /** The beginning of the pattern, up to its first wildcard. */
+  /** The pattern's literal prefix, up to its first wildcard. */
   readonly start: string
 }
 
 export type IgnoreRules = {
-  /** Whether the file or folder with this path in the context is excluded. */
+  /** Whether the file or folder at this path in the build context is excluded. */
   readonly excludes: (path: string) => boolean
   /**
-   * Whether a `!` pattern could include files inside this excluded folder again. If not, the whole
+   * Whether a `!` pattern could re-include files inside this excluded folder. If not, the whole
    * folder can be skipped.
    */
   readonly mayInclude: (folder: string) => boolean
@@ -44,7 +44,10 @@ export function parseIgnoreRules(text: string): IgnoreRules {
   }
 }
 
-/** Returns the patterns of a `.dockerignore` file as relative paths, some with `!` in front. */
+/**
+ * Returns a `.dockerignore` file's patterns as relative paths. Negated patterns keep their leading
+ * `!`.
+ */
 export function listIgnorePatterns(text: string): readonly string[] {
   return text
     .replace(/^\uFEFF/, '')
@@ -79,8 +82,8 @@ function compile(path: string): RegExp {
 }
 
 /**
- * In a pattern, `**` stands for any number of folders, `*` for any text without a slash, and `?`
- * for one character.
+ * In a pattern, `**` matches any number of folders, `*` matches any text without a slash, and `?`
+ * matches one character.
  */
 function toExpression(path: string): string {
   return path.replace(/\*\*\/?|\*|\?|\[(?:\\.|[^\]\\])*\]|\\.|[^*?[\\]|[[\\]/gs, (part) => {

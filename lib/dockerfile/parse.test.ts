@@ -1,4 +1,4 @@
-/** Tests the parser of Dockerfiles with Dockerfiles as people write them. */
+/** Tests the Dockerfile parser with real-world Dockerfiles. */
 import { expect, test } from 'vitest'
 import { parseDockerfile } from './parse.ts'
 

@@ -1,21 +1,21 @@
 /**
- * Parses the text of a Dockerfile into instructions, by the rules of Docker's own parser:
- * continued lines, comments, the escape directive, flags, byte-order marks, and here-documents.
- * `words.ts` replaces variables in the arguments, and `settings.ts` applies instructions that change
- * the settings of an image.
+ * Parses a Dockerfile into instructions, following the rules of Docker's own parser for line
+ * continuations, comments, the escape directive, flags, byte-order marks and here-documents.
+ * `words.ts` expands variables in the arguments, and `settings.ts` applies the instructions that
+ * change an image's configuration.
  */
 import { SwarmError } from '../errors.ts'
 
 export type Instruction = {
-  /** The name in upper case, such as `RUN`. */
+  /** The instruction's name in uppercase, such as `RUN`. */
   readonly name: string
   /** The flags before the arguments, such as `--from=build`, with their quotes removed. */
   readonly flags: readonly Flag[]
-  /** The text after the flags. Continued lines are joined. */
+  /** The text after the flags, with continuation lines joined. */
   readonly text: string
   /** The complete instruction as one line, for display. */
   readonly source: string
-  /** The number of the instruction's first line. The first line of the file has the number 1. */
+  /** The 1-based number of the line where the instruction starts. */
   readonly line: number
   readonly documents: readonly HereDocument[]
 }
@@ -27,8 +27,8 @@ export type HereDocument = {
   readonly name: string
   readonly content: string
   /**
-   * Whether variables in the here-document are replaced. They are replaced unless the name after
-   * `<<` is quoted.
+   * Whether variables in the here-document are expanded. Quoting the name after `<<` disables
+   * expansion.
    */
   readonly isExpanded: boolean
 }
@@ -47,8 +47,8 @@ const DIRECTIVE = /^#\s*([a-zA-Z][\w.-]*)\s*=\s*(.+?)\s*$/
 const DOCUMENT = /(?<=^|\s)\d*<<(-?)(["']?)([a-zA-Z_][\w.-]*)\2(?=\s|$)/g
 
 /**
- * Parses the text of a Dockerfile. If it is invalid, throws a SwarmError `invalid-argument` with
- * the number of the wrong line.
+ * Parses a Dockerfile. If it is invalid, throws a SwarmError `invalid-argument` with the offending
+ * line number.
  */
 export function parseDockerfile(given: string): Dockerfile {
   const lines = given
@@ -130,9 +130,8 @@ function findEscape(lines: readonly string[]): string {
 }
 
 /**
- * Joins the line at `start` with the lines that continue it. As in Docker, comments and empty lines
- * between them are left out. If the line at `start` is itself a comment or empty, the returned text
- * is empty.
+ * Joins the line at `start` with its continuation lines. As in Docker, comments and blank lines in
+ * between are skipped. Returns empty text if the line at `start` is itself a comment or blank.
  */
 function joinLines(
   lines: readonly string[],

@@ -1,7 +1,7 @@
 /**
- * Applies the instructions of a Dockerfile that only change the settings of an image, such as ENV
- * and CMD. The settings are the field `config` in the JSON document of an image. `docker build`,
- * `docker commit --change` and `docker import --change` use the same rules.
+ * Applies the Dockerfile instructions that change only an image's settings, such as ENV and CMD.
+ * The settings are stored in the `config` field of the image's JSON. `docker build`, `docker commit
+ * --change` and `docker import --change` all use these rules.
  */
 import { findDuration } from '../amount.ts'
 import { SwarmError } from '../errors.ts'
@@ -11,7 +11,7 @@ import { type Expansion, expandWord, expandWords, splitWords } from './words.ts'
 
 export type Applied = {
   readonly config: JsonObject
-  /** The text for the image's history: the instruction with its variables replaced. */
+  /** The text for the image's history: the instruction with its variables expanded. */
   readonly note: string
 }
 
@@ -25,14 +25,14 @@ const CHECK_FLAGS: Readonly<Record<string, string>> = {
 }
 const SECOND_NS = 1_000_000_000
 
-/** Whether an instruction such as ENV changes only settings of the image, and no files. */
+/** Whether the instruction changes only the image's settings and not its files, as ENV does. */
 export function isSetting(name: string): boolean {
   return Object.hasOwn(SETTINGS, name)
 }
 
 /**
- * Applies an instruction of a Dockerfile to `config`, the settings of an image. Returns the changed
- * settings. Throws a SwarmError `invalid-argument` if the instruction is invalid.
+ * Applies a Dockerfile instruction to the image settings in `config`, and returns the new settings.
+ * Throws a SwarmError `invalid-argument` if the instruction is invalid.
  */
 export function applySetting(
   config: JsonObject,
@@ -47,7 +47,7 @@ export function applySetting(
   return apply(config, instruction, expansion)
 }
 
-/** Returns the command of the shell that runs command lines in the image, such as `/bin/sh -c`. */
+/** Returns the image's shell for shell-form commands, such as `/bin/sh -c`. */
 export function shellOf(config: JsonObject): readonly string[] {
   const shell = textsAt(config, 'Shell')
   return shell.length === 0 ? DEFAULT_SHELL : shell
@@ -167,8 +167,8 @@ export function splitPair(text: string): readonly [string, string] {
 }
 
 /**
- * Returns the absolute path of `path` in the folder `base`, without `.` and `..`. Both are paths in
- * a container.
+ * Resolves `path` against the folder `base`, and returns an absolute path without `.` or `..`. Both
+ * are container paths.
  */
 export function joinPath(base: string, path: string): string {
   const names: string[] = []

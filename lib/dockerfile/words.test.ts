@@ -1,4 +1,4 @@
-/** Tests the replacement of variables in the arguments of a Dockerfile. */
+/** Tests variable expansion in Dockerfile arguments. */
 import { expect, test } from 'vitest'
 import { expandText, expandWord, expandWords } from './words.ts'
 

@@ -1,7 +1,6 @@
 /**
- * Replaces variables and removes quotes in the arguments of a Dockerfile, like a shell. The syntax
- * is that of Docker's own lexer: `$NAME`, `${NAME}`, and `${NAME:-word}` with the operators `-`, `+`
- * and `?`.
+ * Expands variables and removes quotes in Dockerfile arguments, like a shell. The syntax matches
+ * Docker's own lexer: `$NAME`, `${NAME}`, and `${NAME:-word}` with the operators `-`, `+` and `?`.
  */
 import { SwarmError } from '../errors.ts'
 
@@ -10,14 +9,14 @@ export type Expansion = {
   readonly escapeChar: string
 }
 
-/** Returns the text with variables replaced and without quotes. */
+/** Returns the text with variables expanded and quotes removed. */
 export function expandWord(text: string, expansion: Expansion): string {
   return new Lexer(text, expansion).run().text
 }
 
 /**
- * Like `expandWord`, but spaces outside of quotes separate words. Spaces in the value of a variable
- * separate words too.
+ * Like `expandWord`, but splits the result into words at unquoted spaces, including spaces in a
+ * variable's value.
  */
 export function expandWords(text: string, expansion: Expansion): readonly string[] {
   return new Lexer(text, expansion).run().words
@@ -79,7 +78,7 @@ class Lexer {
     return { text: this.#result, words: this.#words }
   }
 
-  /** Replaces the variables and leaves quotes unchanged. */
+  /** Expands variables and leaves quotes unchanged. */
   replaceAll(): string {
     let text = ''
     while (this.#at < this.#text.length) {

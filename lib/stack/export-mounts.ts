@@ -1,4 +1,4 @@
-/** Converts the mounts of a service back to the Compose format. */
+/** Converts a service's mounts back to Compose format. */
 import {
   at,
   compact,
@@ -12,7 +12,7 @@ import {
 import type { Names } from './export-names.ts'
 import { STACK_LABEL, unlessEmpty } from './mapping.ts'
 
-/** The entries in the section `volumes` of the exported Compose file, by their keys. */
+/** The entries of the exported Compose file's `volumes` section, by key. */
 export type VolumeSections = Map<string, JsonObject>
 
 const RECURSIVE: readonly (readonly [string, string])[] = [
@@ -22,8 +22,8 @@ const RECURSIVE: readonly (readonly [string, string])[] = [
 ]
 
 /**
- * Returns the values for the keys `volumes` and `tmpfs` of a Compose service. A tmpfs mount with
- * the option `exec` goes under `tmpfs`, because only that short syntax can express the option.
+ * Returns a Compose service's `volumes` and `tmpfs` values. A tmpfs mount with the `exec` option
+ * goes under `tmpfs`, because only that short syntax can express the option.
  */
 export function exportMounts(
   mounts: readonly Json[],

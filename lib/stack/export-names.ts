@@ -1,11 +1,11 @@
-/** Converts names and durations to the form that they have in exported Compose files. */
+/** Formats names and durations for exported Compose files. */
 import type { Json } from '../json.ts'
 
 export type Names = {
   readonly stack: string
   /** The key of the exported service in the Compose file. */
   readonly service: string
-  /** The names of all services of the stack in the cluster. */
+  /** The cluster-wide names of all of the stack's services. */
   readonly services: ReadonlySet<string>
   /**
    * Maps the cluster-wide name of a network, secret, config or volume to its key in the exported
@@ -14,12 +14,15 @@ export type Names = {
   readonly keyOf: (name: string) => string
 }
 
-/** Removes the stack's name from the beginning of an object's name. */
+/** Removes the stack prefix from an object's name. */
 export function stripStack(name: string, stack: string): string {
   return name.startsWith(`${stack}_`) ? name.slice(stack.length + 1) : name
 }
 
-/** Formats a duration in nanoseconds with its largest whole unit, such as `90s`. */
+/**
+ * Formats a duration given in nanoseconds, using the largest unit that divides it evenly, such as
+ * `90s`.
+ */
 export function formatDuration(nanoseconds: Json): string | undefined {
   if (nanoseconds === undefined) return undefined
   const value = Number(nanoseconds)

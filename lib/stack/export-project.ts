@@ -11,7 +11,7 @@ import { STACK_LABEL, unlessEmpty } from './mapping.ts'
 
 const PROJECT_NAME = /^[a-z0-9][a-z0-9_-]*$/
 
-/** Returns the text of the Compose file. `objects` has the format of a deployment in the API. */
+/** Returns the text of the Compose file. `objects` is in the API's deployment format. */
 export function exportProject(stack: string, objects: Json): string {
   return `${formatModel(toModel(stack, objects), 'yaml')}\n`
 }
@@ -77,8 +77,8 @@ function toModel(stack: string, objects: Json): JsonObject {
     services: Object.fromEntries(named),
     networks: section(networks, listAt(objects, 'Networks'), exportNetwork),
     volumes: unlessEmpty(Object.fromEntries([...volumes].sort(([a], [b]) => (a < b ? -1 : 1)))),
-    // The API never returns the data of secrets. The exported file therefore contains only their
-    // names and marks them as external.
+    // The API never returns secret data, so the exported file lists secrets by name and marks them
+    // as external.
     secrets: section(used('Secret'), [], () => undefined),
     configs: section(used('Config'), listAt(objects, 'Configs'), exportConfig),
   })
@@ -110,8 +110,8 @@ function exportNetwork(network: Json): JsonObject {
 }
 
 /**
- * Converts a config to the Compose format. Returns undefined if its data is binary. The exported
- * file then only refers to the config.
+ * Converts a config to Compose format. Returns undefined if its data is binary, in which case the
+ * exported file only references the config.
  */
 function exportConfig(config: Json): JsonObject | undefined {
   const data = Buffer.from(textAt(config, 'Data'), 'base64')

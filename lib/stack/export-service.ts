@@ -1,7 +1,7 @@
 /**
- * Converts the API's spec of a service back to a Compose service. This is the inverse of
- * `map-service.ts`. Settings that Compose cannot express are left out. Running `stack plan` on the
- * exported file reveals them.
+ * Converts a service's API spec back to a Compose service. This is the inverse of `map-service.ts`.
+ * Settings that Compose cannot express are left out. Running `stack plan` on the exported file
+ * reveals them.
  */
 import {
   at,
@@ -174,8 +174,8 @@ function exportFiles(spec: Json, kind: 'Secret' | 'Config', names: Names): reado
 }
 
 /**
- * Returns the Compose keys for the service's networks. A service without networks gets the key
- * `network_mode`. Otherwise Compose would connect it to a default network.
+ * Returns the Compose keys for the service's networks. A service without networks gets
+ * `network_mode`, because Compose would otherwise connect it to a default network.
  */
 function exportNetworks(attachments: readonly Json[], names: Names): JsonObject {
   if (attachments.length === 0) return { network_mode: 'bridge' }
@@ -206,7 +206,7 @@ function exportPort(port: Json): Json {
   })
 }
 
-/** Converts the swap limit. In Compose it includes the memory limit, which is therefore added. */
+/** Converts the swap limit. Compose's value is memory plus swap, so the memory limit is added. */
 function exportSwap(resources: Json): Json {
   const swap = at(resources, 'SwapBytes')
   if (swap === undefined) return undefined
@@ -267,8 +267,8 @@ function exportMode(mode: Json): JsonObject {
   const job = at(mode, 'ReplicatedJob')
   if (job !== undefined)
     return { mode: 'replicated-job', replicas: numberAt(job, 'TotalCompletions') }
-  // The mode `replicated` is written explicitly. A service without a mode would be deployed as a
-  // job if other services wait for its completion.
+  // Write `replicated` explicitly, because a service without a mode is deployed as a job if other
+  // services wait for it to complete.
   return { mode: 'replicated', replicas: numberAt(mode, 'Replicated', 'Replicas') }
 }
 

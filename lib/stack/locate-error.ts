@@ -10,7 +10,7 @@ import { at, type Json, textAt } from '../json.ts'
 export type Origin = {
   readonly project: Project
   readonly stack: string
-  /** The specs of the services, in the order of the request. */
+  /** The service specs, in request order. */
   readonly services: readonly Json[]
 }
 

@@ -11,19 +11,17 @@ import { at, type Json, listAt, numberAt, objectAt, textAt, textsAt } from '../j
 import { note, type StackContext } from './mapping.ts'
 
 export type Build = {
-  /** The name of the image, as the Compose file writes it. */
+  /** The image name as written in the Compose file. */
   readonly image: string
   /** The absolute path of the build context. */
   readonly folder: string
-  /** The path of the Dockerfile. A relative path starts at `folder`. */
+  /** The Dockerfile's path, either absolute or relative to `folder`. */
   readonly dockerfile: string
-  /** The text of the Dockerfile, if the Compose file contains it. */
+  /** The Dockerfile's text, if it is inlined in the Compose file. */
   readonly inline: string | undefined
-  /** The parameters of the request `POST /build`. */
+  /** The query parameters for `POST /build`. */
   readonly query: readonly (readonly [string, string])[]
-  /**
-   * Those names of the image that include a registry host. The image is pushed under each of them.
-   */
+  /** The image names that include a registry host. The image is pushed under each of them. */
   readonly pushed: readonly string[]
   /** Whether the image is built even if its files and settings have not changed. */
   readonly isAlways: boolean

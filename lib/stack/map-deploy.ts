@@ -1,6 +1,6 @@
 /**
- * Converts the section `deploy` of a Compose service to the API's format: replicas, updates,
- * resources and placement.
+ * Converts a Compose service's `deploy` section to the API's format: replicas, updates, resources
+ * and placement.
  */
 import { findNanoseconds } from '../compose/amounts.ts'
 import {
@@ -115,8 +115,8 @@ function mapAmounts(kind: 'Limits' | 'Reservations', amounts: Json): readonly Se
 }
 
 /**
- * Converts the GPUs and generic resources that a Compose service reserves. Generic resources are
- * user-defined resources of nodes.
+ * Converts the GPUs and generic resources (user-defined node resources) that a Compose service
+ * reserves.
  */
 function mapReserved(reservations: Json, context: ServiceContext): readonly Setting[] {
   const path = ['deploy', 'resources', 'reservations', 'devices']

@@ -28,7 +28,7 @@ const INTERFACE_NAME = 'com.docker.network.endpoint.ifname'
  */
 export const mapNetworkMode: Rule = (value, context) => {
   if (value === 'host') return [[NETWORKS, [{ Target: 'host' }]]]
-  // The mode `bridge` needs no setting. A task without networks can reach external networks anyway,
+  // `bridge` mode needs no setting. A task without networks can reach external networks anyway,
   // like a container on Docker's bridge.
   if (value === 'bridge') return []
   const reason = `"${value}" is not supported: use host, or put the services on a network`
@@ -70,7 +70,7 @@ function toAttachment(key: string, details: Json, context: ServiceContext): Json
   })
 }
 
-/** Converts the published ports. A port with an IP address is open only at this address. */
+/** Converts the published ports. A port with an IP address is bound only to that address. */
 export const mapPorts: Rule = (value, context): readonly Setting[] => {
   const ports = listAt(value).map((port, index) => toPort(port, index, context))
   return [[['EndpointSpec', 'Ports'], ports]]

@@ -1,6 +1,6 @@
 /**
- * Converts requests for GPUs in a Compose file to devices. Nodes identify GPUs by their CDI names,
- * such as `nvidia.com/gpu=0`.
+ * Converts a Compose file's GPU requests to devices. Nodes identify GPUs by their CDI names, such
+ * as `nvidia.com/gpu=0`.
  */
 import { at, type Json, type JsonObject, listAt, numberAt, textAt, textsAt } from '../json.ts'
 import { type Rule, refuse } from './mapping.ts'
@@ -16,8 +16,8 @@ export const mapGpus: Rule = (value, context) => {
 }
 
 /**
- * Returns the devices for one GPU request in a Compose file. If the request contains only a number
- * of GPUs, the service gets the first GPUs of the node, as in Docker.
+ * Returns the devices for one GPU request in a Compose file. If the request gives only a count N,
+ * the service gets the node's first N GPUs, as in Docker.
  */
 export function listGpus(
   request: Json,

@@ -25,8 +25,7 @@ const SHARED: readonly string[] = [
 ]
 
 /**
- * Returns the specs of the jobs that must run before the service (its `pre_start` hooks), followed
- * by the spec of the service.
+ * Returns the job specs for the service's `pre_start` hooks, followed by the service's own spec.
  */
 export function mapWithHooks(context: ServiceContext): readonly Json[] {
   const { name, service, stack } = context

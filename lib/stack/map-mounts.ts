@@ -22,7 +22,7 @@ import {
 
 const MOUNTS = ['TaskTemplate', 'ContainerSpec', 'Mounts']
 
-/** For each value of `bind.recursive` in a Compose file, the fields of the mount in the API. */
+/** Maps each Compose `bind.recursive` value to the API's mount fields. */
 const DEPTHS: Readonly<Record<string, JsonObject>> = {
   enabled: {},
   disabled: { NonRecursive: true },
@@ -80,8 +80,8 @@ function bindOptions(volume: Json, context: ServiceContext): JsonObject {
 }
 
 /**
- * Converts a mount of a named volume. The volume is created on each node that needs it, with the
- * settings from the file's section `volumes`.
+ * Converts a named volume mount. The volume is created on each node that needs it, with the
+ * settings from the file's `volumes` section.
  */
 function namedVolume(volume: Json, path: readonly string[], context: ServiceContext): JsonObject {
   const key = textAt(volume, 'source')

@@ -1,6 +1,5 @@
 /**
- * Converts the section `x-tsswarm` of a Compose service, which contains settings that Docker does
- * not have.
+ * Converts a Compose service's `x-tsswarm` section, which holds settings that Docker does not have.
  */
 import { findNanoseconds } from '../compose/amounts.ts'
 import { at, compact, type Json, textsAt } from '../json.ts'
@@ -29,8 +28,8 @@ export const mapOwnKeys: Rule = (value, context) => {
 }
 
 /**
- * Returns an affinity to another service. If the Compose file contains a service with this name,
- * that service is used. Otherwise the name refers to any service of the cluster.
+ * Returns an affinity to the named service. The name is looked up in the Compose file first. If it
+ * is not found there, it is treated as a cluster-wide service name.
  */
 function toAffinity(name: string, isAnti: boolean, { project, stack }: ServiceContext): Json {
   const isOwn = at(project.model, 'services', name) !== undefined

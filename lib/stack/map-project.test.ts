@@ -1,6 +1,6 @@
 /**
- * Tests how the keys of a Compose file are converted to specs of the API. Unsupported keys must be
- * refused with their line.
+ * Tests how Compose keys are converted to API specs. An unsupported key must cause an error that
+ * gives its line.
  */
 import { describe, expect, test } from 'vitest'
 import { loadProject } from '../compose/project.ts'

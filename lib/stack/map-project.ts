@@ -1,6 +1,6 @@
 /**
- * Converts a Compose project to the objects of a stack: networks, secrets, configs and services.
- * For external objects, the services contain only references.
+ * Converts a Compose project to a stack's objects: networks, secrets, configs and services.
+ * External objects are only referenced, not created.
  */
 
 import { findNode, findText } from '../compose/node.ts'
@@ -19,7 +19,9 @@ export type StackObjects = {
   readonly Services: readonly Json[]
 }
 
-/** Single-host network drivers. A stack gets an overlay network in place of such a network. */
+/**
+ * Single-host network drivers. A stack network that uses one of them becomes an overlay network.
+ */
 const HOST_DRIVERS = ['', 'bridge', 'default']
 const BYTES_MAX = { secrets: 512_000, configs: 1_024_000 } as const
 

@@ -1,4 +1,4 @@
-/** Converts `security_opt` of a Compose service, which has the same options as `docker run`. */
+/** Converts a Compose service's `security_opt`, which takes the same options as `docker run`. */
 
 import { isAbsolute, joinPath } from '../compose/host-path.ts'
 import { type Json, textsAt } from '../json.ts'

@@ -1,7 +1,7 @@
 /**
- * Converts a service of a Compose project to the API's spec. There is a rule for every key of the
- * Compose specification. The rule converts the key, prints a note that the key has no effect on a
- * cluster, or refuses the key with its line.
+ * Converts a Compose service to an API spec. Every key in the Compose Specification has a rule. The
+ * rule either converts the key, notes that it has no effect on a cluster, or refuses it with an
+ * error that gives its line.
  */
 
 import { chooseCapabilities } from '../capability-lists.ts'
@@ -55,8 +55,8 @@ const toNumber =
   (value) => [[path, Number(value)]]
 
 /**
- * A rule for keys that are ignored without a note, because users expect no effect from them on a
- * cluster.
+ * A rule for keys that are silently ignored, because users do not expect them to have any effect on
+ * a cluster.
  */
 const nothing: Rule = () => []
 
@@ -74,8 +74,8 @@ const notSupported =
   }
 
 /**
- * Returns a conversion rule for a Compose key of which only the default values are supported. The
- * rule accepts these values without changing the spec, and refuses all others.
+ * Returns a rule for a Compose key that supports only its default values. The rule accepts those
+ * values without changing the spec, and refuses all others.
  */
 const onlyDefault =
   (key: string, values: readonly string[], reason: string): Rule =>
@@ -89,8 +89,8 @@ const NO_CGROUP = 'nodes set no such limits for containers'
 const NAMESPACE = 'containers share namespaces only with their node: use host'
 
 /**
- * For each key that a service can have in a Compose file, the rule that converts its value. A test
- * compares the keys with the Compose specification.
+ * The conversion rule for each Compose service key. A test checks the keys against the Compose
+ * Specification.
  */
 export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   annotations: notSupported('annotations', 'containers have labels: use labels'),
@@ -181,8 +181,8 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   read_only: to(...CONTAINER, 'ReadOnly'),
   restart: mapRestart,
   runtime: notSupported('runtime', 'all nodes use runc; for GPUs use gpus'),
-  // The key `scale` sets the number of replicas. It is read together with the service's mode, so
-  // nothing has to be done here.
+  // `scale` sets the replica count. It is read along with the service's mode, so there is nothing
+  // to do here.
   scale: nothing,
   secrets: mapReferences('secrets'),
   security_opt: mapSecurityOptions,
@@ -205,7 +205,7 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   'x-tsswarm': mapOwnKeys,
 }
 
-/** The lists in the spec to which several Compose keys add entries. */
+/** The spec's lists that collect entries from several Compose keys. */
 const JOINED = ['Mounts', 'Devices']
 
 export function mapService(context: ServiceContext): Json {
@@ -229,8 +229,8 @@ export function mapService(context: ServiceContext): Json {
     const parts = settings.filter(([path]) => path.at(-1) === list)
     return [[...CONTAINER, list], unlessEmpty(parts.flatMap(([, value]) => listAt(value)))]
   })
-  // A service whose completion other services wait for is not restarted by default, even if it
-  // fails. The Compose key `restart` can override this.
+  // If other services wait for this one to complete, it is not restarted by default, even if it
+  // fails. The Compose `restart` key can override this.
   const restart = isJobByUse(context) ? { RestartPolicy: { Condition: 'none' } } : {}
   const start = {
     Name: fullName,
@@ -276,8 +276,8 @@ function mapCommand(value: Json, context: ServiceContext): readonly Setting[] {
 }
 
 /**
- * Converts the environment variables. A variable without a value unsets the variable of that name
- * in the image.
+ * Converts the environment variables. A variable without a value unsets the image's variable of the
+ * same name.
  */
 function mapEnvironment(value: Json): readonly Setting[] {
   const entries = Object.entries(objectAt(value))
@@ -306,8 +306,8 @@ function checkHooks(value: Json, context: ServiceContext): readonly Setting[] {
 }
 
 /**
- * Converts `depends_on`, which lists the services for which the managers must wait before they
- * start this one.
+ * Converts `depends_on`, which lists the services that the managers must wait for before starting
+ * this one.
  */
 function mapDependencies(value: Json, context: ServiceContext): readonly Setting[] {
   const { project, stack } = context
@@ -336,7 +336,7 @@ function toDevice(device: Json): JsonObject {
   })
 }
 
-/** Converts `extra_hosts` to lines of `/etc/hosts`, in which the address comes first. */
+/** Converts `extra_hosts` to `/etc/hosts` lines, which put the address first. */
 function mapHosts(value: Json, context: ServiceContext): readonly Setting[] {
   const hosts = textsAt(value).map((entry, index) => {
     const [host = '', address = ''] = entry.split('=')
@@ -398,9 +398,7 @@ function mapQuota(_value: Json, { service }: ServiceContext): readonly Setting[]
   return [[[...RESOURCES, 'Limits', 'NanoCPUs'], Math.round((quota / period) * 1e9)]]
 }
 
-/**
- * Converts the swap limit. In Compose it is the sum of memory and swap, in the API only the swap.
- */
+/** Converts the swap limit. Compose's value is memory plus swap, while the API's is swap alone. */
 function mapSwap(value: Json, context: ServiceContext): readonly Setting[] {
   const total = Number(value)
   const memory = Number(
@@ -441,7 +439,7 @@ const CONDITIONS: Readonly<Record<string, string>> = {
   'on-failure': 'on-failure',
 }
 
-/** Converts `restart`. If `deploy.restart_policy` is also given, it has priority, as in Docker. */
+/** Converts `restart`. As in Docker, `deploy.restart_policy` takes precedence if both are set. */
 function mapRestart(value: Json, context: ServiceContext): readonly Setting[] {
   if (at(context.service, 'deploy', 'restart_policy') !== undefined) return []
   const [name = '', attempts] = String(value).split(':')

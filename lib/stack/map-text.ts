@@ -11,13 +11,10 @@ import { mapProject } from './map-project.ts'
 import { formatNotes, type Notes } from './mapping.ts'
 
 export type MappedText = {
-  /** The networks, secrets, configs and services, in the format of a deployment in the API. */
+  /** The networks, secrets, configs and services, in the API's deployment format. */
   readonly objects: JsonObject
   readonly notices: readonly string[]
-  /**
-   * Adds the service's line in the Compose text to an error that the manager reports about a
-   * service.
-   */
+  /** Annotates a manager's error about a service with that service's line in the Compose text. */
   readonly locate: (error: unknown) => unknown
 }
 

@@ -8,20 +8,18 @@ import type { FileReader } from '../compose/read-file.ts'
 import type { SwarmError } from '../errors.ts'
 import { at, type Json, type JsonObject, setAt } from '../json.ts'
 
-/** A value for a field of a service's spec, together with the path of this field. */
+/** A field to set in a service's spec: its path and its value. */
 export type Setting = readonly [path: readonly string[], value: Json]
 
 /**
- * Notes to the user about keys that have no effect. Each note comes with the places in the Compose
- * file to which it applies.
+ * Notes to the user about keys that have no effect, each with the Compose file locations that it
+ * applies to.
  */
 export type Notes = Map<string, Set<string>>
 
 export type StackContext = {
   readonly project: Project
-  /**
-   * The name of the stack. The names of its services, networks, secrets and configs begin with it.
-   */
+  /** The stack's name, which prefixes the names of its services, networks, secrets and configs. */
   readonly stack: string
   readonly notes: Notes
   readonly read: FileReader
@@ -38,7 +36,7 @@ export type ServiceContext = StackContext & {
 /** Converts the value of one Compose key to settings in the service's spec. */
 export type Rule = (value: Json, context: ServiceContext) => readonly Setting[]
 
-/** Docker's label with the stack's name. All objects of a stack have it. */
+/** Docker's stack name label. Every object in a stack has it. */
 export const STACK_LABEL = 'com.docker.stack.namespace'
 
 /**
@@ -47,7 +45,7 @@ export const STACK_LABEL = 'com.docker.stack.namespace'
  */
 export const BUILD_LABEL = 'tsswarm.build'
 
-/** Returns an error that contains the file and line of a key of the service. */
+/** Returns an error that gives the file and line of one of the service's keys. */
 export function refuse(
   { project, name }: ServiceContext,
   path: readonly string[],
@@ -57,7 +55,7 @@ export function refuse(
 }
 
 /**
- * Adds a note that a key of the service has no effect. Notes with the same text are printed once.
+ * Adds a note that one of the service's keys has no effect. Identical notes are printed only once.
  */
 export function note(
   { notes, name }: Pick<ServiceContext, 'notes' | 'name'>,
@@ -85,9 +83,7 @@ export function unlessEmpty<T extends readonly Json[] | JsonObject>(value: T): T
   return Object.keys(value).length === 0 ? undefined : value
 }
 
-/**
- * Returns the name that a network, volume, secret or config of the Compose file has in the cluster.
- */
+/** Returns the cluster-wide name of a Compose network, volume, secret or config. */
 export function nameOfObject(
   { project }: StackContext,
   section: 'networks' | 'volumes' | 'secrets' | 'configs',
