@@ -7,7 +7,7 @@
 # installs missing packages, but never removes any. It also adds the `tsswarm` group, example
 # settings in /etc/tsswarm, settings that make network managers ignore the containers' interfaces,
 # man pages, shell completions, and the systemd units if the host uses systemd.
-# `--no-start` skips starting the units. `--uninstall` stops tsswarm and removes everything that this
+# `--no-start` does not start the units. `--uninstall` stops tsswarm and removes everything this
 # script created, except /etc/tsswarm and /var/lib/tsswarm (the node's identity and data).
 set -eu
 
