@@ -1,7 +1,7 @@
 /**
- * Defines two groups of tests, called projects. `unit` contains the tests that need neither special
- * privileges nor a container runtime. `e2e` contains the end-to-end tests, which simulate hosts
- * with network namespaces and run only as root on Linux.
+ * Defines two vitest projects. `unit` contains the tests that need neither special privileges nor a
+ * container runtime. `e2e` contains the end-to-end tests, which simulate hosts with network
+ * namespaces and run only as root on Linux.
  */
 import { join } from 'node:path'
 import type { ViteUserConfig } from 'vitest/config'

@@ -1,6 +1,6 @@
 /**
- * Simulates the runtime of standalone containers, which `docker run` creates, for tests of the API
- * and of the node. Containers run until a test ends them or they get a signal.
+ * Simulates the runtime for standalone (`docker run`) containers, for API and node tests.
+ * Containers run until a test ends them or they receive a signal.
  */
 import type {
   Container,
@@ -44,7 +44,7 @@ export class TestStandaloneRuntime implements StandaloneRuntime {
    * network.
    */
   readonly given: Map<string, NetworkAddress> = new Map()
-  /** If this is set, every start of a container fails with this error. */
+  /** If set, every container start fails with this error. */
   failure: SwarmError | undefined
   health: ProbeOutcome = { kind: 'exited', exitCode: 0, output: '' }
   #onExit: (exit: Exit) => void = () => undefined
@@ -104,7 +104,7 @@ export class TestStandaloneRuntime implements StandaloneRuntime {
     this.#onExit(exit)
   }
 
-  /** Returns the runtime functions that the node's code for standalone containers needs. */
+  /** Returns the runtime functions that the node needs to manage standalone containers. */
   calls(): StandaloneContainersOptions['runtime'] {
     return {
       standalone: this,
@@ -123,8 +123,8 @@ export class TestStandaloneRuntime implements StandaloneRuntime {
 }
 
 /**
- * Stores records in memory instead of in files. Like files, they still exist after a simulated
- * restart of the daemon.
+ * Stores records in memory instead of in files. Like files, they survive a simulated daemon
+ * restart.
  */
 export function newMemoryFiles<T extends { readonly id: string }>({
   encode,

@@ -1,6 +1,6 @@
 /**
- * Generates invalid network tables, as a faulty manager might send them: with addresses that are
- * empty, malformed, of the wrong family or used twice. Tests check how a node handles such tables.
+ * Generates invalid network tables like those that a faulty manager might send, with addresses that
+ * are empty, malformed, duplicated or in the wrong family. Tests check how a node handles them.
  */
 import fc from 'fast-check'
 import { type Endpoint, emptyEndpoint, emptyNetworkService } from '../proto/gen/dispatcher.ts'
@@ -45,7 +45,7 @@ const port = fc.record({
   address: fc.constantFrom('', '', '192.0.2.1', '192.0.2.77', 'nonsense'),
 })
 
-/** An address in a network. It belongs to a task on this node or on another one. */
+/** The network address of a task on this node or another one. */
 const endpoint = fc.record({
   ...{ id: last.map((each) => `t${each}`), nodeAddr, serving: fc.boolean() },
   addresses: fc.array(address, { maxLength: 3 }),
@@ -59,8 +59,8 @@ const service = fc.record({
 })
 
 /**
- * Generates the tables of two networks: the ingress network, on which node `n1` has an address, and
- * another one.
+ * Generates tables for two networks: the ingress network, where node `n1` has an address, and one
+ * other network.
  */
 export const strangeTables: fc.Arbitrary<readonly NetworkTable[]> = fc
   .tuple(newTables('front'), newTables('ingress'))

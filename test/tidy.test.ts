@@ -1,8 +1,7 @@
 /**
- * Enforces the rules of STYLE.md: which files may import which files and libraries, what pure code
- * may use, and the rules for file headers, unused files and file names. Each rule is first tried on
- * a small example that it must reject. Files are read as plain text, which is enough because all
- * imports are static, relative and end in `.ts`.
+ * Enforces the rules in STYLE.md: allowed imports, restrictions on pure code, file headers, unused
+ * files and file names. Each rule is first tested on a small example that it must reject. Files are
+ * read as plain text, which works because all imports are static, relative and end in `.ts`.
  */
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { join, posix } from 'node:path'
@@ -14,9 +13,9 @@ const TOP = ['lib', 'proto', 'manager', 'agent', 'node', 'cli', 'test', 'bench',
 type Source = { readonly path: string; readonly text: string }
 
 /**
- * Maps each folder to the other folders and files that it may import. All are given as path
- * prefixes, and the longest prefix that matches a file applies. A prefix that ends in `/` covers
- * only the files directly in that folder.
+ * Maps each folder to the other folders and files that it may import. All entries are path
+ * prefixes, and the longest match applies. A prefix that ends in `/` covers only the files directly
+ * in that folder.
  */
 const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
   lib: [],
@@ -73,7 +72,7 @@ const MAY_IMPORT: Readonly<Record<string, readonly string[]>> = {
   deploy: ['lib', 'cli/start-cache.ts'],
 }
 
-/** Libraries that only some files and folders may import. Maps each library to these paths. */
+/** Maps each restricted library to the files and folders that may import it. */
 const HOMES: Readonly<Record<string, readonly string[]>> = {
   protobufjs: ['proto/generate.ts', 'proto/wire.ts', 'proto/generate.test.ts', 'bench/'],
   '@grpc/grpc-js': ['proto/grpc.ts', 'node/io/network.ts', 'proto/grpc.test.ts', 'bench/'],
@@ -110,14 +109,13 @@ const NODE_MODULES_ALLOWED = [
 ]
 
 /**
- * Source files and folders whose code may start processes. Starting a process blocks the thread for
- * a moment, so the daemon leaves this to its helper process, the keeper. The keeper's code is in
- * `node/keeper/`.
+ * The files and folders that may spawn processes. Spawning briefly blocks the thread, so the daemon
+ * delegates it to the keeper, its helper process (`node/keeper/`).
  */
 const SPAWN_ALLOWED = [
   'node/keeper/',
-  // The following file may start a process, because it does so in a separate thread and does not
-  // block the event loop.
+  // This file may spawn a process, because it does so on a separate thread and does not block the
+  // event loop.
   'node/log-shipping/unix-datagrams.ts',
   'cli/',
   'test/',
@@ -135,7 +133,7 @@ const BANNED_IN_PURE: readonly (readonly [RegExp, string])[] = [
   [/\bprocess\.(?!ts\b)[a-z]/, 'process'],
   [/\bconsole\./, 'console'],
   [/\bfetch\(/, 'fetch'],
-  // In a name with hyphens, `async` is part of the name and not the keyword.
+  // Do not match `async` when it is part of a hyphenated name.
   [/(?<!-)\basync\b|\bawait\b|\bPromise\b/, 'async'],
   [/from 'node:/, 'node:*'],
   [/\.localeCompare\(|\bIntl\.|\.toLocale[A-Z]/, 'locale'],
@@ -177,7 +175,7 @@ const TWINS: readonly (readonly [string, string])[] = [
 
 const NAMES_FORBIDDEN = /^(?:utils?|types|index|helpers|common|misc)\.ts$/
 
-/** Files that are started as programs and not imported. */
+/** Entry points: files that are run as programs rather than imported. */
 const ENTRY =
   /^proto\/wire\.ts$|\.test\.ts$|(?:^|\/)main\.ts$|^bench\/|^deploy\/|^proto\/generate\.ts$|-thread\.ts$|-worker\.ts$|\.config\.ts$|^test\/(?:patience|seeded-fast-check)\.ts$|^test\/sim\/mutants\//
 
@@ -320,7 +318,7 @@ function listSources(): readonly Source[] {
   return found
 }
 
-/** Returns the imports of a file: relative ones as paths from the root, others unchanged. */
+/** Returns a file's imports. Relative imports are resolved to paths from the repository root. */
 function importsOf(source: Source): readonly string[] {
   const found: string[] = []
   for (const match of source.text.matchAll(

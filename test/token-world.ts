@@ -22,7 +22,7 @@ export function inStack(stack: string, name: string): { Name: string; Labels: ob
   return { Name: `${stack}_${name}`, Labels: { 'com.docker.stack.namespace': stack } }
 }
 
-/** Returns the spec of a service of the stack, with further settings of its container and task. */
+/** Returns a spec for a service in the stack, with extra container and task settings. */
 export function specOf(
   stack: string,
   name: string,
@@ -47,7 +47,7 @@ export class TokenWorld {
     networks: [network({ id: 'ingress', spec: { ingress: true } })],
   })
   readonly audited: AuditEntry[] = []
-  /** The server's clock is ahead of the real one by this many milliseconds. */
+  /** How far the server's clock is ahead of real time, in milliseconds. */
   aheadMs = 0
   readonly api: ApiServer = newApi({
     ...{ backend: this.backend, log: silentLog, signer: lazyApiSigner },
@@ -59,7 +59,10 @@ export class TokenWorld {
 
   readonly admin: Asker = (operation, body) => this.#client.ask(operation, body)
 
-  /** Deploys both stacks. Each has the service `web`, the secret and config `key` and a network. */
+  /**
+   * Deploys both stacks. Each has a `web` service, a network, and a secret and a config that are
+   * both named `key`.
+   */
   async deploy(): Promise<this> {
     for (const stack of ['shop', 'blog']) {
       const file = { ...inStack(stack, 'key'), Data: btoa(`data of ${stack}`) }
@@ -85,8 +88,8 @@ export class TokenWorld {
   }
 
   /**
-   * Returns a function that sends requests with this token. Their replies are not validated against
-   * Docker's API definition, because it lacks the statuses 401 and 403.
+   * Returns a function that sends requests with this token. The replies are not validated against
+   * Docker's API definition, which omits the 401 and 403 statuses.
    */
   as(token: string): Asker {
     return (operation, body) =>

@@ -1,5 +1,5 @@
 /**
- * Simulates a rolling update of the service `web`, whose tasks run on three nodes. Tests act as the
+ * Simulates a rolling update of the `web` service, whose tasks run on three nodes. Tests act as the
  * user and as the nodes' agents. With `isNewLeader`, a new leader takes over after every event. It
  * must find nothing to do, which proves that the previous leader left no work undone.
  */
@@ -59,7 +59,7 @@ export class UpdateStory {
   }
 
   /**
-   * Returns those tasks that should run and have the previous spec (`old`) or the current spec
+   * Returns the tasks that should run and have either the previous spec (`old`) or the current spec
    * (`new`).
    */
   tasks(age: 'old' | 'new'): readonly Task[] {
@@ -107,8 +107,7 @@ export class UpdateStory {
   }
 
   /**
-   * Requests a rollback, as a user does. `others` are changes that are committed together with the
-   * request.
+   * Requests a rollback, as a user would. The changes in `others` are committed with the request.
    */
   rollBack(others: readonly Change[] = []): void {
     const service = this.world.getService('web')
@@ -146,7 +145,7 @@ export class UpdateStory {
     this.#event()
   }
 
-  /** For each task that should no longer run, reports that it has ended. */
+  /** Reports every task that should no longer run as ended. */
   stopOld(): void {
     for (const task of this.world.tasksOf('web'))
       if (!isWanted(task.desiredState) && !isTerminal(getState(task)) && task.nodeId !== '')

@@ -1,6 +1,6 @@
 /**
- * Keeps a node's volumes in memory, for tests of the HTTP API and its clients. Tests decide which
- * containers use a volume. The production code validates new volumes.
+ * An in-memory volume store for tests of the HTTP API and its clients. Tests decide which
+ * containers use a volume. New volumes are validated by the production code.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { LocalVolumes } from '../proto/node-stores.ts'

@@ -1,6 +1,4 @@
-/**
- * The layout around all screens of the dashboard: navigation, search, connection state and notices.
- */
+/** The layout shared by all dashboard screens: navigation, search, connection state and notices. */
 import { useEffect, useErrorBoundary, useRef, useState } from 'preact/hooks'
 import { isSignedOut } from './data/api.js'
 import { caller, may } from './data/caller.js'
@@ -47,7 +45,7 @@ export function App() {
   const section = SECTIONS.find((each) => each.path === path)
   const main = useRef(/** @type {HTMLElement | null} */ (null))
   const isFirst = useRef(true)
-  // After a navigation, the focus moves to the main element, so that screen readers and the Tab key
+  // Move the focus to the main element after navigating, so that screen readers and the Tab key
   // start at the top of the new screen.
   useEffect(() => {
     if (!isFirst.current) main.current?.focus({ preventScroll: true })

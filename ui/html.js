@@ -1,7 +1,7 @@
 /**
- * The `html` template tag with which all components are written. Preact never treats an
- * interpolated string as markup. This tag also makes control characters visible, so that a name or
- * a log line cannot hide or reorder other text.
+ * The `html` template tag that all components use. Preact never treats an interpolated string as
+ * markup. This tag also makes control characters visible, so that a name or a log line cannot hide
+ * or reorder other text.
  */
 import htm from 'htm'
 import { h } from 'preact'

@@ -7,7 +7,7 @@ const STORAGE_KEY = 'tsswarm.session'
 const SESSIONS = '/tsswarm/v1/ui/sessions'
 
 /**
- * Redeems the link in the page's address, if there is one. Returns whether the browser has a
+ * Redeems the sign-in link in the page's URL, if there is one. Returns whether the browser has a
  * session. The server may still refuse an old session later.
  * @returns {Promise<boolean>}
  */

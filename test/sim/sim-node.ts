@@ -1,8 +1,8 @@
 /**
- * Simulates one host of the cluster. It runs the production code of a daemon: consensus with its
- * log, manager and agent. Simulated events replace the threads, the network connections and the
- * container runtime of a real node. After a crash of the daemon, only the disk and the containers
- * remain. A power cut also ends the containers.
+ * Simulates one host in the cluster. It runs a daemon's production code: consensus and its log, the
+ * manager and the agent. Simulated events replace a real node's threads, network connections and
+ * container runtime. Only the disk and the containers survive a daemon crash. A power failure kills
+ * the containers too.
  */
 import { Agent, type AgentOutput } from '../../agent/agent.ts'
 import type { NetworkNews } from '../../agent/networks.ts'
@@ -46,40 +46,35 @@ const KEYS = { currentId: 1, keys: new Map([[1, new Uint8Array(32).fill(7)]]) }
 const CLUSTER_ID = 'simulated'
 const AGENT_STATE = 'agent/state'
 const PEER_DEADLINE_MS = 2_000
-/** If a stopping daemon has not ended after this time, it is killed. */
+/** How long a stopping daemon has to exit before it is killed. */
 const STOP_MAX_MS = 10_000
 /**
- * Maximum time that a node takes to leave the cluster. It first stops its containers, which may
- * take as long as their grace periods.
+ * The maximum time for a node to leave the cluster. It must stop its containers first, which can
+ * take their full grace period.
  */
 const LEAVE_MAX_MS = 40_000
-/** The time that a simulated kernel needs to apply new network tables. */
+/** How long the simulated kernel takes to apply new network tables. */
 const KERNEL_MS = 100
-/**
- * The number of ticks between two checks of the node's role and certificate, as in `node/node.ts`.
- */
+/** How often the node checks its role and certificate, in ticks. Matches `node/node.ts`. */
 const LOOK_TICKS = 1_000 / TICK_MS
-/**
- * The number of ticks between two reports of a node's description to its manager, as in
- * `node/main.ts`.
- */
+/** How often the node reports its description to its manager, in ticks. Matches `node/main.ts`. */
 const DESCRIBE_TICKS = 20 * LOOK_TICKS
 /**
- * A node takes a snapshot of its state when its log has grown by this much since the last snapshot.
- * The values are small, so that even short runs contain snapshots.
+ * How much the log must grow before a node takes another snapshot. The values are small, so that
+ * even short runs take snapshots.
  */
 const SNAPSHOT_INTERVAL = { entries: 200, bytes: 1 << 20, keepEntries: 20 }
 const SEGMENT_BYTES = 32 * 1024
 
-/** The state of the daemon's process, which is lost in a crash. */
+/** The daemon's in-memory state, which is lost in a crash. */
 type Daemon = {
   readonly instance: number
   readonly agent: Agent
   readonly life: Life
   ticks: number
-  /** The simulated time at which the main thread last did its regular work (its tick). */
+  /** The simulated time of the main thread's last tick. */
   tickedMs: number
-  /** Maps the id of each operation in progress to the function that cancels it. */
+  /** The cancel function for each operation in progress, by operation id. */
   readonly cancels: Map<number, () => void>
   isStopping: boolean
   /** Called when the node has left the cluster. */
@@ -93,18 +88,18 @@ type Daemon = {
    */
   threads: Threads | undefined
   /**
-   * A counter that the main thread increases regularly and reports to the consensus thread. If the
-   * counter does not increase, the main thread is stalled.
+   * A progress counter that the main thread increments regularly and reports to the consensus
+   * thread. If it stops increasing, the main thread is stalled.
    */
   mainRounds: number
-  /** Changes of the log that are being written to the disk. */
+  /** Log changes that are currently being written to disk. */
   unsaved: readonly Persist[]
-  /** Changes of the log that will be written as soon as the current write has ended. */
+  /** Log changes that are queued behind the current write. */
   unwritten: readonly Persist[]
   isWriting: boolean
 }
 
-/** Moments in a manager's work at which a fault can kill its process. */
+/** The points in a manager's work where a fault can kill its process. */
 export const CRASH_POINTS = [
   'before applying',
   'after applying',
@@ -112,7 +107,7 @@ export const CRASH_POINTS = [
   'after answering',
 ] as const
 
-/** The manager at the other end of a session, and the number that this manager gave the session. */
+/** The manager at the other end of a session, and the session number that it assigned. */
 type Stream = { readonly at: SimNode; readonly held: number }
 
 export class SimNode {
@@ -124,21 +119,21 @@ export class SimNode {
   /** The node's Raft id, as stored in its data directory; 0 if the node is not a manager yet. */
   raftId = 0
   /**
-   * The manager addresses that the node has stored on disk. They first come from the reply to its
-   * join request, and later from the Raft log or its sessions.
+   * The manager addresses that the node has stored on disk. They come from the join response
+   * initially, and later from the Raft log or from sessions.
    */
   managers: readonly ManagerAddress[] = []
   /**
-   * All managers whose addresses the agent has ever received, even if the agent has forgotten them.
+   * Every manager whose address the agent ever received, even if the agent has since forgotten it.
    */
   readonly heardOf: HeardOf = new HeardOf()
   /**
-   * The epoch of the Raft group to which the log belongs. Each time `--force-new-cluster` replaces
-   * a lost quorum, the new group gets the next epoch.
+   * The epoch of the log's Raft group. It increases each time `--force-new-cluster` creates a new
+   * group after a loss of quorum.
    */
   epoch = 1
   /**
-   * The epoch of the newer Raft group that has excluded this member, or 0 if there is none. Each
+   * The epoch of the newer Raft group that excluded this member, or 0 if there is none. Each
    * `--force-new-cluster` starts a group with a higher epoch. The value is stored on disk.
    */
   shutOutBy = 0
@@ -157,45 +152,40 @@ export class SimNode {
   #relayCalls = new Map<number, Caller<RelayReply>>()
   /** This manager's sessions with agents, by session number. */
   #held = new Map<number, Held>()
-  /** Whether this host is a clone: a second host with the identity of another one. */
+  /** Whether this host is a clone: a second host with the same identity as another. */
   isClone = false
   /**
-   * The agent's current session: the manager, the number that the manager gave the session, and the
-   * agent's own number for it.
+   * The agent's current session: the manager, the session number that the manager assigned, and the
+   * agent's own session number.
    */
   #session: (Stream & { readonly own: number }) | undefined
   /** The manager of the agent's last session. */
   #lastAt: SimNode | undefined
   #isJoint = false
   /**
-   * The work that is queued while the process is paused, in order; undefined if the process is not
-   * paused.
+   * The queue of work that is waiting for the paused process to resume; undefined if the process is
+   * not paused.
    */
   #stopped: (() => void)[] | undefined
   /**
    * The number of pauses so far. It keeps the timer of an earlier pause from ending a later one.
    */
   #pauses = 0
-  /**
-   * Whether the node's control port is unreachable for other nodes, while its Raft port stays open.
-   */
+  /** Whether other nodes cannot reach this node's control port. Its Raft port stays open. */
   isControlClosed = false
-  /**
-   * The simulated time until which the main thread makes no progress. The consensus thread
-   * continues.
-   */
+  /** The main thread is stalled until this simulated time. The consensus thread keeps running. */
   mainStalledUntilMs = 0
-  /** How long the main thread will stall at its next proposal. With 0, it does not stall. */
+  /** How long the main thread will stall at its next proposal; 0 for no stall. */
   stallAtProposalMs = 0
-  /** The simulated time until which the disk with the Raft log completes no operation. */
+  /** The disk that holds the Raft log hangs until this simulated time. */
   diskHungUntilMs = 0
   /**
-   * If this is not 0, the agent's next complete task list arrives a second time after this delay.
+   * If nonzero, the agent's next complete task list is delivered a second time after this delay.
    */
   repeatSetMs = 0
   /**
-   * An additional delay for this agent's messages, in milliseconds. It ends when the agent's
-   * session breaks.
+   * Extra latency for this agent's messages, in milliseconds. It is reset when the agent's session
+   * breaks.
    */
   sessionLateMs = 0
   /** Whether the agent's session breaks when the manager sends the next task list. */
@@ -203,18 +193,18 @@ export class SimNode {
   /** Called with each state that the agent saves. */
   onAgentSaved: ((state: Uint8Array) => void) | undefined
   /**
-   * The mean duration of a sync, in milliseconds, while a fault slows this node's disk down. Values
-   * below the run's normal mean have no effect.
+   * The mean sync latency, in milliseconds, while a fault slows down this node's disk. Values below
+   * the run's normal mean have no effect.
    */
   diskSlowMs = 0
   /** Whether the agent cannot save its state, because the disk is full. */
   isAgentBlocked = false
   /**
-   * The moment in a manager's work at which the process dies next; undefined if no crash is
+   * The point in the manager's work where the process will crash next; undefined if no crash is
    * planned.
    */
   crashPoint: (typeof CRASH_POINTS)[number] | undefined
-  /** The cluster version that the node's program reports. */
+  /** The cluster version that the node's software reports. */
   version: number = CLUSTER_VERSION
   /**
    * How far the host's wall clock is ahead of the correct time. It is negative if the clock is
@@ -222,8 +212,8 @@ export class SimNode {
    */
   wallOffsetMs = 0
   /**
-   * The host's drifting clock: its speed, the simulated time at which the speed last changed, and
-   * the clock's reading at that time.
+   * The host's drifting clock: its speed, the simulated time of the last speed change, and the
+   * clock's reading at that time.
    */
   #clock = { speed: 1, setMs: 0, showedMs: 0 }
 
@@ -263,7 +253,7 @@ export class SimNode {
     return this.#daemon !== undefined
   }
 
-  /** Whether the daemon is stopping or leaving the cluster, and its process has not ended yet. */
+  /** Whether the daemon is stopping or leaving the cluster but has not exited yet. */
   get isStopping(): boolean {
     return this.#daemon?.isStopping === true
   }
@@ -290,14 +280,14 @@ export class SimNode {
   }
 
   /**
-   * The simulated time of the main thread's last tick. The main thread's clock shows this time or a
-   * later one.
+   * The simulated time of the main thread's last tick, which is a lower bound for that thread's
+   * clock.
    */
   get tickedMs(): number {
     return this.#daemon?.tickedMs ?? 0
   }
 
-  /** Starts the daemon from the state on its disk. If the start fails, the daemon exits at once. */
+  /** Starts the daemon from its on-disk state. If startup fails, the daemon exits immediately. */
   boot(): void {
     this.guard(() => this.#boot())
   }
@@ -350,7 +340,7 @@ export class SimNode {
     this.#tickLater(instance)
   }
 
-  /** Lets the agent report a description of its host and the root certificates that it trusts. */
+  /** Makes the agent report its host's description and the root certificates that it trusts. */
   describe(): void {
     this.#daemon?.agent.step({
       kind: 'described',
@@ -364,8 +354,7 @@ export class SimNode {
   }
 
   /**
-   * Starts Raft, the log and the store in addition to the agent. If the disk fails, the daemon
-   * ends.
+   * Starts Raft, the log and the store alongside the agent. If the disk fails, the daemon exits.
    */
   startManager(): void {
     this.guard(() => this.#startManager())
@@ -427,7 +416,7 @@ export class SimNode {
     )
   }
 
-  /** Ends the manager. The agent continues to run. */
+  /** Stops the manager. The agent keeps running. */
   stopManager(): void {
     const daemon = this.#daemon
     if (daemon === undefined) return
@@ -442,9 +431,7 @@ export class SimNode {
     daemon.isWriting = false
   }
 
-  /**
-   * Removes the node's Raft log. The node can then return to the Raft group only as a new member.
-   */
+  /** Deletes the node's Raft log, so that it can rejoin the Raft group only as a new member. */
   removeLog(): void {
     if (this.disk.list('').includes('raft')) this.disk.restore('raft', new Map())
     this.#world.checkers.replaced(this)
@@ -478,7 +465,7 @@ export class SimNode {
     this.#world.checkers.containersReplaced(this)
   }
 
-  /** Ends all calls that wait for this manager's answer. Their callers get an error. */
+  /** Fails all calls that are waiting for this manager to respond. */
   #endManager(daemon: Daemon): void {
     const gone = new SwarmError('unavailable', 'the manager is gone, outcome unknown')
     const waiting: readonly ((outcome: SwarmError) => void)[] = [
@@ -539,8 +526,8 @@ export class SimNode {
   }
 
   /**
-   * Requests a linearizable read from this manager. The reply is the log index of a state that
-   * includes everything that was committed when the read began.
+   * Requests a linearizable read from this manager. The reply is a log index that covers everything
+   * committed before the read began.
    */
   read(caller: Caller<number>): void {
     const { manager } = this.#daemon ?? {}
@@ -589,7 +576,7 @@ export class SimNode {
   }
 
   /**
-   * Records that a newer Raft group has excluded this member. The node then shuts down its manager
+   * Records that a newer Raft group excluded this member, and shuts down the node's manager
    * component.
    */
   shutOut(epoch: number): void {
@@ -612,7 +599,7 @@ export class SimNode {
     })
   }
 
-  /** Resumes the process as with SIGCONT. Everything that waited during the pause happens now. */
+  /** Resumes the process as with SIGCONT, and runs the work that was queued during the pause. */
   resume(): void {
     const stopped = this.#stopped ?? []
     this.#stopped = undefined
@@ -629,7 +616,7 @@ export class SimNode {
     else this.#stopped.push(work)
   }
 
-  /** Runs `work` in this process after `ms` milliseconds, unless the process has ended. */
+  /** Runs `work` in this process after `ms` milliseconds, unless the process has exited by then. */
   #after(ms: number, work: () => void): void {
     const daemon = this.#daemon
     this.#world.schedule.after(ms, () => {
@@ -640,7 +627,7 @@ export class SimNode {
     })
   }
 
-  /** Simulates a crash of the process if one is planned for this point of the manager's work. */
+  /** Crashes the process if a crash is planned for this point in the manager's work. */
   #dieAt(point: (typeof CRASH_POINTS)[number]): void {
     if (this.crashPoint !== point) return
     this.crashPoint = undefined
@@ -652,13 +639,13 @@ export class SimNode {
     return this.#world.wallMs() + this.wallOffsetMs
   }
 
-  /** Returns the time of the node's monotonic clock, which may run too fast or too slow. */
+  /** Reads the node's monotonic clock, which may run fast or slow. */
   #monotonicMs(): number {
     const { speed, setMs, showedMs } = this.#clock
     return showedMs + (this.#world.schedule.nowMs - setMs) * speed
   }
 
-  /** Sets the speed of the node's clock; 1 is correct. */
+  /** Sets the speed of the node's clock; 1 is normal speed. */
   setClockSpeed(speed: number): void {
     const { nowMs } = this.#world.schedule
     this.#clock = { speed, setMs: nowMs, showedMs: this.#monotonicMs() }
@@ -686,9 +673,9 @@ export class SimNode {
       daemon.consensus?.tick()
       if (daemon.persister?.isFull === true) this.#writeLog(daemon)
       if (!isStalled) daemon.agent.tick(this.#now())
-      // A daemon regularly checks whether its role must change. The check is skipped while the
-      // daemon is stopping or leaving the cluster, and on clones (copies of another host with the
-      // same identity).
+      // A daemon periodically checks whether its role must change. The check is skipped while the
+      // daemon is stopping or leaving the cluster, and on clones (second hosts with the same
+      // identity).
       const isLookDue = !isStalled && !this.isClone && daemon.ticks++ % LOOK_TICKS === 0
       if (isLookDue && !daemon.isStopping) {
         daemon.life.look()
@@ -703,8 +690,7 @@ export class SimNode {
   }
 
   #now(): { nowMs: number; wallMs: number; bootMs: number } {
-    // The monotonic clock belongs to the simulated host, so a restart of the process does not reset
-    // it.
+    // The monotonic clock is per host, so a process restart does not reset it.
     const nowMs = this.#monotonicMs()
     return { nowMs, wallMs: this.wallMs(), bootMs: nowMs }
   }
@@ -717,13 +703,10 @@ export class SimNode {
     }
   }
 
-  /**
-   * Carries out the effects that consensus, the manager and the agent have requested, until none is
-   * left.
-   */
+  /** Performs the effects requested by consensus, the manager and the agent until none are left. */
   #pump(): void {
-    // Guards against reentrancy. A nested call returns at once, and the outer call's loop handles
-    // the new effects, so all effects are carried out in order.
+    // Guard against reentrancy. A nested call returns immediately and leaves the new effects to the
+    // outer loop, so all effects run in order.
     if (this.#isPumping) return
     this.#isPumping = true
     this.guard(() => {
@@ -739,8 +722,8 @@ export class SimNode {
   }
 
   /**
-   * Runs `work` and handles its errors. If an assertion of production code fails, this is a
-   * violation. If the simulated disk fails, the process ends.
+   * Runs `work` and handles its errors. A failed assertion in the production code is a violation. A
+   * simulated disk failure makes the process exit.
    */
   guard(work: () => void): void {
     try {
@@ -793,7 +776,7 @@ export class SimNode {
     return true
   }
 
-  /** Passes the list of the Raft group's members from the manager to the agent, and saves it. */
+  /** Passes the Raft member list from the manager to the agent, and saves it. */
   #tellMembers({ agent, manager }: Daemon): void {
     const members = manager?.status().members ?? []
     this.heardOf.told(members)
@@ -802,8 +785,8 @@ export class SimNode {
   }
 
   /**
-   * Returns the addresses of the managers that this node asks for a certificate or for membership.
-   * The order is the same as in `node/node.ts`.
+   * Returns the addresses of the managers to ask for a certificate or for membership, in the same
+   * order as `node/node.ts`.
    */
   listManagersToAsk(): readonly string[] {
     const { agent, manager } = this.#daemon ?? {}
@@ -827,8 +810,8 @@ export class SimNode {
   }
 
   /**
-   * Passes all events that arrived together to the manager. Only then does the manager's main
-   * thread carry out the resulting work, as in production.
+   * Passes a whole batch of events to the manager before its main thread performs any of the
+   * resulting work, as in production.
    */
   #readEvents(daemon: Daemon, events: readonly MainEvent[]): void {
     this.guard(() => {
@@ -850,7 +833,7 @@ export class SimNode {
     return other.claims !== undefined && isValidAt(other.claims, this.wallMs()) && this.knows(other)
   }
 
-  /** Whether a root that this node trusts has signed the other node's certificate. */
+  /** Whether the other node's certificate is signed by a root that this node trusts. */
   knows({ claims }: SimNode): boolean {
     return this.claims !== undefined && claims !== undefined && knows(this.claims, claims)
   }
@@ -868,8 +851,8 @@ export class SimNode {
       const consensus = daemon?.consensus
       this.#world.schedule.after(20, () => {
         if (this.#daemon !== daemon || daemon?.consensus !== consensus) return
-        // As with the real transport, the leader always gets a report of whether sending the
-        // snapshot succeeded or failed.
+        // As with the real transport, the leader always learns whether the snapshot was sent
+        // successfully.
         const isCut = this.#world.network.isCut(this.id, to.id)
         const outcome = isSent && !isCut ? 'finished' : 'failed'
         this.#daemon?.consensus?.step({ kind: 'snapshot-sent', raftId: message.to, outcome })
@@ -879,8 +862,8 @@ export class SimNode {
   }
 
   /**
-   * Queues changes of the Raft log for writing. If a write is in progress, they are batched into
-   * the next write, in order.
+   * Queues Raft log changes for writing. If a write is in progress, they are batched into the next
+   * write, in order.
    */
   #persist(daemon: Daemon, effects: readonly Persist[]): void {
     daemon.unwritten = [...daemon.unwritten, ...effects]
@@ -888,8 +871,8 @@ export class SimNode {
   }
 
   /**
-   * Writes the waiting changes of the log. Each write takes some time, and the next one begins at
-   * its end.
+   * Writes the queued log changes. Each write takes simulated time, and the next one starts when it
+   * completes.
    */
   #writeNext(daemon: Daemon): void {
     const { persister, unwritten } = daemon
@@ -904,17 +887,14 @@ export class SimNode {
         daemon.unsaved = [...daemon.unsaved, ...unwritten]
         this.#writeLog(daemon)
       })
-      // If the process died during this write, it has nothing more to write.
+      // Stop if the process died during this write.
       if (this.#daemon !== daemon) return
       this.#writeNext(daemon)
       this.#pump()
     })
   }
 
-  /**
-   * Writes the log. If the disk is full, the write is repeated later, as in the real consensus
-   * thread.
-   */
+  /** Writes the log. If the disk is full, retries later, as the real consensus thread does. */
   #writeLog(daemon: Daemon): void {
     const { persister, consensus } = daemon
     if (persister === undefined || consensus === undefined) return
@@ -999,8 +979,8 @@ export class SimNode {
         this.#held.delete(output.session)
         if (held === undefined) break
         this.#world.checkers.session(held, { kind: 'ended' })
-        // The agent first receives all earlier messages of the session, and only then learns that
-        // the session has ended.
+        // The agent receives all earlier messages in the session before it learns that the session
+        // has ended.
         this.#world.lanes.send(
           `${this.id}/${output.session}/down`,
           { from: this.id, to: held.node.id, lateMs: 0 },
@@ -1019,7 +999,7 @@ export class SimNode {
   }
 
   /**
-   * Ends the daemon if its version is too old for the cluster, as the real daemon does. The daemon
+   * Makes the daemon exit if its version is too old for the cluster, as the real daemon does. It
    * later restarts with the cluster's version, as if an operator had upgraded it.
    */
   #endIfDowngraded(): void {
@@ -1050,9 +1030,7 @@ export class SimNode {
     })
   }
 
-  /**
-   * Receives heartbeats that another manager has received from its agents and forwards to this one.
-   */
+  /** Receives agent heartbeats that another manager forwarded to this one. */
   relay(
     request: Extract<ManagerOutput, { readonly kind: 'relay' }>['request'],
     reply: Caller<RelayReply>,
@@ -1068,8 +1046,8 @@ export class SimNode {
   }
 
   /**
-   * Calls another manager. The caller always gets an answer or an error, unless the caller's
-   * process ends.
+   * Calls another manager. The caller always gets a response or an error, unless its own process
+   * exits.
    */
   #callPeer<T>(
     raftId: number,
@@ -1113,9 +1091,8 @@ export class SimNode {
   }
 
   /**
-   * Receives a session message from a manager. `stream` identifies the session by the number that
-   * the manager gave it. The agent's own session number is ambiguous, because it may repeat after a
-   * restart.
+   * Receives a session message from a manager. `stream` identifies the session by the manager's
+   * session number, because the agent's own numbers may repeat after a restart.
    */
   sessionReceived(stream: Stream, message: SessionMessage): void {
     this.#whenAwake(() => this.#sessionReceived(stream, message))
@@ -1156,8 +1133,8 @@ export class SimNode {
   }
 
   /**
-   * Breaks this agent's session. The manager first receives all messages that were already sent,
-   * and then notices the break.
+   * Breaks this agent's session. The manager receives all messages in flight before it notices the
+   * break.
    */
   breakSession(): void {
     const session = this.#session
@@ -1170,8 +1147,8 @@ export class SimNode {
   }
 
   /**
-   * Lets the node leave the cluster. Its tasks are stopped and removed, then `left` is called. If
-   * the node's role is being changed, the node refuses to leave, and the function returns false.
+   * Makes the node leave the cluster. Its tasks are stopped and removed, then `left` is called.
+   * Returns false if the node refuses to leave because a role change is in progress.
    */
   leave(left: () => void): boolean {
     const daemon = this.#daemon
@@ -1233,8 +1210,8 @@ export class SimNode {
   }
 
   /**
-   * Accepts an agent's session. Returns the number with which this manager identifies the session,
-   * or undefined if the session is refused.
+   * Accepts an agent's session. Returns this manager's number for the session, or undefined if the
+   * session is refused.
    */
   accept(node: SimNode, session: number): number | undefined {
     const { manager } = this.#daemon ?? {}
@@ -1363,7 +1340,7 @@ export class SimNode {
     }
   }
 
-  /** Applies network tables one after another, each after the kernel's delay. */
+  /** Applies network tables in order, each after the simulated kernel delay. */
   #setNetworks({ told, mark }: NetworkNews): void {
     const daemon = this.#daemon
     this.#world.schedule.after(KERNEL_MS, () => {
@@ -1378,7 +1355,7 @@ export class SimNode {
     })
   }
 
-  /** Ends the process after everything that the agent requested has been carried out. */
+  /** Exits the process once all of the agent's requests have been carried out. */
   #end(daemon: Daemon | undefined): void {
     this.#world.schedule.after(1, () => {
       if (daemon === undefined || this.#daemon !== daemon) return
@@ -1405,8 +1382,8 @@ export class SimNode {
       this.#world.schedule.after(5, fail)
       return
     }
-    // If the network link is cut, the agent's request to connect is lost. The agent gives up the
-    // attempt after its own timeout.
+    // If the link is cut, the agent's connection request is lost, and the agent times out on its
+    // own.
     this.#world.network.carry(
       this.id,
       at.id,
@@ -1433,7 +1410,7 @@ export class SimNode {
     })
   }
 
-  /** Saves the agent's state. If the disk is full, this is tried again later. */
+  /** Saves the agent's state. If the disk is full, retries later. */
   #persistAgent(
     daemon: Daemon | undefined,
     output: Extract<AgentOutput, { readonly kind: 'persist' }>,

@@ -1,7 +1,7 @@
 /**
- * Runs one random seed of the simulator. It forms a cluster, lets clients and faults act, heals the
- * cluster, and checks that the cluster becomes stable in bounded time. The result contains the
- * violations and the events before them.
+ * Runs one simulator seed. It forms a cluster, runs clients and faults, heals the cluster, and
+ * checks that it converges in bounded time. The result contains any violations and the events
+ * leading up to them.
  */
 import { selectRelevant } from './checkers/relevant.ts'
 import { converge } from './converge.ts'
@@ -20,22 +20,21 @@ const CHAOS_MS = 600_000
 const OPERATIONS_MIN = 300
 const FAULTS_MIN = 20
 /**
- * Maximum duration of the phase with faults. It ends earlier when the minimum numbers of operations
+ * The maximum duration of the fault phase. It ends sooner once the minimum numbers of operations
  * and faults are reached.
  */
 const CHAOS_MAX_MS = 1_500_000
 const OPERATION_EVERY_MS = 1_500
 const QUIET_STEP_MS = 2_000
 /**
- * The maximum duration of a call between nodes. After this time, it has been answered or has timed
+ * The maximum duration of a call between nodes. By then, the call has either completed or timed
  * out.
  */
 const CALLS_END_MS = 22_000
 const CORE_MAX_MS = 80_000
 
 /**
- * The trace keeps only its newest lines, up to this number. If the run violates a rule, up to
- * `EVENTS_SHOWN` of these lines are shown together with the violation.
+ * The number of recent trace lines to keep. A violation report shows up to `EVENTS_SHOWN` of them.
  */
 const EVENTS_KEPT = 4_000
 const EVENTS_SHOWN = 60
@@ -51,13 +50,13 @@ export type RunOutcome = {
 }
 
 /**
- * Runs a seed. The result contains a hash of all traced events, which must be the same for each run
- * of the seed.
+ * Runs a seed. The result contains a hash of the trace, which must be the same every time the seed
+ * runs.
  */
 export function runSeed(seed: number, onTrace?: (line: string) => void): RunOutcome {
   const { stackTraceLimit } = Error
-  // A run creates many errors for refused requests, and their stack traces would take most of its
-  // time. So stack traces are disabled unless the run is traced.
+  // Disable stack traces unless the run is traced. A run creates many errors for refused requests,
+  // and capturing their stacks would dominate the run time.
   if (onTrace === undefined) Error.stackTraceLimit = 0
   try {
     return run(seed, onTrace)
@@ -110,8 +109,8 @@ function form(world: World): void {
 }
 
 /**
- * Lets faults and clients act for the planned time. This phase is longer if there were too few
- * operations or faults.
+ * Runs faults and clients for the planned duration, and extends it if there were too few operations
+ * or faults.
  */
 function play(world: World, workload: Workload, chaos: Chaos): void {
   const random = world.random.split('play')
@@ -146,9 +145,9 @@ function play(world: World, workload: Workload, chaos: Chaos): void {
 }
 
 /**
- * Chooses the core, the subset of nodes that will be healed, and waits until such a choice is
- * possible. Meanwhile, no new faults or requests begin, and those in progress end. After a timeout,
- * all nodes are healed instead.
+ * Chooses the core, the subset of nodes to heal, waiting until a valid choice exists. Meanwhile, no
+ * new faults or requests start, and those in progress finish. On timeout, all nodes are healed
+ * instead.
  */
 function findCore(world: World): void {
   const random = world.random.split('core of nodes')

@@ -1,14 +1,14 @@
 /**
- * Observes the snapshots that leaders send, and counts the faults that happen at the same time (M6
- * to M9 in docs/simulator.md). A fault at a random moment would rarely coincide with a snapshot. So
- * a fault can also be postponed until the next snapshot is sent.
+ * Observes the snapshots that leaders send, and counts the faults that coincide with them (M6 to M9
+ * in docs/simulator.md). A randomly timed fault would rarely hit a snapshot, so a fault can also be
+ * deferred until the next snapshot is sent.
  */
 import type { SimNode } from './sim-node.ts'
 import type { World } from './world.ts'
 
 /**
- * If a leader sends two different snapshots to the same member within this time, they count as the
- * fault "two snapshots shortly after each other".
+ * Two different snapshots sent to the same member within this time count as back-to-back snapshots
+ * for fault coverage.
  */
 const SHORTLY_MS = 5_000
 
@@ -16,15 +16,12 @@ type Sent = { readonly index: number; readonly atMs: number; isAnswered: boolean
 
 export class SnapshotWatch {
   #world: World
-  /**
-   * Maps each pair of managers, written as `sender>receiver`, to the last snapshot that was sent
-   * between them.
-   */
+  /** The last snapshot sent between each pair of managers, keyed by `sender>receiver`. */
   #sent = new Map<string, Sent>()
-  /** Faults that wait for the next snapshot. */
+  /** Faults that are waiting for the next snapshot. */
   #waiting: ((to: SimNode, from: SimNode) => void)[] = []
   /**
-   * Maps each node that is set to crash while installing its next snapshot to the number of disk
+   * The nodes that will crash while installing their next snapshot, each with the number of disk
    * operations before the crash.
    */
   #dying = new Map<string, number>()
@@ -33,17 +30,20 @@ export class SnapshotWatch {
     this.#world = world
   }
 
-  /** Calls `act` once, when any leader sends its next snapshot. */
+  /** Calls `act` the next time that any leader sends a snapshot. */
   onNext(act: (to: SimNode, from: SimNode) => void): void {
     if (this.#waiting.length < 4) this.#waiting.push(act)
   }
 
-  /** Makes the process die while it installs its next snapshot, after this many disk operations. */
+  /**
+   * Makes the process crash while installing its next snapshot, after the given number of disk
+   * operations.
+   */
   dieInstalling(node: SimNode, operations: number): void {
     this.#dying.set(node.id, operations)
   }
 
-  /** Cancels all faults that wait for a snapshot. */
+  /** Cancels all faults that are waiting for a snapshot. */
   disarm(): void {
     this.#waiting = []
     this.#dying.clear()
@@ -79,16 +79,16 @@ export class SnapshotWatch {
   }
 
   /**
-   * Called when the node has removed log entries that are in its own snapshot. If the node is
-   * sending a snapshot at the same time, the run has covered the fault M6 of docs/simulator.md.
+   * Called when the node compacts its log. Compaction while the node is sending a snapshot counts
+   * as fault M6 in docs/simulator.md.
    */
   compacted(node: SimNode): void {
     for (const _ of this.#underWay(node)) this.#world.reached('M6')
   }
 
   /**
-   * Called when the members of the node's Raft group change. If a member was removed while a
-   * snapshot was on the way to it, the run has covered the fault M8 of docs/simulator.md.
+   * Called when the membership of the node's Raft group changes. Removing a member while a snapshot
+   * is in flight to it counts as fault M8 in docs/simulator.md.
    */
   membersChanged(node: SimNode, members: readonly { readonly nodeId: string }[]): void {
     for (const to of this.#underWay(node)) {
@@ -98,10 +98,7 @@ export class SnapshotWatch {
     }
   }
 
-  /**
-   * Returns the members to which this node has recently sent a snapshot and that have not answered
-   * yet.
-   */
+  /** Returns the members that have not yet responded to a recent snapshot from this node. */
   #underWay(from: SimNode): readonly string[] {
     const { nowMs } = this.#world.schedule
     return [...this.#sent]

@@ -1,4 +1,4 @@
-/** Tests that the deployment of a stack completes, no matter at which step the leader is killed. */
+/** Tests that a stack deployment completes no matter when the leader is killed. */
 import { expect, test } from 'vitest'
 import { localCaller } from '../../manager/manager.ts'
 import { calmCluster, isFormed, leaderOf, until } from './calm.ts'

@@ -1,7 +1,7 @@
 /**
  * Tests which hosts the simulated operator treats as strangers: hosts that know none of the current
- * managers (docs/disasters.md). If a host can still find a manager with the addresses that it
- * knows, the operator must leave it alone.
+ * managers (docs/disasters.md). The operator must leave a host alone if it can still reach a
+ * manager at a known address.
  */
 import { expect, test } from 'vitest'
 import { calmCluster, until } from './calm.ts'
@@ -10,9 +10,7 @@ import { setRole } from './operator.ts'
 import { StrangerWatch } from './stranger.ts'
 import type { World } from './world.ts'
 
-/**
- * Replaces the managers while the worker w1 is down. Only those in `kept` stay, and `m4` is new.
- */
+/** Replaces the managers while the worker w1 is down: adds `m4` and keeps only those in `kept`. */
 function replaceManagers(world: World, kept: readonly string[] = []): void {
   world.nodes.get('w1')?.crash('all')
   const before = world.listManagers().filter(({ id }) => ![...kept, 'm4'].includes(id))
@@ -23,8 +21,8 @@ function replaceManagers(world: World, kept: readonly string[] = []): void {
 }
 
 /**
- * Starts the worker w1. For `ms` milliseconds, the simulated operator then searches for strangers,
- * which are hosts that know none of the current managers, and lets them join again.
+ * Starts the worker w1, then lets the simulated operator spend `ms` milliseconds finding and
+ * rejoining strangers (hosts that know none of the current managers).
  */
 function watch(world: World, ms: number): void {
   const node = world.nodes.get('w1')

@@ -1,11 +1,11 @@
 /**
  * Handles strangers: running hosts that know none of the current managers, because all managers
- * were replaced while these hosts were away (docs/disasters.md, "A node finds no manager"). After
- * the faults, the simulated operator removes each stranger and lets it join again.
+ * were replaced while they were away (docs/disasters.md, "A node finds no manager"). After the
+ * fault phase, the simulated operator removes each stranger and has it rejoin.
  *
- * This file keeps its own record of the manager addresses that each host has received. So a host
- * that forgets a manager because of a bug is not rescued as a stranger, and the simulator finds the
- * bug.
+ * This file keeps its own record of the manager addresses that each host received. That way, a host
+ * that forgets a manager because of a bug is not rescued as a stranger, and the simulator catches
+ * the bug.
  */
 import { decodeAgentState } from '../../proto/gen/agent.ts'
 import { takeInAnew } from './operator.ts'
@@ -13,16 +13,16 @@ import type { SimNode } from './sim-node.ts'
 import type { World } from './world.ts'
 
 /**
- * How long a host must know no current manager before the simulated operator lets it rejoin. The
- * operator waits, because a node that the host knows may still become a manager.
+ * How long the simulated operator waits before rejoining a host that knows none of the current
+ * managers. A node that the host does know may still become a manager in that time.
  */
 const STRANGE_MS = 30_000
 
 type Manager = { readonly addr: string }
 
 /**
- * The managers whose addresses a host has received. If the host's process dies, it forgets the
- * addresses that it had not saved on disk.
+ * The manager addresses that a host has received. If its process dies, the host forgets any that
+ * were not saved to disk.
  */
 export class HeardOf {
   #saved: ReadonlySet<string> = new Set()
@@ -34,8 +34,8 @@ export class HeardOf {
   }
 
   /**
-   * Called when the agent has saved its state on disk. All manager addresses that the agent has
-   * received so far then survive a crash.
+   * Called when the agent saves its state to disk. All manager addresses received so far will now
+   * survive a crash.
    */
   saved(): void {
     if (this.#unsaved.length === 0) return
@@ -44,8 +44,8 @@ export class HeardOf {
   }
 
   /**
-   * Called when the host's daemon has crashed. The host then forgets the manager addresses that it
-   * had not saved on disk.
+   * Called when the host's daemon crashes. The host forgets any manager addresses that were not
+   * saved to disk.
    */
   crashed(): void {
     this.#unsaved = []
@@ -65,16 +65,12 @@ export class HeardOf {
 }
 
 /**
- * Simulates an operator who finds strangers, which are hosts that know none of the current
- * managers. The operator removes such a host and lets it join again. `look` must be called every
- * few seconds.
+ * Simulates an operator who finds strangers (hosts that know none of the current managers), removes
+ * them and has them rejoin. Call `look` every few seconds.
  */
 export class StrangerWatch {
   #world: World
-  /**
-   * A stranger is a host that knows none of the current managers. For each stranger, this map
-   * contains the time at which it was first noticed.
-   */
+  /** When each stranger (a host that knows none of the current managers) was first noticed. */
   #since = new Map<SimNode, number>()
 
   constructor(world: World) {
@@ -93,8 +89,8 @@ export class StrangerWatch {
       if (nowMs - sinceMs < STRANGE_MS) continue
       const spec = this.#world.checkers.reference.view().nodes.get(node.id)?.spec
       this.#world.trace(`${node.id} knows no present manager and joins again`)
-      // The fault phase is over, so faults are also turned off in the new container runtime that
-      // the host gets when it rejoins.
+      // The fault phase is over, so turn off faults in the rejoined host's new container runtime
+      // too.
       takeInAnew(this.#world, node, spec?.role ?? node.role)?.runtime.heal()
     }
   }

@@ -1,6 +1,6 @@
 /**
- * Tests the simulated messages between the two threads of a manager. They must keep their order, be
- * delivered together if possible, and wait until a stalled thread continues.
+ * Tests the simulated messages between a manager's two threads. They must stay in order, be batched
+ * when possible, and wait for a stalled thread to resume.
  */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'

@@ -1,8 +1,8 @@
 /**
- * Simulates the messages between the consensus thread and the main thread of a manager. It uses the
- * production code of `node/manager/consensus-thread.ts` and `node/manager/consensus-port.ts`, which
- * batches messages. Messages in the same direction keep their order. The receiving thread reads all
- * waiting messages at once, after a short random delay or at the end of a stall.
+ * Simulates the messages between a manager's consensus thread and its main thread. It uses the
+ * production batching code in `node/manager/consensus-thread.ts` and
+ * `node/manager/consensus-port.ts`. Messages in each direction stay in order. The receiving thread
+ * reads all queued messages at once, after a short random delay or when a stall ends.
  */
 import type { SeededRandom } from '../../lib/random.ts'
 import { AppliedNotifier } from '../../manager/consensus/applied-notifier.ts'
@@ -19,13 +19,11 @@ const TURN_MIN_MS = 0.02
 const BUSY_CHANCE = 0.02
 const BUSY_MS = 40
 
-/**
- * The simulated process of a manager. The main thread and the consensus thread both belong to it.
- */
+/** A manager's simulated process, which contains both the main thread and the consensus thread. */
 export type Process = {
-  /** Returns the time of the node's own clock. */
+  /** Reads the node's own clock. */
   readonly nowMs: () => number
-  /** Runs `work` after `ms` milliseconds, unless this simulated process has ended by then. */
+  /** Runs `work` after `ms` milliseconds, unless the simulated process has exited by then. */
   readonly after: (ms: number, work: () => void) => void
   /**
    * Returns how much longer the main thread will stay stalled. The result is 0 if it is not
@@ -77,23 +75,23 @@ export class Threads {
   }
 
   /**
-   * Sends an input from the main thread to the consensus thread. The input is held back at least
-   * until the main thread has finished its current round of work.
+   * Sends an input from the main thread to the consensus thread. The input is buffered at least
+   * until the main thread finishes its current loop iteration.
    */
   push(input: ConsensusInput): void {
     this.#applied.add(input)
   }
 
   /**
-   * Called each time the main thread has finished its current round of work. Sends the messages
-   * that were collected during the round to the consensus thread.
+   * Called at the end of each main loop iteration. Sends the buffered messages to the consensus
+   * thread.
    */
   flush(): void {
     this.#postInputs(this.#applied.take(this.#process.nowMs()))
   }
 
   /**
-   * Called when the manager shuts down while its process continues. It flushes the batched messages
+   * Called when the manager shuts down but its process keeps running. Flushes the batched messages
    * to other managers.
    */
   close(): void {
@@ -151,8 +149,8 @@ export class Threads {
   }
 
   /**
-   * Delivers inputs to the consensus thread. If the main thread is stalled, they wait until it
-   * continues.
+   * Delivers inputs to the consensus thread. If the main thread is stalled, delivery waits until it
+   * resumes.
    */
   #readInputs(): void {
     const stalledMs = this.#process.stalledMs()

@@ -48,19 +48,16 @@ import {
 import { listSingleServices, StackWorkload } from './workload/stacks.ts'
 import type { World } from './world.ts'
 
-/**
- * Maximum number of services at the same time. With more services, many tasks would find no
- * suitable node.
- */
+/** The maximum number of concurrent services. With more, many tasks would not fit on any node. */
 const SERVICES_MAX = 6
 /** One in this many services is a job. */
 const JOB_OF = 4
-/** How long the daemon of a removed node keeps running before its host is reinstalled. */
+/** How long a removed node's daemon keeps running before its host is reinstalled. */
 const REINSTALL_MS = 30_000
 
 /**
- * The context of a client's next request: `at` is the manager that receives it, and `view` is the
- * cluster state that the client has seen, possibly at another manager.
+ * The context for a client's next request: `at` is the manager that receives it, and `view` is the
+ * cluster state that the client last saw, possibly on another manager.
  */
 type Turn = { readonly at: SimNode; readonly view: View }
 
@@ -77,12 +74,9 @@ export class Workload {
   #client: Client
   #stacks: StackWorkload
   #isOver = false
-  /** Nodes whose availability is being set to active again at the end of the run. */
+  /** Nodes that are being reset to active at the end of the run. */
   #activating = new Set<string>()
-  /**
-   * The possible actions of users, each with a weight. An action with a higher weight is chosen
-   * more often.
-   */
+  /** The possible user actions, each with a weight that determines how often it is chosen. */
   #actions: readonly (readonly [number, (turn: Turn) => void])[] = [
     [13, (turn) => this.#createService(turn)],
     [13, (turn) => this.#updateService(turn, scale)],
@@ -139,8 +133,8 @@ export class Workload {
   }
 
   /**
-   * Prepares the end of the run: activates every node and lets hosts of removed nodes join again.
-   * It must be called repeatedly, because requests may fail.
+   * Prepares for the end of the run: activates every node and has the hosts of removed nodes
+   * rejoin. Call it repeatedly, because requests may fail.
    */
   settle(): void {
     this.#isOver = true
@@ -191,8 +185,8 @@ export class Workload {
   // The following methods send requests about services.
 
   /**
-   * Creates a service. Its name is usually free, although an earlier service may have had it.
-   * Sometimes the name is taken, so that the request must fail.
+   * Creates a service. The name is usually free, though an earlier service may have used it.
+   * Sometimes it is taken, and the request must fail.
    */
   #createService({ at, view }: Turn): void {
     const isFree = (name: string): boolean => [...view.services.by('name', name)].length === 0
@@ -218,8 +212,8 @@ export class Workload {
   }
 
   /**
-   * Changes a service, preferably one that is being updated, because updates during updates are the
-   * hardest case.
+   * Changes a service, preferably one that is already being updated, because overlapping updates
+   * are the hardest case.
    */
   #updateService(turn: Turn, edit: Edit, isMeant: (spec: ServiceSpec) => boolean = any): void {
     const services = listSingleServices(turn.view).filter(({ spec }) => spec && isMeant(spec))
@@ -364,8 +358,8 @@ export class Workload {
     if (node?.spec === undefined) return
     const edited = edit(node.spec)
     const from = labelOf(node)
-    // Each write stores a unique label in the object, prefixed with the label from the object's
-    // creation. Clients do not create nodes, so a node's id serves as its prefix.
+    // Each write stores a unique label in the object, prefixed with the object's creation label.
+    // Clients do not create nodes, so the node id serves as the prefix.
     const to = this.#world.history.nextLabel(from === '' ? node.id : from)
     const version = node.meta?.version ?? 0
     this.#client.write(
@@ -389,8 +383,8 @@ export class Workload {
   }
 
   /**
-   * Removes a worker: normally one that is down, and sometimes any other one by force. Its host
-   * joins again later, as a new node.
+   * Removes a worker: usually one that is down, but sometimes a live one by force. Its host later
+   * rejoins as a new node.
    */
   #removeNode({ at, view }: Turn): void {
     const workers = [...view.nodes.list()].filter(({ member }) => member === undefined)
@@ -464,8 +458,8 @@ export class Workload {
   }
 
   /**
-   * Returns random data for a secret or config. There are only a few possible values, so new data
-   * is sometimes the same as the old data. Some values are templates.
+   * Returns random data for a secret or config. The pool of values is small, so an update sometimes
+   * repeats the old data. Some values are templates.
    */
   #drawContent(): { readonly data: Uint8Array; readonly template: boolean } {
     const draw = drawBy(this.#dataRandom)
@@ -538,8 +532,8 @@ export class Workload {
   // The following methods read objects.
 
   /**
-   * Lists all objects of one kind. For each possible name, the history then records which version
-   * of the object the client saw, or that there was no object.
+   * Lists all objects of one kind. For each possible name, the history records which version the
+   * client saw, or that the object did not exist.
    */
   #list(at: SimNode): void {
     const kinds = ['service', 'service', 'node', 'secret', 'config', 'network'] as const

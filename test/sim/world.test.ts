@@ -1,6 +1,6 @@
 /**
- * Tests whole clusters in the simulator: which manager leads after a fault and how soon, and that
- * an agent never follows a manager whose state is older than its own.
+ * Tests whole clusters in the simulator: which manager takes over after a fault and how quickly,
+ * and that an agent never follows a manager whose state is older than its own.
  */
 import { expect, test } from 'vitest'
 import { localCaller } from '../../manager/manager.ts'
@@ -105,16 +105,16 @@ test.for([1, 2, 3, 4, 5])(
     until(world, () => running(world) === 8)
     const before = worker.runtime.listRunning().map((task) => task.id)
     const started = worker.agent?.status().mark.index ?? 0
-    // The test is about to make one manager forget log entries. It first waits until the other two
-    // managers have them, so that no committed entry is lost.
+    // One manager is about to lose log entries. Wait until the other two have them, so that no
+    // committed entry is lost.
     const lastOf = (node: SimNode): number => world.checkers.durable(node).lastIndex
     until(world, () => new Set(world.listManagers().map(lastOf)).size === 1)
 
     follower.crash('all')
     follower.disk.restore('raft', copy)
     world.checkers.replaced(follower)
-    // Isolates the worker together with the manager that has lost log entries, so that the two can
-    // reach only each other.
+    // Isolate the worker together with the manager that lost log entries, so that they can reach
+    // only each other.
     for (const node of world.listManagers()) {
       for (const other of [follower, worker]) {
         world.network.cut(node.id, other.id)
@@ -124,16 +124,16 @@ test.for([1, 2, 3, 4, 5])(
     follower.boot()
     world.run(world.schedule.nowMs + 9_000)
     const alone = worker.runtime.listRunning().map((task) => task.id)
-    // The follower has lost entries that it had acknowledged, and would stop with an error if the
-    // leader kept relying on them. So the test restarts the leader: a new leader knows nothing of
-    // these acknowledgements.
+    // The follower lost entries that it had acknowledged, and would exit with an error if the
+    // leader kept relying on them. Restart the leader, because a new leader does not know about
+    // those acknowledgements.
     const leader = leaderOf(world)
     leader.crash('all')
     world.run(world.schedule.nowMs + 500)
     world.restart(leader)
     until(world, () => world.findLeader() !== undefined)
-    // The follower has contact with the leader and forwards the worker's messages. But the test
-    // drops its log entries and snapshots, so its state stays stale.
+    // The follower stays in contact with the leader and forwards the worker's messages, but the
+    // test drops its incoming entries and snapshots to keep its state stale.
     const isEntries = (type: string): boolean => type === 'append' || type === 'snapshot'
     world.drops = (message) => message.to === follower.raftId && isEntries(message.type)
     world.network.heal()

@@ -1,7 +1,7 @@
 /**
- * A simulated cluster that is created from one seed: its hosts, network and clock, the trace of its
- * events, and the violations that were found. All random numbers come from generators of this
- * class, so the same seed always produces the same run.
+ * A simulated cluster built from one seed: its hosts, network, clock and event trace, and any
+ * violations found. This class provides all random number generators, so the same seed always
+ * produces the same run.
  */
 import { type DiskErrorKind, isDiskError } from '../../lib/disk.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -51,8 +51,8 @@ export type Rates = {
   readonly ailments: AilmentRates
   readonly jobFailure: number
   /**
-   * A snapshot is taken after `snapshotEntries` log entries. `keepEntries` older entries then stay
-   * in the log.
+   * A snapshot is taken every `snapshotEntries` log entries, and `keepEntries` older entries are
+   * kept in the log.
    */
   readonly snapshotEntries: number
   readonly keepEntries: number
@@ -63,8 +63,8 @@ export type Rates = {
   readonly messageBytes: number
   readonly certLifeMs: number
   /**
-   * Maximum size in bytes of the committed log entries that wait for the main thread. With 1, the
-   * main thread gets one entry at a time.
+   * The maximum size in bytes of the committed entries queued for the main thread. With 1, the main
+   * thread gets one entry at a time.
    */
   readonly committedBytes: number
   /** Mean time between two faults. */
@@ -95,23 +95,23 @@ export class World {
   readonly atlas: Atlas
   cluster: Cluster | undefined
   /**
-   * How often the run has reached each class of faults and each landmark. Landmarks are important
-   * events, such as an election.
+   * How often the run hit each fault class and each landmark (an important event, such as an
+   * election).
    */
   readonly coverage: Map<Line, number> = new Map()
   /**
    * The core: ids of the nodes that are healed after the faults. Undefined if all nodes are healed.
    */
   core: ReadonlySet<string> | undefined
-  /** Whether the phase with faults is over. Nodes that join later are healthy. */
+  /** Whether the fault phase is over. Nodes that join after that are healthy. */
   isHealed = false
   /**
-   * Managers whose loss the simulated operator regards as permanent. They stay down until the
-   * operator allows them to start again.
+   * Managers that the simulated operator considers permanently lost. They stay down until the
+   * operator lets them start again.
    */
   readonly lost: Set<string> = new Set()
   /**
-   * The number of simulated `--force-new-cluster` recoveries so far. It gives each recovery its own
+   * The number of `--force-new-cluster` recoveries so far. Used to give each recovery its own
    * random numbers.
    */
   forces = 0
@@ -120,19 +120,19 @@ export class World {
   /** Nodes that have a clone (a second host with the same identity), or had one recently. */
   readonly cloned: Set<string> = new Set()
   /**
-   * Nodes that had a clone (a second host with the same identity) at some time. The store may still
-   * contain reports of the clone. The original host corrects them as soon as its agent has received
-   * its complete task list.
+   * Nodes that ever had a clone (a second host with the same identity). The store may still contain
+   * the clone's reports. The original host corrects them once its agent receives its complete task
+   * list.
    */
   readonly wereCloned: Set<string> = new Set()
   #clones = 0
   readonly snapshots: SnapshotWatch
   /**
-   * A one-shot callback that receives the first node that enters a joint configuration during a
+   * A one-shot callback, called with the first node that enters a joint configuration during a
    * membership change.
    */
   onJoint: ((node: SimNode) => void) | undefined
-  /** Services whose containers end right after their start. */
+  /** Services whose containers exit right after they start. */
   readonly crashLoops: Set<string> = new Set()
   /**
    * Whether several managers of a former Raft group may return together and form a quorum. Only
@@ -140,7 +140,7 @@ export class World {
    */
   letsOldGroupsAnswer = false
   /**
-   * Returns whether a Raft message gets lost. By default, none does. Tests may replace this
+   * Returns whether to drop a Raft message. By default, none are dropped. Tests may override this
    * function.
    */
   drops: (message: Message) => boolean = () => false
@@ -177,14 +177,14 @@ export class World {
 
   /**
    * The cluster version: the highest version that all managers have supported at the same time.
-   * Before there is a cluster, it is the version of the program.
+   * Before the cluster exists, it is the software's own version.
    */
   get clusterVersion(): number {
     const [cluster] = this.checkers.reference.view().clusters.list()
     return cluster?.clusterVersion ?? CLUSTER_VERSION
   }
 
-  /** Adds a line to the trace. The traces of two runs of a seed must have the same hash. */
+  /** Adds a line to the trace. Two runs of the same seed must produce the same trace hash. */
   trace(line: string): void {
     const text = `${this.schedule.nowMs.toFixed(3)} ${line}`
     for (let at = 0; at < text.length; at++)
@@ -199,7 +199,7 @@ export class World {
     return `${this.#hash.toString(16).padStart(8, '0')}/${this.#lines}`
   }
 
-  /** Records a violation. The run then ends before the next event. */
+  /** Records a violation, which ends the run before the next event. */
   violation(message: string): void {
     this.trace(`VIOLATION ${message}`)
     this.#violations.push(message)
@@ -214,16 +214,16 @@ export class World {
   }
 
   /**
-   * Records that the run has reached a class of faults or a landmark (an important event, such as
-   * an election). Events that happen by chance count too.
+   * Records that the run hit a fault class or a landmark (an important event, such as an election).
+   * Events that happen by chance count too.
    */
   reached(name: Line): void {
     this.coverage.set(name, (this.coverage.get(name) ?? 0) + 1)
   }
 
   /**
-   * Whether the error comes from a failed disk, or from a process that died during a disk
-   * operation. Errors of damaged logs are handled by `atlas.ts`.
+   * Whether the error comes from a disk failure or from a crash during a disk operation. `atlas.ts`
+   * handles errors from damaged logs.
    */
   isDiskFault(error: unknown): boolean {
     return error instanceof SimulatedCrash || DISK_ERRORS.some((kind) => isDiskError(error, kind))
@@ -336,7 +336,7 @@ export class World {
       },
     ])
     const root = newRoot(1)
-    // These limits for the log are small, so that short runs take and install snapshots.
+    // Keep the log limits small, so that even short runs take and install snapshots.
     const spec = {
       ...defaultClusterSpec,
       snapshotIntervalEntries: this.rates.snapshotEntries,
@@ -361,17 +361,16 @@ export class World {
   }
 
   /**
-   * Lets a node join the cluster with a token. The manager that signs its certificate may have a
-   * wrong clock, so that the certificate is invalid. A real node would then join again under a new
-   * id; the simulator instead retries later under the same id.
+   * Joins a node to the cluster with a token. If the signing manager's clock is wrong, the
+   * certificate may be invalid. A real node would then rejoin under a new id, but the simulator
+   * retries later under the same id.
    */
   join(id: string, role: 'worker' | 'manager'): SimNode {
     const node = this.addNode(id)
     let claims = this.#claimsOf(id, { role, wallMs: this.wallMs() })
     this.retry(
       () => {
-        // After the phase of faults, only some nodes are healed, and the other managers might never
-        // answer. So a new node joins through a healed manager.
+        // After the fault phase, unhealed managers may never respond, so join through a healed one.
         const signer = this.anyManager(({ id: manager }) => this.core?.has(manager) !== false)
         if (signer === undefined) return undefined
         const signed = this.#claimsOf(id, { role, wallMs: signer.wallMs() })
@@ -425,7 +424,7 @@ export class World {
     return managers[this.random.integer(Math.max(1, managers.length))]
   }
 
-  /** Repeats a request until it succeeds, as joining nodes and administrators do. */
+  /** Retries a request until it succeeds, as joining nodes and administrators do. */
   retry(
     at: () => SimNode | undefined,
     request: WriteRequest | (() => WriteRequest),
@@ -451,8 +450,8 @@ export class World {
   }
 
   /**
-   * Called when the node has received a list of the Raft group's members. Opens the connections
-   * between the node and these members that the network allows.
+   * Called when the node receives a Raft member list. Connects the node to every member that it can
+   * reach.
    */
   membersSeen(node: SimNode, members: readonly Member[]): void {
     for (const member of members) {
@@ -468,7 +467,8 @@ export class World {
   }
 
   /**
-   * Opens missing connections between Raft members, as production code does when it connects again.
+   * Opens any missing connections between Raft members, as the production code does when it
+   * reconnects.
    */
   refreshPeers(): void {
     for (const node of this.listManagers())
@@ -503,7 +503,7 @@ export class World {
   }
 
   restart(node: SimNode): void {
-    // If the node has not joined yet or has left, it has no daemon that could be started.
+    // A node that has not joined yet, or has left, has no daemon to start.
     if (node.claims === undefined || this.nodes.get(node.id) !== node) return
     if (this.core?.has(node.id) === false || this.lost.has(node.id)) return
     this.trace(`${node.id} starts`)

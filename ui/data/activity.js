@@ -1,6 +1,6 @@
 /**
- * Decides whether the page may keep connections to the manager. A hidden tab closes its streams,
- * because a browser allows only six connections to a server across all tabs.
+ * Decides whether the page may keep connections to the manager open. A hidden tab closes its
+ * streams, because browsers allow only six connections per server across all tabs.
  */
 import { computed, effect, signal } from '@preact/signals'
 import { isSignedOut } from './api.js'
@@ -14,7 +14,7 @@ document.addEventListener('visibilitychange', () => {
 export const isActive = computed(() => isVisible.value && !isSignedOut.value)
 
 /**
- * Runs `work` immediately and then at an interval, as long as the page is active.
+ * Runs `work` immediately and then periodically while the page is active.
  * @param {number} intervalMs
  * @param {() => Promise<void>} work
  */

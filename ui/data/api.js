@@ -1,4 +1,4 @@
-/** Sends requests to the manager's API with the credentials of the session. */
+/** Sends requests to the manager's API with the session's credentials. */
 import { signal } from '@preact/signals'
 import { authorization } from '../session.js'
 
@@ -43,7 +43,7 @@ export async function send(request, { body, signal, node } = {}) {
 }
 
 /**
- * Sends a request and returns the JSON of the reply.
+ * Sends a request and returns the parsed JSON response.
  * @template T
  * @param {string} request
  * @param {Options} [options]

@@ -1,6 +1,6 @@
 /**
  * Tracks the signed-in user's permissions, so that screens can hide forbidden actions. The server
- * enforces the permissions in any case.
+ * enforces the permissions regardless.
  */
 import { signal } from '@preact/signals'
 import { STACK_LABEL } from '../model/cluster-state.js'

@@ -1,4 +1,4 @@
-/** Keeps the state of the cluster up to date, from the stream `GET /tsswarm/v1/overview`. */
+/** Keeps the cluster state up to date from the `GET /tsswarm/v1/overview` stream. */
 import { batch, computed, effect, signal } from '@preact/signals'
 import { applyLine } from '../model/cluster-state.js'
 import { listProblems } from '../model/problems.js'
@@ -34,8 +34,8 @@ let lastLineMs = Date.now()
 let lastService = ''
 
 /**
- * The service for which the overview stream should also include ended tasks. It keeps its value
- * when the user leaves the service's screen, because each change reopens the stream.
+ * The service whose ended tasks the overview stream should include. The value is kept when the user
+ * leaves the service's screen, because changing it reopens the stream.
  */
 const history = computed(() => {
   const [section, name] = route.value.parts

@@ -1,4 +1,4 @@
-/** Runs the checks of `tsswarm doctor` on request, and keeps their findings. */
+/** Runs the `tsswarm doctor` checks on demand and stores their findings. */
 import { signal } from '@preact/signals'
 import { messageOf, readJsonLines, send } from './api.js'
 

@@ -27,7 +27,7 @@ function newParser(response) {
 /**
  * Follows a log, and returns its newest lines and any error.
  * @param {string} path the service or task, such as `/services/ID`
- * @param {number} tail how many old lines of each task are read
+ * @param {number} tail how many existing lines to read per task
  */
 export function useLogs(path, tail) {
   const [lines, setLines] = useState(/** @type {Line[]} */ ([]))
@@ -60,7 +60,7 @@ export function useLogs(path, tail) {
         for (const { task, time } of fresh) newest.current.set(task, time)
         arrived = [...arrived, ...fresh].slice(-LINES_MAX)
       }
-      // A single task's log stream ends when the task has ended, so there is no need to reconnect.
+      // A single task's log stream ends with the task, so there is no need to reconnect.
       if (path.startsWith('/tasks/')) stop.abort()
     }
     void keepFollowing(stop.signal, follow, setError)

@@ -1,4 +1,4 @@
-/** Follows a stream with one JSON value per line, such as the events, and keeps the newest rows. */
+/** Follows a newline-delimited JSON stream, such as the event stream, and keeps the newest rows. */
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { isActive } from './activity.js'
 import { keepFollowing, readJsonLines, send } from './api.js'
@@ -7,8 +7,8 @@ const ROWS_MAX = 2_000
 const SHOW_MS = 250
 
 /**
- * Follows a stream and returns its rows, the newest first. They are undefined until the manager has
- * answered.
+ * Follows a stream and returns its rows, newest first. The rows are undefined until the manager
+ * responds.
  * @template Line, Row
  * @param {string} key changing the key starts a new list
  * @param {(newest: Row | undefined) => string} request builds the request for newer lines

@@ -1,4 +1,4 @@
-/** Reads and changes the specs of services, which have Docker's JSON format. */
+/** Reads and updates service specs in Docker's JSON format. */
 import { ApiError, ask } from './api.js'
 
 /**
@@ -28,8 +28,8 @@ export async function writeService({ ID, Version, Spec }, spec) {
 }
 
 /**
- * Adds the current digest to the image of a spec, as `tsswarm service update` does, so that all
- * nodes run the same image. If the registry does not answer, the tag is used.
+ * Pins the spec's image to its current digest, as `tsswarm service update` does, so that all nodes
+ * run the same image. Falls back to the tag if the registry does not respond.
  * @param {Spec} spec
  * @returns {Promise<{ spec: Spec, warning?: string }>}
  */
@@ -44,8 +44,8 @@ export async function pinImage(spec) {
     )
     const tagged = /:[^/]+$/.test(Image) ? Image : `${Image}:latest`
     const Platforms = found.Platforms.filter(({ os }) => os !== 'unknown').map(
-      // Images call their architecture `arm` while nodes report `armv7l`, so the two would never
-      // match. `arm` is therefore replaced by an empty architecture, which matches every node.
+      // Images use the architecture name `arm` while nodes report `armv7l`, so the two would never
+      // match. Replace `arm` with an empty architecture, which matches every node.
       ({ architecture, os }) => ({ Architecture: architecture.replace(/^arm$/, ''), OS: os }),
     )
     const TaskTemplate = {
@@ -56,8 +56,8 @@ export async function pinImage(spec) {
     return { spec: { ...spec, TaskTemplate } }
   } catch (error) {
     if (!(error instanceof ApiError)) throw error
-    // These statuses need no warning about the missing digest: the image was loaded by hand, the
-    // nodes use no images, or the update will be refused anyway.
+    // Do not warn about the missing digest for these statuses. They mean that the image was loaded
+    // manually, the nodes do not use images, or the update will be refused anyway.
     if ([400, 409, 501].includes(error.status)) return { spec }
     return { spec, warning: `${Image} is not pinned to a digest: ${error.message}` }
   }

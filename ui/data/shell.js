@@ -1,4 +1,4 @@
-/** Runs a command in a container and connects it to a terminal in the page, which xterm.js draws. */
+/** Runs a command in a container and connects it to an xterm.js terminal in the page. */
 import { FitAddon } from '@xterm/addon-fit'
 import { Terminal } from '@xterm/xterm'
 import { openExecSocket } from '../session.js'
@@ -50,7 +50,7 @@ export function openShell(element, options) {
 }
 
 /**
- * Runs the command until it ends, and returns a message about its end.
+ * Runs the command to completion and returns a message that describes how it ended.
  * @param {Terminal} terminal @param {ShellOptions} options @param {AbortSignal} signal
  */
 async function connect(terminal, { task, command }, signal) {
@@ -67,8 +67,7 @@ async function connect(terminal, { task, command }, signal) {
   const write = (bytes) => socket.readyState === WebSocket.OPEN && socket.send(bytes)
   terminal.onData((text) => write(new TextEncoder().encode(text)))
   terminal.onBinary((text) => write(Uint8Array.from(text, (byte) => byte.charCodeAt(0))))
-  // Errors of a terminal resize are ignored. It fails only before the command starts or after it
-  // ends.
+  // Ignore resize errors. A resize fails only before the command starts or after it exits.
   terminal.onResize(({ rows, cols }) =>
     send(`POST /exec/${Id}/resize?h=${rows}&w=${cols}`).catch(() => undefined),
   )

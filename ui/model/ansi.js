@@ -1,6 +1,6 @@
 /**
- * Reads the ANSI codes for colours and bold text in a log line. Other escape sequences stay in the
- * text, where the page shows them as characters.
+ * Parses the ANSI colour and bold codes in a log line. Other escape sequences are left in the text,
+ * and the page displays them literally.
  */
 
 const STYLE = /\p{Cc}\[([\d;]*)m/gu

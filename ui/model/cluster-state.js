@@ -96,7 +96,7 @@ export function nameOfNode({ nodes }, id) {
 }
 
 /**
- * Returns a name such as `web.2`. A task of a global service is named after its node.
+ * Returns a task name such as `web.2`. Tasks of global services are named after their node.
  * @param {ClusterState} state
  * @param {Task} task
  */

@@ -1,4 +1,4 @@
-/** Describes an event of the swarm in words. */
+/** Turns swarm events into human-readable descriptions. */
 
 /** @import { Tone } from './status.js' */
 /**

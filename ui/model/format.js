@@ -1,6 +1,6 @@
 /** Formats numbers, times and commands for display. */
 
-/** Control characters except newline and tab, and characters that change the writing direction. */
+/** Matches control characters other than newline and tab, and bidirectional text controls. */
 const CONTROLS = /[^\P{Cc}\n\t]|[\u202a-\u202e\u2066-\u2069]/gu
 const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB']
 
@@ -38,7 +38,7 @@ export function plural(count, noun) {
   return `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`
 }
 
-/** Removes the digest from the name of an image. @param {string} image */
+/** Strips the digest from an image name. @param {string} image */
 export function shortImage(image) {
   return image.split('@')[0] ?? image
 }

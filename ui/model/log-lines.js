@@ -1,7 +1,7 @@
 /**
- * Splits the log stream of a service into lines. The stream has Docker's format, with timestamps
- * and details. It consists of multiplexed stdout and stderr frames, or of plain text if the service
- * has a terminal.
+ * Splits a service's log stream into lines. The stream uses Docker's format, with timestamps and
+ * details. It consists of multiplexed stdout and stderr frames, or plain text if the service has a
+ * TTY.
  */
 import { splitStyles } from './ansi.js'
 
@@ -76,8 +76,7 @@ function parseLine(raw, isError) {
 export function mergeLines(lines, added) {
   let last = lines.at(-1)?.time ?? ''
   const fresh = added.map((line) => {
-    // A line without a timestamp inherits that of the previous line, so that sorting keeps them
-    // together.
+    // A line without a timestamp inherits the previous line's, so that sorting keeps them together.
     last = line.time || last
     const parts = splitStyles(line.text).map(({ text }) => text)
     return { ...line, time: last, plain: parts.join('') }

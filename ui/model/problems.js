@@ -17,11 +17,11 @@ import { countOfService, statusOfService } from './status.js'
  * @property {number} [sinceMs]
  */
 
-/** How long an automatically rolled back update stays in the list of problems. */
+/** How long an automatic rollback stays in the list of problems. */
 const ROLLBACK_MS = 86_400_000
 
 /**
- * Returns the problems, the serious ones first.
+ * Returns the problems, most serious first.
  * @param {ClusterState} state
  * @param {readonly Finding[]} findings
  * @param {number} nowMs
@@ -69,7 +69,7 @@ function judgeNode({ ID, Name, State, Raft, Message, Updated, IsDiskFull }) {
 }
 
 /**
- * Lists the warnings of nodes as problems. A warning that several nodes share is listed once.
+ * Converts node warnings to problems. A warning that several nodes share is listed once.
  * @param {Node[]} nodes
  */
 function judgeWarnings(nodes) {
@@ -114,8 +114,7 @@ function judgeService(service) {
 /** @param {Service} service @param {number} nowMs @returns {Problem[]} */
 function judgeRollback(service, nowMs) {
   const { Name, Rollout, PreviousImage, Err } = service
-  // An automatic rollback can be told from a manual one because it leaves the service without a
-  // previous spec.
+  // Unlike a manual rollback, an automatic one leaves the service without a previous spec.
   const isAutomatic = Rollout?.State === 'rollback-completed' && PreviousImage === ''
   if (!isAutomatic || nowMs - Rollout.Completed > ROLLBACK_MS) return []
   const title = `${Name}: an update failed and was rolled back`
@@ -142,8 +141,8 @@ function judgeNetworks({ networks }) {
 
 /** @param {ClusterState} state @param {Finding} finding @returns {Problem[]} */
 function judgeFinding(state, { Node, Check, Result, Message, Advice }) {
-  // Skips findings of `tsswarm doctor` that the live cluster state already reports: those about
-  // services, down nodes and node warnings.
+  // Skip `tsswarm doctor` findings that the live cluster state already covers: services, down nodes
+  // and node warnings.
   const node = state.nodes.get(Node)
   if (Check === 'services' || node?.State === 'down') return []
   if (node?.Warnings.some((warning) => Message.includes(warning))) return []

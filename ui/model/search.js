@@ -1,4 +1,4 @@
-/** Finds objects by a part of their name or the beginning of their ID. */
+/** Finds objects by name substring or ID prefix. */
 import { compareText, isJob, nameOfTask, pathOf } from './cluster-state.js'
 import { listStacks } from './stacks.js'
 
@@ -6,10 +6,7 @@ import { listStacks } from './stacks.js'
 /** @typedef {{ kind: string, ID: string, Name: string, path: string[], find?: string }} Found */
 
 const RESULTS_MAX = 12
-/**
- * The minimum length of a search text that is matched against IDs. A shorter prefix would match too
- * many.
- */
+/** The minimum query length for matching IDs. A shorter prefix would match too many objects. */
 const ID_LENGTH_MIN = 4
 
 /**

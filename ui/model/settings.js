@@ -1,11 +1,11 @@
-/** Turns the spec of a service, in Docker's JSON format, into a list of readable settings. */
+/** Turns a service spec in Docker's JSON format into a list of readable settings. */
 import { formatBytes, formatCores } from './format.js'
 
 const DURATIONS = /(?:Delay|Monitor|Window|Interval|Timeout|Period)$/
 const NANO = 1e9
 
 /**
- * Returns the path and the value of each setting that is not empty. A list is one setting.
+ * Returns the path and value of each non-empty setting. A list counts as one setting.
  * @param {unknown} value
  * @param {string} [path]
  * @returns {[string, unknown][]}

@@ -1,4 +1,4 @@
-/** Derives the stacks from the labels of the services. */
+/** Derives the stacks from service labels. */
 import { compareText, isJob, sortByName, stackOf } from './cluster-state.js'
 import { statusOfService } from './status.js'
 

@@ -1,4 +1,4 @@
-/** Decides which word and which colour describe the state of a task, a service or a node. */
+/** Chooses the status label and colour for a task, service or node. */
 import { isJob } from './cluster-state.js'
 
 /** @import { Node, Service, Task } from './cluster-state.js' */
@@ -45,7 +45,7 @@ export function statusOfTask(task, node) {
   return { tone: word === 'pending' || word === 'ready' ? 'waiting' : 'starting', word }
 }
 
-/** Returns the task's error, or what it waits for. @param {Task} task */
+/** Returns the task's error, or what it is waiting for. @param {Task} task */
 export function describeTask({ State, Desired, Err, Health, Details }) {
   if (Err) return Err
   if (Desired === 'shutdown' || Desired === 'remove') return ''

@@ -9,8 +9,8 @@ import { hasEnded } from './status.js'
 /** @typedef {'preparing' | 'health' | 'running'} Phase */
 
 /**
- * Returns the newest old task and the newest new task of each slot. Tasks that had ended before the
- * rollout are left out. For a global service, each node is a slot.
+ * Returns each slot's latest task from before the rollout and its latest task from the rollout.
+ * Tasks that ended before the rollout are left out. For a global service, each node is a slot.
  * @param {readonly Task[]} tasks
  * @param {number} startedMs
  */
@@ -22,8 +22,8 @@ export function listSlots(tasks, startedMs) {
     .sort(([a], [b]) => compareText(a, b))
     .map(([key, own]) => ({
       key,
-      // The slot shows its newest old task that has not ended. An ended one is shown only if there
-      // is no other.
+      // Among the slot's old tasks, prefer the latest one that has not ended. Fall back to an ended
+      // task only if there is no other.
       old:
         own.findLast((task) => task.IsOld && !hasEnded(task)) ?? own.findLast(({ IsOld }) => IsOld),
       next: own.findLast(({ IsOld }) => !IsOld),

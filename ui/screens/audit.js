@@ -1,4 +1,4 @@
-/** Shows the audit log: who did what to which object, and with which result. */
+/** Shows the audit log: who did what to which object, and the result. */
 import { useNewestRows } from '../data/newest-rows.js'
 import { html } from '../html.js'
 import { Ago, Badge, Command } from '../widgets/basics.js'

@@ -1,4 +1,4 @@
-/** Shows the recent events of the swarm, the newest first. A second tab shows the audit log. */
+/** Shows recent swarm events, newest first. A second tab shows the audit log. */
 import { may } from '../data/caller.js'
 import { useNewestRows } from '../data/newest-rows.js'
 import { html } from '../html.js'
@@ -35,8 +35,8 @@ export function EventsScreen({ state, name }) {
 function EventLog({ state }) {
   const type = TYPES.find((each) => each === readQuery('type'))
   const filters = JSON.stringify({ type: type ? [type] : TYPES, scope: ['swarm'] })
-  // The first request uses `since=1`, a time so early that it returns all events that the manager
-  // has kept.
+  // The first request uses `since=1`, a timestamp early enough to return every event that the
+  // manager has kept.
   const live = useNewestRows(
     filters,
     (newest) => `GET /events?${new URLSearchParams({ filters, since: newest?.ID ?? '1' })}`,

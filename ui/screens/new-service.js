@@ -1,4 +1,6 @@
-/** The dialog that creates a service with basic settings. All other settings need a stack file. */
+/**
+ * The dialog for creating a service with basic settings. Any other setting requires a stack file.
+ */
 import { useState } from 'preact/hooks'
 import { ask } from '../data/api.js'
 import { pinImage } from '../data/services.js'

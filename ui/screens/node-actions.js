@@ -1,4 +1,4 @@
-/** The buttons that change a node: its availability and its labels. */
+/** The buttons that change a node's availability and labels. */
 import { useState } from 'preact/hooks'
 import { ask, send } from '../data/api.js'
 import { html } from '../html.js'

@@ -32,8 +32,7 @@ export function NodeMap({ state }) {
   const services = sortByName(state.services)
   const selected = services.find(({ Name }) => Name === readQuery('service'))
   const chosen = (state.services.has(pointed.value) ? pointed.value : selected?.ID) ?? ''
-  // If the user has no permission to see a task's node, the task is listed with the unassigned
-  // tasks.
+  // If the user is not allowed to see a task's node, the task is listed with the unassigned tasks.
   const byNode = Map.groupBy([...state.tasks.values()].filter(isPresent), ({ Node }) =>
     state.nodes.has(Node) ? Node : '',
   )

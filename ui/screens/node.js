@@ -1,6 +1,6 @@
 /**
- * The screen of one node: its details, resource usage, tasks and `tsswarm doctor` findings, and the
- * progress of a drain.
+ * The detail screen for a node: its properties, resource usage, tasks, `tsswarm doctor` findings
+ * and drain progress.
  */
 import { useRef } from 'preact/hooks'
 import { may } from '../data/caller.js'

@@ -1,4 +1,7 @@
-/** Shows why tasks of a service have failed, with their last output. Equal errors are shown once. */
+/**
+ * Shows why a service's tasks failed, along with their last output. Identical errors are shown
+ * once.
+ */
 import { may } from '../data/caller.js'
 import { readLastLines } from '../data/logs.js'
 import { html } from '../html.js'

@@ -1,4 +1,4 @@
-/** The columns that the tables of secrets, configs, networks and volumes have in common. */
+/** The columns shared by the secret, config, network and volume tables. */
 import { send } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
@@ -42,7 +42,7 @@ export function usersColumn(state, listKeys, keyOf) {
 }
 
 /**
- * Returns a button that removes the resource, if the user may do that.
+ * Returns a button that removes the resource, if the user has permission.
  * @param {string} kind
  * @param {Resource} resource
  * @param {{ node?: string, onRemoved?: () => void }} [volume] the node that has the volume

@@ -1,4 +1,4 @@
-/** Shows the update or rollback of a service: the old and the new task of each slot, over time. */
+/** Shows a service's update or rollback as a timeline of each slot's old and new task. */
 import { nowMs } from '../data/cluster.js'
 import { html } from '../html.js'
 import { nameOfNode } from '../model/cluster-state.js'
@@ -17,7 +17,7 @@ const PHASES = {
   health: { tone: 'waiting', text: 'waiting for health' },
   running: { tone: 'running', text: 'running' },
 }
-/** For this long after a rollout completes, its table of slots is still shown. */
+/** How long a rollout's slot table stays visible after the rollout completes. */
 const RECENT_MS = 3_600_000
 const SLOTS_SHOWN = 20
 /**
@@ -53,7 +53,7 @@ export function Rollout({ state, service, tasks }) {
 /** @param {{ state: ClusterState, tasks: Task[], startMs: number, endMs: number }} props */
 function Slots({ state, tasks, startMs, endMs }) {
   const all = listSlots(tasks, startMs).map((slot) => ({ ...slot, ID: slot.key }))
-  // A large service has more slots than the table shows, so slots that are being replaced take
+  // The table cannot show every slot of a large service, so slots that are being replaced take
   // priority.
   const busy = all.filter(({ next }) => next && next.State !== 'running')
   const shown = new Set([...new Set([...busy, ...all])].slice(0, SLOTS_SHOWN))

@@ -1,4 +1,4 @@
-/** The dialog that finds any object. Arrow keys choose a result, and Enter opens it. */
+/** The global search dialog. The arrow keys select a result, and Enter opens it. */
 import { useState } from 'preact/hooks'
 import { cluster } from '../data/cluster.js'
 import { html } from '../html.js'

@@ -63,8 +63,8 @@ function SpecDialog({ service, verb, words, edit, onClose, children }) {
     const imageOf = (/** @type {Spec} */ spec) => spec.TaskTemplate.ContainerSpec.Image
     const pinned =
       edited && imageOf(edited) !== imageOf(stored.Spec) ? await pinImage(edited) : undefined
-    // A rollback reads the service again to get its newest version, which also grows as a rollout
-    // progresses. An edit does not need this, because the server merges it with concurrent changes.
+    // A rollback rereads the service to get its latest version, which also increases as a rollout
+    // progresses. An edit does not need to, because the server merges it with concurrent changes.
     const base = edited ? stored : await readUnchanged(stored)
     const warnings = await writeService(base, pinned?.spec ?? edited)
     for (const warning of [pinned?.warning, ...warnings]) if (warning) notify('waiting', warning)
@@ -104,8 +104,8 @@ function UpdateDialog(props) {
   const [removedText, setRemoved] = useState('')
   const added = addedText.split('\n').filter((line) => line.trim() !== '')
   const removed = removedText.split(/[\s,]+/).filter(Boolean)
-  // Submitting the form without changes resolves the image again, which deploys a tag that now
-  // points to a new digest.
+  // Submitting the form unchanged resolves the image again, so a tag that has moved to a new digest
+  // gets deployed.
   const hasImage = image.trim() !== present || added.length + removed.length === 0
   /** @param {Stored} stored */
   const edit = ({ Spec }) => {

@@ -23,8 +23,8 @@ export function SettingsTab({ state, service }) {
   const defaults = listSettings(value[1].Spec).filter(([path]) => !own.has(path))
   /** @type {(path: string, setting: unknown) => string} */
   const format = (path, setting) => {
-    // The values of environment variables are hidden by default, because they are often passwords
-    // and other people may see the screen.
+    // Environment variable values are hidden by default, because they often contain passwords and
+    // other people may see the screen.
     if (path.endsWith('.Env') && Array.isArray(setting) && !showsValues)
       return setting.map((entry) => `${String(entry).split('=')[0]}=••••••`).join('\n')
     const text = formatSetting(path, setting)

@@ -1,4 +1,4 @@
-/** The screen of one service or job, with tabs for its tasks, logs, terminal and settings. */
+/** The detail screen for a service or job, with tabs for its tasks, logs, terminal and settings. */
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
 import { isJob, pathOf, stackOf } from '../model/cluster-state.js'

@@ -1,4 +1,4 @@
-/** The screen of one stack: its services, and its Compose file. */
+/** The detail screen for a stack: its services and its Compose file. */
 import { ask, send } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
@@ -51,8 +51,8 @@ function FileTab({ name, isEditable }) {
 function RemoveDialog({ stack, count, onClose }) {
   const run = async () => {
     const screen = location.hash
-    // Errors are also shown as a notice, because the dialog may be gone by then: the stack
-    // disappears from the screen before its networks are removed.
+    // Show errors as a notice too, because the dialog may already be gone: the stack disappears
+    // from the screen before its networks are removed.
     await send(`DELETE /tsswarm/v1/stacks/${encodeURIComponent(stack)}`).catch((error) => {
       notify('failed', `Cannot remove ${stack}: ${error.message}`)
       throw error

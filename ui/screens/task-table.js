@@ -1,4 +1,4 @@
-/** The table of tasks on the screens of a service and of a node. */
+/** The task table on the service and node screens. */
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
 import { compareText, nameOfNode, nameOfTask, pathOf } from '../model/cluster-state.js'

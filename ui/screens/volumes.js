@@ -1,4 +1,4 @@
-/** Lists volumes. A volume belongs to one node, so the manager must ask the nodes for them. */
+/** Lists volumes. Each volume is local to one node, so the manager has to query the nodes. */
 import { useState } from 'preact/hooks'
 import { ask, messageOf } from '../data/api.js'
 import { html } from '../html.js'
@@ -15,8 +15,8 @@ import { removeButton, usersColumn } from './resource-columns.js'
 /** @typedef {{ Name: string, CreatedAt: string, Labels: Record<string, string>, Options: Record<string, string> }} Volume */
 
 /**
- * Up to this many nodes are all queried for their volumes. In a larger cluster, the user chooses
- * one node.
+ * In a cluster with up to this many nodes, all nodes are queried for their volumes. In a larger
+ * one, the user picks a node.
  */
 const NODES_MAX = 20
 

@@ -26,7 +26,10 @@ export function Section({ title, tools, children }) {
     </section>`
 }
 
-/** Shows names with values, and leaves out empty values. @param {{ facts: [string, unknown][] }} props */
+/**
+ * Shows a list of name-value pairs, omitting empty values. @param {{ facts: [string, unknown][] }}
+ * props
+ */
 export function Facts({ facts }) {
   const known = facts.filter(([, value]) => (Array.isArray(value) ? value.length > 0 : value))
   return html`<dl class="card facts">${known.map(([name, value]) => html`<div><dt>${name}</dt><dd>${value}</dd></div>`)}</dl>`
@@ -51,7 +54,7 @@ export function nodeLink(state, id) {
 }
 
 /**
- * Shows a service's published ports. Each TCP port links to a node on which it is open.
+ * Shows a service's published ports. Each TCP port links to a node where it is open.
  * @param {ClusterState} state
  * @param {Service} service
  */

@@ -1,4 +1,4 @@
-/** Line icons on a grid of 24 by 24 units. They always stand next to a text or a label. */
+/** Line icons on a 24×24 grid. They always appear next to text or a label. */
 import { html } from '../html.js'
 
 /** @type {Record<string, string>} */

@@ -1,4 +1,4 @@
-/** Charts of the CPU and memory that a node or a service has used. uPlot is loaded on demand. */
+/** CPU and memory usage charts for a node or a service. uPlot is loaded on demand. */
 import { useEffect, useRef } from 'preact/hooks'
 import { ask } from '../data/api.js'
 import { usage } from '../data/usage.js'

@@ -5,7 +5,7 @@ import { html } from '../html.js'
 import { ErrorBox } from './basics.js'
 
 /**
- * Calls `load` whenever one of the inputs changes. The last value stays until the next one arrives.
+ * Calls `load` whenever an input changes. The previous value is kept until the next one arrives.
  * @template T
  * @param {(signal: AbortSignal) => Promise<T>} load
  * @param {readonly unknown[]} inputs

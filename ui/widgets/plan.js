@@ -1,4 +1,4 @@
-/** Shows what a deployment or the update of a service would change. */
+/** Shows what a stack deployment or a service update would change. */
 import { ask } from '../data/api.js'
 import { html } from '../html.js'
 import { plural } from '../model/format.js'
@@ -19,10 +19,7 @@ import { useLoaded } from './loading.js'
 
 const TONES = { create: 'running', update: 'starting', remove: 'failed', none: 'stopped' }
 const NODES_SHOWN = 12
-/**
- * The debounce time: the preview of changes is requested once the user has stopped typing for this
- * long.
- */
+/** The debounce delay: the preview is requested once the user stops typing for this long. */
 const TYPING_MS = 250
 
 /**

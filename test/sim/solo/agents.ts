@@ -1,8 +1,8 @@
 /**
- * The agents of the simplified simulator, which has a single leader and no Raft (`solo.ts`). Each
- * one is the production agent (`agent/agent.ts`) on a simulated host. Its session goes to a stub
+ * The agents for the simplified simulator, which has a single leader and no Raft (`solo.ts`). Each
+ * one is the production agent (`agent/agent.ts`) on a simulated host. It connects to a stub
  * manager, which sends task lists, forwards reports and heartbeats to the leader, and acknowledges
- * committed reports. Messages are lost while the host is cut off.
+ * committed reports. Messages are lost while the host is partitioned.
  */
 import { Agent, type AgentOutput } from '../../../agent/agent.ts'
 import type { Container } from '../../../agent/runtime/runtime.ts'
@@ -21,8 +21,8 @@ import type { NodeDescription, Task } from '../../../proto/gen/objects.ts'
 const PERIOD_MS = 2_000
 
 /**
- * Percentages of tasks that cannot be prepared, that fail at their start, that end by themselves
- * after a while, or that fail a health check.
+ * The percentages of tasks that cannot be prepared, fail to start, exit on their own after a while,
+ * or fail a health check.
  */
 export type Moods = {
   readonly rejected: number
@@ -36,13 +36,13 @@ export const GOOD_MOODS: Moods = { rejected: 0, failed: 0, ended: 0, sick: 0 }
 export type Now = { readonly nowMs: number; readonly wallMs: number }
 
 /**
- * The interface of the simulated leader that the stub managers use: its term and state, and
- * functions that send it writes and heartbeats.
+ * The stub managers' interface to the simulated leader: its term and state, and functions for
+ * sending it writes and heartbeats.
  */
 export type Link = {
   readonly term: number
   readonly view: View
-  /** Whether all write requests that were submitted so far are committed. */
+  /** Whether all writes submitted so far are committed. */
   isIdle(): boolean
   submit(request: WriteRequest): void
   /**
@@ -71,7 +71,7 @@ export class SoloAgent {
   readonly #description: NodeDescription | undefined
   readonly #containers = new Map<string, Running>()
   #operations: Pending[] = []
-  /** Ids of the health checks that have not ended yet. */
+  /** The ids of the health checks in progress. */
   #probes: number[] = []
   #outgoing: AgentMessage['body'][] = []
   #session: Session | undefined
@@ -103,7 +103,7 @@ export class SoloAgent {
       .map(({ task }) => task)
   }
 
-  /** Lets time pass on the host. Operations and containers may end in the meantime. */
+  /** Advances time on the host. Operations may complete and containers may exit in the meantime. */
   live(now: Now, moods: Moods): void {
     this.#agent.tick({ ...now, bootMs: now.nowMs - this.#bootedMs })
     this.#drain()
@@ -118,7 +118,7 @@ export class SoloAgent {
     this.#drain()
   }
 
-  /** Exchanges the waiting messages between the agent and its manager. */
+  /** Delivers the pending messages between the agent and its manager. */
   talk(link: Link): void {
     const said = this.#outgoing
     this.#outgoing = []
@@ -133,7 +133,7 @@ export class SoloAgent {
     this.#agent = this.#start(now)
   }
 
-  /** Restarts the host. All of its containers have ended, without an exit code. */
+  /** Reboots the host. All of its containers die without an exit code. */
   reboot(now: Now): void {
     this.#bootedMs = now.nowMs
     for (const [taskId, { container }] of this.#containers)
@@ -199,8 +199,8 @@ export class SoloAgent {
           if (pending.id === output.id) pending.isCancelled = true
         break
       default:
-        // This simulation does not need the agent's other requests, such as those to configure
-        // networks, and ignores them.
+        // Ignore the agent's other requests, such as network configuration, which this simulation
+        // does not need.
         break
     }
   }

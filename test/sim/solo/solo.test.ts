@@ -1,5 +1,5 @@
 /**
- * Tests the simplified simulator for a single leader. Some seeds must pass, and a run must depend
+ * Tests the simplified single-leader simulator. A sample of seeds must pass, and a run must depend
  * only on its seed.
  */
 import { expect, test } from 'vitest'

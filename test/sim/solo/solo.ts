@@ -1,10 +1,9 @@
 /**
- * A simplified simulator that finds bugs in the control loops faster. It runs a single leader with
- * its store and its control loops, together with simulated users and agents. There is no Raft, disk
- * or network, so a seed takes a sixth of the time of a full run. Services, updates, drains and
- * disruption budgets occur in many combinations. Leaders change and lose proposed entries, and
- * nodes are cut off, reboot and return. The checkers of the committed state are those of the full
- * simulator.
+ * A simplified simulator that finds control loop bugs faster. It runs a single leader with its
+ * store and control loops, plus simulated users and agents. There is no Raft, disk or network, so a
+ * seed runs six times faster than in the full simulator. Services, updates, drains and disruption
+ * budgets occur in many combinations. Leaders change and lose proposed entries, and nodes are
+ * partitioned, reboot and return. It uses the full simulator's checkers for the committed state.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import { type Log, silentLog } from '../../../lib/log.ts'
@@ -69,8 +68,8 @@ export function runSolo(seed: number, onTrace?: (line: string) => void): SoloOut
   try {
     solo.play()
   } catch (error) {
-    // An assertion in production code has failed. In a real cluster, this would end the manager, so
-    // it counts as a violation.
+    // An assertion failed in the production code. That would crash a real manager, so it counts as
+    // a violation.
     const { violations, ...outcome } = solo.outcome
     return {
       ...outcome,
@@ -91,8 +90,8 @@ class Solo {
   readonly #onTrace: ((line: string) => void) | undefined
   readonly #moods: Moods
   /**
-   * Reports each error in the leader's log as a violation, because such an error is always a bug: a
-   * control loop has skipped an object, or a request has failed an assertion.
+   * Reports every error that the leader logs as a violation, because it always indicates a bug: a
+   * control loop skipped an object, or a request failed an assertion.
    */
   readonly #log: Log = {
     ...silentLog,
@@ -100,7 +99,7 @@ class Solo {
     child: () => this.#log,
   }
   #leadership: Leadership
-  /** Log entries that the leader has proposed and that are not committed yet. */
+  /** Log entries that are proposed but not yet committed. */
   #flying: Uint8Array[] = []
   #nowMs = 1_000
   /** The simulated time that the leader's clock has reached. */
@@ -153,8 +152,8 @@ class Solo {
   }
 
   /**
-   * Checks rule L2: containers run only where their tasks should run, and each running task has a
-   * container.
+   * Checks that containers run only where their tasks should run, and that each running task has a
+   * container (rule L2).
    */
   #findStray(): string | undefined {
     for (const agent of this.#agents) {
@@ -214,8 +213,8 @@ class Solo {
   }
 
   /**
-   * Adds a host to the cluster while there is no leader. The log entry that creates its node would
-   * normally be proposed by a leader, so this method applies the entry directly.
+   * Adds a host to the cluster while there is no leader. With no leader to propose the log entry
+   * that creates the node, this method applies it directly.
    */
   #join(): void {
     const id = `w${++this.#hosts}`
@@ -315,7 +314,7 @@ class Solo {
   }
 
   /**
-   * Lets time pass: agents exchange messages, the leader works, and some of its proposals are
+   * Advances time: agents exchange messages, the leader runs, and some of its proposals are
    * committed.
    */
   #live(moods: Moods, ms: number): void {
@@ -389,7 +388,7 @@ class Solo {
     }
   }
 
-  // The following methods send the requests of users.
+  // The following methods send user requests.
 
   #ask(): void {
     const draw = drawBy(this.#random)
@@ -475,7 +474,7 @@ class Solo {
       this.#editNode(agent.nodeId, (spec) => ({ ...spec, availability, drainDeadlineMs }))
   }
 
-  /** Makes a rare kind of change: it removes a node or changes the task history limit. */
+  /** Makes a rare change: removes a node or changes the task history limit. */
   #changeRarely(): void {
     const draw = drawBy(this.#random)
     const id = this.#pick(this.#agents)?.nodeId ?? ''

@@ -1,7 +1,7 @@
 /**
- * Sends single requests of a simulated user to a manager. It records each request with its outcome
- * in the history, and tells the checkers which writes were acknowledged. The workload chooses the
- * requests.
+ * Sends a simulated user's requests to a manager. It records each request and its outcome in the
+ * history, and tells the checkers which writes were acknowledged. The workload decides which
+ * requests to send.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import { serviceStatusToJson } from '../../../manager/api/http/service-status.ts'
@@ -28,8 +28,7 @@ const TABLES = {
 export type Write = {
   readonly kind: Kind
   /**
-   * The key of the object in the recorded history of requests: the id for a node, and the name for
-   * any other object.
+   * The object's key in the request history: the id for a node, and the name for any other object.
    */
   readonly name: string
   readonly request: Request
@@ -39,7 +38,7 @@ export type Write = {
    * object.
    */
   readonly seen: { readonly id: string; readonly version: number } | undefined
-  /** Whether the cluster may undo this update by itself after too many failures. */
+  /** Whether the cluster may roll back this update automatically after too many failures. */
   readonly rollsBack?: boolean
   /** Called if the request was refused or its outcome is unknown. */
   readonly onRefused?: (error: SwarmError) => void
@@ -50,8 +49,8 @@ export type Creation = Write & {
 }
 
 /**
- * Returns the write that creates a service with this spec. `label` is a unique text by which later
- * reads recognise this write. The spec must already contain it.
+ * Returns the write that creates a service with this spec. `label` is a unique string that lets
+ * later reads identify this write. The spec must already contain it.
  */
 export function newCreation(spec: ServiceSpec, label: string): Creation {
   return {
@@ -98,8 +97,8 @@ export class Client {
       }
       this.counts.acknowledged++
       const id = outcome.id || write.seen?.id || ''
-      // Replacing a secret's data creates a new object, which the client has never seen. So the
-      // version check is skipped for it.
+      // Skip the version check when replacing a secret's data, because that creates a new object
+      // that the client has never seen.
       const isSeen = request.kind !== 'remove' && id === write.seen?.id
       const seen = isSeen ? write.seen?.version : undefined
       this.#world.checkers.acknowledged(outcome.index, { table: TABLES[kind], id, name, seen })
@@ -133,7 +132,7 @@ export class Client {
 
   /**
    * Reads the manager's local state directly, without a request. The state may be stale, but it
-   * must contain only writes that a client has requested.
+   * must contain only writes that a client requested.
    */
   peek(at: SimNode): void {
     this.counts.asked++
@@ -151,7 +150,7 @@ export class Client {
     for (const service of view.services.list()) this.#checkDone(view, service)
   }
 
-  /** Checks rule J2: each completed slot of a job is counted exactly once in the API's answer. */
+  /** Checks that the API response counts each of a job's completed slots exactly once (rule J2). */
   #checkDone(view: View, service: Service): void {
     if (service.jobStatus === undefined) return
     const told = serviceStatusToJson(view, service)['CompletedTasks']
@@ -185,8 +184,8 @@ export function findLabel(view: View, kind: Kind, name: string): string {
 }
 
 /**
- * Converts the outcome of a request to the form in which `checkers/history.ts` records it. Returns
- * undefined if no manager has handled the request.
+ * Converts a request's outcome to the form that `checkers/history.ts` records. Returns undefined if
+ * no manager processed the request.
  */
 function answerOf(outcome: WriteReply | SwarmError): Answer | undefined {
   if (!(outcome instanceof SwarmError)) return { kind: 'done' }

@@ -70,10 +70,7 @@ function drawLog(random: SeededRandom): LogDriver | undefined {
   return drawBy(random)<LogDriver | undefined>(undefined, undefined, some)
 }
 
-/**
- * Chooses random privileges for a container, but only those that are compatible with its other
- * options.
- */
+/** Chooses random container privileges that are compatible with the container's other options. */
 function drawRights(
   { init, shmSizeBytes, devices = [] }: Partial<ContainerSpec>,
   random: SeededRandom,

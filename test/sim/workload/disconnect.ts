@@ -1,8 +1,8 @@
 /**
  * Generates disconnect policies, which decide what happens to a service's tasks when their node is
- * cut off (docs/disconnect.md). Most services have none. Others delay the replacement of a task, or
- * keep the original task when its node returns. Some have a fence, which makes the disconnected
- * agent stop the task itself. Fenced services never use the update order `start-first`.
+ * partitioned (docs/disconnect.md). Most services have none. Others delay replacing a task, or keep
+ * the original task when its node returns. Some are fenced, so the disconnected agent stops the
+ * task itself. Fenced services never use the `start-first` update order.
  */
 import type { SeededRandom } from '../../../lib/random.ts'
 import {
@@ -30,7 +30,7 @@ const POLICIES: readonly (Disconnect | undefined)[] = [
 export function withDisconnect(spec: ServiceSpec, random: SeededRandom): ServiceSpec {
   const drawn = POLICIES[random.integer(POLICIES.length)]
   const isJob = spec.mode?.kind === 'replicatedJob' || spec.mode?.kind === 'globalJob'
-  // Jobs always keep the replacement, because a job's task cannot get its slot back when its lost
+  // Jobs always keep the replacement task, because a job's task cannot reclaim its slot when its
   // node returns.
   const disconnect: Disconnect | undefined =
     isJob && drawn ? { ...drawn, keep: 'replacement' } : drawn
@@ -38,8 +38,8 @@ export function withDisconnect(spec: ServiceSpec, random: SeededRandom): Service
 }
 
 /**
- * Returns the spec of a service with a fence: its tasks are stopped by their agent if the agent
- * loses contact with the managers. The tasks may run on any node.
+ * Returns the spec of a fenced service, whose tasks stop when their agent loses contact with the
+ * managers. The tasks may run on any node.
  */
 export function drawFencedSpec(name: string, label: string, random: SeededRandom): ServiceSpec {
   const { task, ...drawn } = drawServiceSpec(name, label, random)

@@ -1,6 +1,6 @@
 /**
- * Generates jobs (services whose tasks run to completion, either a number of times or once per
- * node) and users' changes to them. A change reruns the job. The jobs have few tasks, so that they
+ * Generates jobs (services whose tasks run to completion, either a set number of times or once per
+ * node) and user changes to them. A change reruns the job. The jobs have few tasks, so that they
  * can finish, fail and restart within one simulated run.
  */
 import type { SeededRandom } from '../../../lib/random.ts'
@@ -23,7 +23,7 @@ export function asJob(spec: ServiceSpec, random: SeededRandom): ServiceSpec {
     mode,
     task: {
       ...task,
-      // The maximum number of replicas per node has no meaning for global jobs, so it is removed.
+      // Drop the per-node replica limit, which does not apply to global jobs.
       placement: placement && {
         ...placement,
         maxReplicas: mode?.kind === 'globalJob' ? 0 : placement.maxReplicas,
@@ -40,10 +40,7 @@ export function isJobSpec({ mode }: ServiceSpec): boolean {
   return mode?.kind === 'replicatedJob' || mode?.kind === 'globalJob'
 }
 
-/**
- * Chooses the settings of a replicated job: how many of its tasks must complete, and how many of
- * them may run at the same time.
- */
+/** Chooses a replicated job's settings: its total completions and its maximum concurrency. */
 export function drawReplicatedJob(random: SeededRandom): ServiceSpec['mode'] {
   const draw = drawBy(random)
   return {
@@ -56,8 +53,8 @@ export function drawReplicatedJob(random: SeededRandom): ServiceSpec['mode'] {
 }
 
 /**
- * Chooses the restart policy of a job. Most of the policies start a task again after a failure,
- * with or without a limit on the number of attempts.
+ * Chooses a job's restart policy. Most policies restart a failed task, with or without an attempt
+ * limit.
  */
 function drawRestart(random: SeededRandom): RestartPolicy | undefined {
   const draw = drawBy(random)

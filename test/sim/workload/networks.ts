@@ -16,8 +16,8 @@ import { withLabel } from './specs.ts'
 
 export const NETWORK_NAMES = ['front', 'back', 'data'] as const
 /**
- * The published ports from which services choose. There are only a few, so that services compete
- * for them. With 0, the cluster chooses the port.
+ * The pool of published ports. It is small, so that services compete for ports. 0 lets the cluster
+ * choose.
  */
 const PORTS = [9_000, 9_001, 9_002, 0, 0] as const
 
@@ -32,8 +32,8 @@ export function drawNetworkSpec(name: string, label: string, random: SeededRando
 }
 
 /**
- * Attaches the service to some of the existing networks, or to none. Some services also publish a
- * port on all nodes.
+ * Attaches the service to zero or more existing networks. Some services also publish a port on all
+ * nodes.
  */
 export function withNetworks(spec: ServiceSpec, view: View, random: SeededRandom): ServiceSpec {
   if (spec.task === undefined) return spec

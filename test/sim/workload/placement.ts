@@ -1,7 +1,6 @@
 /**
- * Generates the placement settings of services, except constraints: spreading over zones and racks,
- * packing tasks onto few nodes, affinities, platforms and generic resources. Half of all services
- * have none.
+ * Generates service placement settings other than constraints: spreading over zones and racks, bin
+ * packing, affinities, platforms and generic resources. Half of all services have none.
  */
 import type { SeededRandom } from '../../../lib/random.ts'
 import {

@@ -7,7 +7,7 @@ import {
   type ServiceSpec,
 } from '../../../proto/gen/specs.ts'
 
-/** Returns the spec with references to some of the existing secrets and configs, or to none. */
+/** Returns the spec with references to zero or more existing secrets and configs. */
 export function withReferences(spec: ServiceSpec, view: View, random: SeededRandom): ServiceSpec {
   const { task } = spec
   if (task?.container === undefined) return spec

@@ -40,8 +40,7 @@ export const SECRET_NAMES = ['password', 'token', 'key'] as const
 export const CONFIG_NAMES = ['nginx', 'limits', 'motd'] as const
 export const ZONES = ['a', 'b'] as const
 /**
- * The key of the label in which simulated clients store a unique id of their last write to an
- * object.
+ * The label key that simulated clients use to store the unique id of their last write to an object.
  */
 export const LABEL = 'op'
 
@@ -49,7 +48,7 @@ const REPLICAS_MAX = 5
 const PORTS = [8_080, 8_081, 8_082] as const
 const MEBIBYTE = 2 ** 20
 
-/** Returns a valid service with random settings. Its tasks may fit on no node. */
+/** Returns a valid service with random settings. Its tasks might not fit on any node. */
 export function drawServiceSpec(name: string, label: string, random: SeededRandom): ServiceSpec {
   const draw = drawBy(random)
   const isGlobal = random.integer(5) === 0
@@ -136,8 +135,8 @@ function drawPlacement(random: SeededRandom, isGlobal: boolean): Placement | und
 }
 
 /**
- * Chooses the restart policy. Most services use Swarm's default policy. In some, tasks that have
- * ended are not replaced.
+ * Chooses the restart policy. Most services use Swarm's default. Some do not replace tasks that
+ * have ended.
  */
 function drawRestart(random: SeededRandom): RestartPolicy | undefined {
   const draw = drawBy(random)
@@ -176,7 +175,8 @@ function drawUpdate(
 }
 
 /**
- * Chooses the published host ports. They either come from a small pool, or the agent chooses them.
+ * Chooses the published host ports, which either come from a small pool or are assigned by the
+ * agent.
  */
 function drawPorts(random: SeededRandom): EndpointSpec {
   const draw = drawBy(random)
@@ -195,8 +195,8 @@ function drawPorts(random: SeededRandom): EndpointSpec {
 }
 
 /**
- * A user's change to a service. The function returns the new spec, or undefined if the change does
- * not fit this service.
+ * A user's change to a service. Returns the new spec, or undefined if the change does not apply to
+ * this service.
  */
 export type Edit = (spec: ServiceSpec, random: SeededRandom) => ServiceSpec | undefined
 
@@ -213,7 +213,7 @@ export const scale: Edit = (spec, random) => {
   }
 }
 
-/** Changes the image of the service, and sometimes also the health check or the update config. */
+/** Changes the service's image, and sometimes its health check or update config too. */
 export const deploy: Edit = (spec, random) => {
   if (spec.task?.container === undefined) return undefined
   const healthcheck =
@@ -264,8 +264,8 @@ export function withLabel(annotations: Annotations | undefined, label: string): 
 }
 
 /**
- * Simulated clients write a unique label into an object with each change. Returns the label of the
- * last change, or an empty string if no client has written the object.
+ * Returns the unique label that a simulated client stored with its last write to the object, or an
+ * empty string if no client has written it.
  */
 export function labelOf(object: {
   readonly spec: { readonly annotations: Annotations | undefined } | undefined

@@ -26,24 +26,21 @@ import { hasEnded, isWanted, stateOf } from '../checkers/task-facts.ts'
 import type { World } from '../world.ts'
 
 export const STACK = 'shop'
-/**
- * The key of a label on the stack's database service. Each deployment gives the label a new value.
- */
+/** The key of a label on the stack's database service. Each deployment sets a new value. */
 export const DEPLOYMENT_LABEL = 'deployment'
 
 /** One in this many seeds has a stack. */
 const STACK_OF = 3
 /**
- * On average, one request about the stack is sent for this many requests of the other simulated
- * clients.
+ * On average, one stack request is sent per this many requests from the other simulated clients.
  */
 const REQUEST_OF = 15
 
 export type Part = 'db' | 'migrate' | 'web'
 
 /**
- * One deployment of the stack: its number, the image of the database, and the image that the
- * migration and the web service share (`app`).
+ * One deployment of the stack: its number, the database image, and the image shared by the
+ * migration and the web service (`app`).
  */
 export type Release = { readonly number: number; readonly db: string; readonly app: string }
 
@@ -59,7 +56,7 @@ export class StackWorkload {
     this.#isUsed = this.#random.integer(STACK_OF) === 0
   }
 
-  /** Sometimes deploys new images, or returns to the previous revision. */
+  /** Occasionally deploys new images or rolls back to the previous revision. */
   next(): void {
     if (!this.#isUsed || this.#random.integer(REQUEST_OF) > 0) return
     const choice = this.#random.integer(8)
@@ -85,8 +82,7 @@ export class StackWorkload {
     const choose = (part: Part, isNew: boolean): string =>
       (isNew ? '' : imageOf(findPart(view, part))) || `${part}:${number}`
     const release = { number, db: choose('db', isDbNew), app: choose('web', isAppNew) }
-    // The request names the revision that it expects, so that a delayed request cannot bring back
-    // an old image.
+    // Include the expected revision, so that a delayed request cannot bring back an old image.
     const expectedRevision = listRevisions(view, STACK)[0]?.revision ?? 0
     this.#send(
       `deploy ${release.db} and ${release.app} in`,
@@ -161,7 +157,7 @@ export function listSingleServices(view: View): readonly Service[] {
   return [...view.services.list()].filter((service) => findStackName(service) === undefined)
 }
 
-/** Whether the update of the database is paused, or the migration has ended without success. */
+/** Whether the database update is paused or the migration has failed. */
 function hasFailed(view: View): boolean {
   if (findPart(view, 'db')?.updateStatus?.state === 'paused') return true
   const job = findPart(view, 'migrate')
