@@ -383,7 +383,7 @@ export class Workload {
   }
 
   /**
-   * Removes a worker: usually one that is down, but sometimes a live one by force. Its host later
+   * Removes a worker: usually one that is down, but sometimes any worker, by force. Its host later
    * rejoins as a new node.
    */
   #removeNode({ at, view }: Turn): void {

@@ -27,8 +27,8 @@ export function Section({ title, tools, children }) {
 }
 
 /**
- * Shows a list of name-value pairs, omitting empty values. @param {{ facts: [string, unknown][] }}
- * props
+ * Shows a list of name-value pairs, omitting empty values.
+ * @param {{ facts: [string, unknown][] }} props
  */
 export function Facts({ facts }) {
   const known = facts.filter(([, value]) => (Array.isArray(value) ? value.length > 0 : value))
