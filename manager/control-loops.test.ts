@@ -1,4 +1,4 @@
-/** Tests in which order the control loops run, and which changes each of them receives. */
+/** Tests the order in which the control loops run, and which changes each one receives. */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../lib/random.ts'
 import { storeWith } from '../test/build.ts'

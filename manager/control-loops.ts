@@ -1,9 +1,9 @@
 /**
- * ControlLoops runs the leader's reconcilers in a fixed order. For each of them, it records which
- * objects have changed since the last run and when the next run is necessary. Each call runs the
- * first reconciler that has something to do. A reconciler sees the changes of earlier ones, even if
- * they are not committed yet. `writer.ts` commits the results. The recorded data is not replicated,
- * because a new leader begins with a run that checks all objects.
+ * ControlLoops runs the leader's reconcilers in a fixed order. For each one, it tracks which
+ * objects changed since its last run and when its next run is due. Each call runs the first
+ * reconciler that has work to do. A reconciler sees the changes made by earlier ones, even before
+ * they are committed. `writer.ts` commits the results. The tracking data is not replicated, because
+ * a new leader starts with a full scan.
  */
 import type { Random } from '../lib/random.ts'
 import type { Change } from './store/change.ts'
@@ -25,8 +25,8 @@ export type Loop = {
    */
   readonly completes?: boolean
   /**
-   * The tables on which this loop depends. The loop does not run after changes of other tables.
-   * Undefined means that it depends on all tables.
+   * The tables that this loop depends on. Changes to other tables do not trigger it. Undefined
+   * means all tables.
    */
   readonly tables?: readonly TableName[]
 }
@@ -36,8 +36,8 @@ type LoopState = {
   all: boolean
   ids: Map<TableName, Set<string>>
   /**
-   * The cluster time at which the loop must run again, in milliseconds. Undefined if the loop must
-   * run only after a change.
+   * When the loop's next run is due, in cluster time (milliseconds). Undefined if only a change
+   * triggers it.
    */
   nextMs: number | undefined
 }
@@ -64,8 +64,8 @@ export class ControlLoops {
   }
 
   /**
-   * Tells the control loops which objects have changed. If one of the loops has made the changes,
-   * `by` is its name. That loop is left out if it keeps track of its own changes.
+   * Notifies the control loops of changed objects. `by` names the loop that made the changes, if
+   * any. That loop is skipped if it tracks its own changes.
    */
   noteChanges(changes: readonly Change[], by?: string): void {
     const informed = this.#loops.filter(({ loop }) => loop.name !== by || loop.knowsOwn !== true)
@@ -77,8 +77,8 @@ export class ControlLoops {
   }
 
   /**
-   * Makes the loop with this name check all objects in its next run. This is necessary after a
-   * change of data that is not in the store.
+   * Makes the named loop do a full scan on its next run. This is needed when data outside the store
+   * changes.
    */
   wake(name: string): void {
     for (const state of this.#loops) if (state.loop.name === name) state.all = true
@@ -89,8 +89,8 @@ export class ControlLoops {
   }
 
   /**
-   * Returns the earliest cluster time, in milliseconds, at which a loop must run even if nothing
-   * changes. Returns undefined if there is no such time.
+   * Returns the earliest cluster time when a loop is due to run even without a change, in
+   * milliseconds. Returns undefined if no such run is scheduled.
    */
   nextMs(): number | undefined {
     let next: number | undefined

@@ -1,18 +1,14 @@
 /**
- * DigestVote decides which manager has a wrong copy of the replicated state, after the copies of
- * two managers were found to differ. It counts the digests (hashes) of all managers' states at the
- * same log index. If a manager's digest differs from that of a majority of the group, the manager
- * must stop. If there is no majority, it is unknown which state is right. `digest-watch.ts` acts on
- * the result.
+ * DigestVote decides which manager's copy of the replicated state is wrong after two copies are
+ * found to differ. It compares the digests (hashes) of all managers' states at the same log index.
+ * A manager whose digest differs from the majority's must stop. Without a majority, there is no way
+ * to tell which state is right. `digest-watch.ts` acts on the result.
  */
 
 export type DigestVerdict =
-  /** A majority of the managers has a different state. So the state of this manager is wrong. */
+  /** A majority of the managers agree on a different state, so this manager's state is wrong. */
   | 'wrong'
-  /**
-   * A majority of the managers has the same state as this one. So this manager's state is right,
-   * and that of another manager is wrong.
-   */
+  /** A majority of the managers agree with this one, so another manager's state is wrong. */
   | 'right'
   | 'undecided'
 
@@ -20,7 +16,7 @@ export class DigestVote {
   readonly index: number
   #own: string
   #memberCount: number
-  /** The Raft ids of the members that have not answered yet with the digest of their state. */
+  /** The Raft IDs of the members that have not reported their state digest yet. */
   #waiting: Set<number>
   #counts = new Map<string, number>()
 
@@ -33,7 +29,7 @@ export class DigestVote {
   }
 
   /**
-   * Counts the digest (hash) of another manager's state. `digest` is undefined or empty if that
+   * Counts another manager's state digest (hash) as a vote. `digest` is undefined or empty if that
    * manager does not know it.
    */
   answer(raftId: number, digest: Uint8Array | undefined): void {

@@ -1,9 +1,8 @@
 /**
- * DigestWatch acts when the managers' copies of the replicated state differ. Digests are hashes of
- * these copies. DigestWatch asks all other managers for the digest of their state at the same log
- * index, and `digest-vote.ts` counts the answers. If the state of this manager differs from that of
- * a majority, its process ends. If it is the leader, it first tries to hand over the leadership.
- * The caller of this class sends the requests and ends the process.
+ * DigestWatch responds when the managers' copies of the replicated state diverge. It asks all other
+ * managers for the digest (hash) of their state at the same log index, and `digest-vote.ts` counts
+ * the answers. If this manager's state differs from the majority's, its process exits. A leader
+ * first tries to transfer leadership. The caller sends the requests and terminates the process.
  */
 import type { Log } from '../lib/log.ts'
 import type { Member } from '../proto/gen/types.ts'
@@ -11,19 +10,19 @@ import { DigestVote } from './digest-vote.ts'
 import { NO_BYTES } from './raft/message.ts'
 
 /**
- * How long a leader continues to run after its copy of the cluster's state was found to be wrong,
- * in milliseconds. In this time, it hands over the leadership. Then its process ends.
+ * How long a leader gets to transfer leadership after its state is found to be wrong, in
+ * milliseconds. After that, its process exits.
  */
 const HAND_OVER_MS = 2_000
 
 export type DigestEffect =
   | { readonly kind: 'ask-digest'; readonly to: Member; readonly index: number }
   /**
-   * The answer to another manager that has asked for the digest of this manager's copy of the
-   * cluster's state. The digest is empty if this manager does not know it.
+   * The reply to another manager's request for this manager's state digest. The digest is empty if
+   * it is unknown.
    */
   | { readonly kind: 'digest-answer'; readonly id: number; readonly digest: Uint8Array }
-  /** Requests that this manager hands over the leadership, because its state is wrong. */
+  /** Tells this manager to transfer leadership because its state is wrong. */
   | { readonly kind: 'hand-over' }
 
 export type DigestSituation = {
@@ -43,8 +42,8 @@ export class DigestWatch {
   readonly #findDigest: (index: number) => Uint8Array | undefined
   #vote: DigestVote | undefined
   /**
-   * The monotonic time at which this manager's process must end, because its state is wrong.
-   * Undefined if it need not end.
+   * When this manager must exit because its state is wrong, in monotonic time. Undefined if no exit
+   * is scheduled.
    */
   #endMs: number | undefined
 
@@ -54,8 +53,8 @@ export class DigestWatch {
   }
 
   /**
-   * Asks all managers for the digests of their states at the log index `index`, after a mismatch
-   * between this manager and another one. Does nothing if they were already asked for this index.
+   * Asks all managers for their state digests at `index`, after a mismatch between this manager and
+   * another. Does nothing if they were already asked about this index.
    */
   suspect(index: number, situation: DigestSituation): readonly DigestEffect[] {
     const own = this.#findDigest(index)
@@ -72,9 +71,8 @@ export class DigestWatch {
   }
 
   /**
-   * Handles a request from another manager, which has found that the digests of two managers
-   * differ. Returns the digest of this manager's state, and also asks all other managers for their
-   * digests.
+   * Handles a digest request from a manager that detected a state mismatch. Returns this manager's
+   * digest, and also asks all other managers for theirs.
    */
   asked(id: number, index: number, situation: DigestSituation): readonly DigestEffect[] {
     const digest = this.#findDigest(index) ?? NO_BYTES
@@ -82,8 +80,8 @@ export class DigestWatch {
   }
 
   /**
-   * Processes the digest (hash) of another manager's state, which this manager has requested.
-   * `digest` is undefined if the other manager did not answer or does not know its digest.
+   * Handles another manager's reply to a request for its state digest (hash). `digest` is undefined
+   * if that manager did not respond or does not know its digest.
    */
   answer(
     from: { readonly raftId: number; readonly index: number },
@@ -96,8 +94,8 @@ export class DigestWatch {
   }
 
   /**
-   * Returns the reason why this manager's process must end now. Returns undefined if it need not
-   * end, or if the reason has already been returned.
+   * Returns the reason that this manager must exit now, or undefined if it can keep running. The
+   * reason is returned only once.
    */
   takeEnd(nowMs: number): string | undefined {
     if (this.#endMs === undefined || nowMs < this.#endMs) return undefined
@@ -106,8 +104,8 @@ export class DigestWatch {
   }
 
   /**
-   * Checks whether the received digests (hashes) already show which manager has a wrong state. If
-   * it is this manager, its process must end.
+   * Checks whether the digests received so far show which manager's state is wrong. If it is this
+   * manager's, the process must exit.
    */
   #judge({ isRaftLeader, nowMs }: DigestSituation): readonly DigestEffect[] {
     const verdict = this.#vote?.verdict()

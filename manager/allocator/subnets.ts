@@ -82,7 +82,7 @@ export function allocateNetwork(network: Network, around: Surroundings): Network
 
 /**
  * Returns which generation of keys a new encrypted network uses, and when that generation began.
- * Both are copied from an existing encrypted network, because all of them rotate their keys
+ * Both are copied from an existing encrypted network, if any, because all of them rotate their keys
  * together.
  */
 function joinKeys({ networks, now }: Surroundings): Pick<Network, 'keyGeneration' | 'keySinceMs'> {

@@ -380,10 +380,10 @@ export type LogsRequest = {
   readonly stderr: boolean
   /** The number of lines to return from the end of each task's log. -1 means all lines. */
   readonly tail: number
-  /** Returns only lines written at or after this time, in wall-clock milliseconds. */
+  /** The start of the time range to read, in wall-clock milliseconds. */
   readonly sinceMs: number
   /**
-   * Returns only lines written before this time, in wall-clock milliseconds. 0 means no limit.
+   * The exclusive end of the time range to read, in wall-clock milliseconds. 0 means no limit.
    * Cannot be combined with `follow`.
    */
   readonly untilMs: number

@@ -122,8 +122,8 @@ export class Consensus {
   /** Whether a quorum of the members can connect to this manager's control port. */
   #isReached = true
   /**
-   * The members that did not take over when this leader asked them to because its control port is
-   * unreachable. Their ports may be unreachable too.
+   * The members that this leader has already asked, without success, to take over because its
+   * control port is unreachable. They may be unreachable too.
    */
   #unwilling = new Set<number>()
   /** The number of ticks since the group last had an active leader. */

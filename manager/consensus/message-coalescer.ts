@@ -10,12 +10,12 @@
  */
 import type { Message } from '../raft/message.ts'
 
-/** The maximum delay of an append message without entries, in milliseconds. */
+/** The maximum delay for an empty append message, in milliseconds. */
 const HOLD_MS = 5
 
 /**
- * A delayed append message without entries, which only carries a new commit index. `sinceMs` is the
- * time at which the delay began for its receiver.
+ * A delayed empty append message, which carries only a new commit index. `sinceMs` is when the
+ * delay started for its receiver.
  */
 type Held = { readonly message: Message; readonly sinceMs: number }
 
@@ -65,8 +65,8 @@ function isOnlyCommit(message: Message): boolean {
 
 /**
  * Returns whether the later message makes the earlier one redundant. An empty append message can
- * also be a probe for the index at which the follower's log matches. A probe is never dropped,
- * because Raft sends no append message for a higher index until the follower has answered.
+ * also be a probe for the follower's match index. Probes are never dropped, because Raft sends no
+ * append message for a higher index until the follower has answered.
  */
 function isCovered(earlier: Message, later: Message): boolean {
   return (

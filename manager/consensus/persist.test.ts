@@ -1,6 +1,6 @@
 /**
- * Tests how data is written to the log. Writes that are waiting at the same time are combined into
- * one, in order. The result is synced if at least one of them requires a sync.
+ * Tests writing to the log. Pending writes are batched into one, in order, and the batch is synced
+ * if any of them requires it.
  */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'

@@ -1,7 +1,7 @@
 /**
- * Writes data to the log on disk when the consensus state machine requests it with a `Persist`
- * object. Both the consensus thread and the simulator use this file. Requests that are waiting at
- * the same time are combined into one write and one sync. A snapshot is written separately.
+ * Performs the log writes that the consensus state machine requests with `Persist` objects. Both
+ * the consensus thread and the simulator use this file. Pending requests are batched into one write
+ * and one sync. Snapshots are written separately.
  */
 import { joinBytes } from '../../lib/bytes.ts'
 import { isDiskError } from '../../lib/disk.ts'
@@ -9,16 +9,16 @@ import type { Entry, HardState, Snapshot } from '../raft/message.ts'
 import type { OpenedWal, Wal } from '../wal/wal.ts'
 import type { Persist } from './consensus-interface.ts'
 
-/** A snapshot is written to its file in pieces of this size. */
+/** The chunk size for writing a snapshot file. */
 const CHUNK_BYTES = 256 * 1024
 
 /**
- * Writes the data of `Persist` requests to the log. The disk may be full for a while, so this class
- * keeps each request until its data is safely on disk (see docs/log.md).
+ * Writes `Persist` requests to the log. The disk may be temporarily full, so each request is kept
+ * until its data is durable (see docs/log.md).
  */
 export class Persister {
   readonly #wal: Wal
-  /** The `Persist` requests whose data is not safely on disk yet, in order. */
+  /** The queue of `Persist` requests whose data is not durable yet. */
   #waiting: Persist[] = []
   #isFull = false
 
@@ -27,8 +27,8 @@ export class Persister {
   }
 
   /**
-   * Whether the last call of `run` could not write all data because the disk was full. The next
-   * call tries to write the remaining data.
+   * Whether the last call to `run` stopped early because the disk was full. The next call retries
+   * the remaining data.
    */
   get isFull(): boolean {
     return this.#isFull
@@ -39,9 +39,9 @@ export class Persister {
   }
 
   /**
-   * Writes the data of all waiting requests to the log. Returns the sequence number of the last
-   * request whose data is now safely on disk, or undefined if there is none. If the disk is full,
-   * the remaining data waits for the next call. Other errors are thrown.
+   * Writes all pending requests to the log. Returns the sequence number of the last request that
+   * became durable, or undefined if there is none. If the disk is full, the rest waits for the next
+   * call. Other errors are thrown.
    */
   run(): number | undefined {
     const effects = this.#waiting
@@ -62,13 +62,11 @@ export class Persister {
 }
 
 /**
- * Writes the data of all requests to the log in order, and returns the sequence number of the last
- * request. After each write, the function calls `onDurable` with the sequence number of the last
- * request whose data is safely on disk.
+ * Writes all requests to the log in order, and returns the last one's sequence number. After each
+ * write, calls `onDurable` with the sequence number of the last durable request.
  *
- * The function throws an error if a write fails. If the reason is a full disk and the log has not
- * stopped (`Wal.isStopped`), the caller can try the remaining requests again. In all other cases
- * the node must end.
+ * Throws if a write fails. If the disk is full and the log has not stopped (`Wal.isStopped`), the
+ * caller can retry the remaining requests. After any other failure, the node must exit.
  */
 export function persistAll(
   wal: Wal,
@@ -105,9 +103,9 @@ export function persistAll(
       }
     }
     sequence = effect.sequence
-    // A snapshot is reported as durable immediately, before the next requests are written. If the
-    // next write finds the disk full, all unreported requests are retried, and the snapshot would
-    // be written twice.
+    // Report a snapshot as durable before writing the next requests. Otherwise, if the next write
+    // hit a full disk, all unreported requests would be retried and the snapshot would be written
+    // twice.
     const isAlone = effect.snapshot !== undefined || effect.compaction !== undefined
     if (isAlone) onDurable(sequence)
   }
@@ -124,8 +122,8 @@ export function loadSnapshot(opened: OpenedWal): Snapshot | undefined {
 }
 
 /**
- * Writes a snapshot of this member's own state and truncates the log. If the disk is full, the
- * function does nothing. This is harmless, because the log only stays longer than necessary.
+ * Writes a snapshot of this member's own state and truncates the log. Does nothing if the disk is
+ * full, which is harmless because the log just stays longer than necessary.
  */
 function compact(wal: Wal, compaction: NonNullable<Persist['compaction']>): void {
   const { snapshot, compactIndex, oldSnapshots } = compaction
@@ -147,9 +145,8 @@ function* chunksOf(bytes: Uint8Array): Generator<Uint8Array, void, undefined> {
 }
 
 /**
- * Appends the log entries in `later` to those in `earlier`. Entries in `earlier` are dropped first
- * if their index is equal to or higher than the first index in `later`, because `later` replaces
- * them.
+ * Appends the log entries in `later` to those in `earlier`, replacing any earlier entries at or
+ * after the first index in `later`.
  */
 function joinEntries(earlier: readonly Entry[], later: readonly Entry[]): readonly Entry[] {
   const first = later[0]

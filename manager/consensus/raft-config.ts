@@ -22,8 +22,7 @@ export const ELECTION_TICKS = 10
 const MESSAGE_BYTES_MAX = 1024 * 1024
 const INFLIGHT_MESSAGES_MAX = 256
 /**
- * The maximum total size, in bytes, of entries that are committed but that the main thread has not
- * applied yet.
+ * The maximum total size of committed entries waiting for the main thread to apply them, in bytes.
  */
 const COMMITTED_BYTES_MAX = 8 * 1024 * 1024
 const UNCOMMITTED_BYTES_MAX = 64 * 1024 * 1024

@@ -1,4 +1,4 @@
-/** Tests which members the Raft group has, now and at earlier log indexes. */
+/** Tests the Raft group's membership, both now and at earlier log indexes. */
 import { expect, test } from 'vitest'
 import type { Member } from '../../proto/gen/types.ts'
 import { type ConfState, emptyConfState } from '../raft/message.ts'

@@ -1,8 +1,7 @@
 /**
- * RaftGroup contains the current members of the Raft group and records which of them are connected.
- * It also keeps earlier states of the group. The main thread's next snapshot may need one of these
- * states, because a snapshot contains the members at the snapshot's own log index (Raft thesis,
- * section 5.1). Other files decide who is added or removed.
+ * RaftGroup tracks the current members of the Raft group and which of them are connected. It also
+ * keeps past memberships, because a snapshot must record the membership as of its own log index
+ * (Raft thesis, section 5.1). Other files decide who is added or removed.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Member } from '../../proto/gen/types.ts'
@@ -68,8 +67,8 @@ export class RaftGroup {
   }
 
   /**
-   * Records that the connection to a member was opened or closed. Returns false if this was already
-   * known.
+   * Records that the connection to a member opened or closed. Returns false if the state did not
+   * change.
    */
   note(raftId: number, state: 'connected' | 'closed'): boolean {
     const isNews = this.#connected.has(raftId) !== (state === 'connected')
@@ -86,10 +85,7 @@ export class RaftGroup {
     return [...this.#members.values()].sort((a, b) => a.raftId - b.raftId)
   }
 
-  /**
-   * Returns the members, in ascending order of their Raft ids. For each member, the result says
-   * whether the member may vote and whether it is connected.
-   */
+  /** Returns the members sorted by Raft ID, each with its voting and connection status. */
   listStates(): readonly MemberState[] {
     const voters = new Set([...this.#confState.voters, ...this.#confState.votersOutgoing])
     return this.list().map((member) => ({

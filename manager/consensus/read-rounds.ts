@@ -7,9 +7,9 @@
  */
 import { equalBytes } from '../../lib/crypto.ts'
 
-/** If a ReadIndex request gets no answer within this time, a new request is sent. */
+/** The timeout for retrying an unanswered ReadIndex request. */
 const READ_RETRY_TICKS = 4
-/** A read that is not confirmed within this time is refused: 5 s. */
+/** A read is refused if it is not confirmed within this time (5 s). */
 const READ_DEADLINE_TICKS = 100
 
 type WaitingRead = { readonly id: number; readonly deadlineTick: number }
@@ -27,10 +27,7 @@ export class ReadRounds {
    */
   readonly #nonce: number
   #waiting: WaitingRead[] = []
-  /**
-   * The ReadIndex request that is waiting for an answer, and the reads that it covers. Undefined if
-   * no request is waiting.
-   */
+  /** The in-flight ReadIndex request and the reads that it covers. Undefined if there is none. */
   #round: Round | undefined
   #count = 0
 
@@ -45,9 +42,8 @@ export class ReadRounds {
   }
 
   /**
-   * Begins a ReadIndex request for all waiting reads and returns its context, which identifies the
-   * request. Returns undefined if there are no waiting reads or if another request is still waiting
-   * for its answer.
+   * Starts a ReadIndex request for all pending reads, and returns the context that identifies it.
+   * Returns undefined if no reads are pending or another request is still in flight.
    */
   begin(now: number): Uint8Array | undefined {
     if (this.#round !== undefined || this.#waiting.length === 0) return undefined
@@ -58,9 +54,8 @@ export class ReadRounds {
   }
 
   /**
-   * Replaces the current ReadIndex request with a new one, which also covers the reads that were
-   * added later. The new request has a new context, because an answer to the old request does not
-   * confirm the later reads.
+   * Replaces the in-flight ReadIndex request with one that also covers the reads added since. It
+   * gets a new context, because an answer to the old request cannot confirm those reads.
    */
   restart(now: number): Uint8Array | undefined {
     this.#round = undefined
@@ -68,8 +63,8 @@ export class ReadRounds {
   }
 
   /**
-   * Returns the ids of the reads that an answer with this `context` confirms. Returns undefined if
-   * the answer does not belong to the request that is in progress.
+   * Returns the IDs of the reads confirmed by a ReadIndex answer with this `context`. Returns
+   * undefined if the answer does not match the in-flight request.
    */
   take(context: Uint8Array): readonly number[] | undefined {
     const round = this.#round
@@ -90,8 +85,8 @@ export class ReadRounds {
   }
 
   /**
-   * Returns a new context, which identifies a ReadIndex request. Its 20 bytes are unique in the
-   * group, because the leader treats requests with equal contexts as one request.
+   * Returns a new 20-byte context to identify a ReadIndex request. It is unique across the group,
+   * because the leader treats requests with the same context as one.
    */
   #newContext(): Uint8Array {
     const bytes = new Uint8Array(20)

@@ -1,6 +1,6 @@
 /**
- * Tests that a member stops if a heartbeat shows that the member has lost acknowledged entries, and
- * that it does not stop in other cases.
+ * Tests that a member stops if, and only if, a heartbeat shows that it has lost acknowledged
+ * entries.
  */
 import { expect, test } from 'vitest'
 import { emptyMessage, type Message } from '../raft/message.ts'

@@ -1,19 +1,19 @@
 /**
- * Detects that this member's log directory was restored from an older copy. The member has then
- * forgotten votes and acknowledgements, but its disk looks valid (docs/log.md). The commit index in
- * a leader's heartbeat never exceeds the last entry that the member has acknowledged. So if the
- * member's log ends before this index, it has lost entries, and it stops before others rely on it.
+ * Detects that this member's log directory was restored from an older copy. Such a member has
+ * forgotten votes and acknowledgements, although its disk looks valid (docs/log.md). The commit
+ * index in a leader's heartbeat never exceeds the last entry that the member acknowledged. If the
+ * member's log ends before that index, it has lost entries, and it stops before others rely on it.
  *
- * A new leader does not know what the member had acknowledged, so the check can miss a restored
- * copy. Restoring one is still not safe.
+ * The check can miss a restored copy, because a new leader does not know what the member
+ * acknowledged earlier. So restoring a log directory remains unsafe.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Message } from '../raft/message.ts'
 
 /**
- * Throws SwarmError 'data-loss' if the heartbeat has a commit index beyond the end of this member's
- * log. This shows that the member has lost entries which it had acknowledged. Heartbeats of earlier
- * terms are ignored.
+ * Throws SwarmError 'data-loss' if a heartbeat's commit index is past the end of this member's log,
+ * which means that the member has lost acknowledged entries. Heartbeats from earlier terms are
+ * ignored.
  */
 export function refuseRestoredCopy(
   message: Message,

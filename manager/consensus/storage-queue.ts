@@ -1,8 +1,8 @@
 /**
- * StorageQueue holds the Raft core's output while it waits to be written to disk or applied by the
- * main thread. Each item has responses that may be sent only when the item is done, as in etcd's
- * asynchronous storage writes. So a member acknowledges entries only when they are on its disk, and
- * the Raft core regards an entry as applied only when the main thread has applied it. Items are
+ * StorageQueue holds the Raft core's output until it is written to disk or applied by the main
+ * thread. As in etcd's asynchronous storage writes, each item carries responses that may be sent
+ * only once the item completes. So a member acknowledges entries only when they are on its disk,
+ * and the Raft core considers an entry applied only when the main thread has applied it. Items are
  * processed in order, and `consensus.ts` delivers the responses.
  */
 
@@ -14,14 +14,14 @@ type Applying = { readonly index: number; readonly responses: readonly Message[]
 
 export class StorageQueue {
   #sequence = 0
-  /** Disk writes that have not been reported as complete yet, in order. */
+  /** The in-flight disk writes, in order. */
   #persisting: Persisting[] = []
   /** Committed log entries that the main thread has received but not applied yet, in order. */
   #applying: Applying[] = []
 
   /**
-   * Adds a disk write to the queue, and returns the data to write. The Raft core has requested this
-   * write with a `storage-append` message.
+   * Queues the disk write that the Raft core requested with a `storage-append` message, and returns
+   * the data to write.
    */
   addPersist(message: Message, mustSync: boolean): Persist {
     const { term, vote, commit, entries, snapshot } = message
@@ -34,9 +34,8 @@ export class StorageQueue {
   }
 
   /**
-   * Adds a request to write a snapshot that this member made of its own state, and returns the
-   * request. The log is truncated after the snapshot was written. Messages to other members do not
-   * wait for this write.
+   * Queues and returns a request to write a snapshot of this member's own state. The log is
+   * truncated once the snapshot is written. Messages to other members do not wait for this write.
    */
   addCompaction(compaction: NonNullable<Persist['compaction']>): Persist {
     const persist: Persist = {
@@ -52,8 +51,8 @@ export class StorageQueue {
   }
 
   /**
-   * Removes and returns the oldest disk write if its sequence number is at most `sequence`, which
-   * is the number of the last completed write. Returns undefined otherwise.
+   * Dequeues and returns the oldest disk write if it has completed, and otherwise returns
+   * undefined. `sequence` is the number of the last completed write.
    */
   takePersisted(sequence: number): Persisting | undefined {
     const first = this.#persisting[0]
@@ -73,9 +72,9 @@ export class StorageQueue {
   }
 
   /**
-   * Removes the oldest batch of entries from the queue if the main thread has applied all of it,
-   * and returns the responses that waited for this batch. Otherwise returns undefined. `index` is
-   * the last entry that the main thread has applied.
+   * Dequeues the oldest batch of entries if the main thread has applied all of it, and returns the
+   * responses that were waiting on it. Otherwise returns undefined. `index` is the last applied
+   * index.
    */
   takeApplied(index: number): readonly Message[] | undefined {
     const first = this.#applying[0]

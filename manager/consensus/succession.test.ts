@@ -16,8 +16,8 @@ function memberOf(raftId: number): Member {
 }
 
 /**
- * Returns the information that leader 1 has about the other members. By default, all members are
- * healthy and have all entries up to the commit index, 1000.
+ * Returns leader 1's view of the other members. By default, all members are healthy and have all
+ * entries up to the commit index, 1000.
  */
 function sightOf(
   peers: Readonly<Record<number, Peer>>,

@@ -1,7 +1,7 @@
 /**
- * Rules for changing the roles of members of the Raft group. They decide which learner becomes a
- * voter, which voter receives the leadership, and whether a member may be removed. The rules use
- * the information that the leader has about the members. `consensus.ts` carries out the decisions.
+ * The rules for changing roles in the Raft group: which learner becomes a voter, which voter takes
+ * over as leader, and whether a member may be removed. They are based on the leader's view of the
+ * members. `consensus.ts` carries out the decisions.
  */
 
 import type { Status } from '../raft/raw-node.ts'
@@ -11,16 +11,16 @@ import type { RaftGroup } from './raft-group.ts'
 const PROMOTE_BEHIND_ENTRIES = 100
 
 /**
- * The information from which the leader decides on the roles of members: its own Raft status, the
- * group, and which members were active recently.
+ * The leader's inputs for deciding member roles: its own Raft status, the group, and which members
+ * were recently active.
  */
 export type LeaderSight = {
   readonly status: Status
   readonly group: RaftGroup
   /**
-   * Returns whether a message of this member arrived within the last election timeout. The flag
-   * `recentActive` of the Raft core is not sufficient for this purpose, because each quorum check
-   * resets it for all members.
+   * Returns whether a message from this member arrived within the last election timeout. The Raft
+   * core's `recentActive` flag cannot tell this, because each quorum check resets it for all
+   * members.
    */
   readonly isHeard: (raftId: number) => boolean
 }
@@ -46,9 +46,8 @@ export function findPromotable({ status, group }: LeaderSight): number | undefin
 }
 
 /**
- * Returns the voter that should lead next: the connected voter with the most entries, except this
- * leader and the members in `except`. A voter that is not connected could not win an election
- * immediately.
+ * Returns the voter that should lead next: the connected voter with the longest log, excluding this
+ * leader and the members in `except`. A disconnected voter could not win an election right away.
  */
 export function findSuccessor(
   sight: LeaderSight,

@@ -1,19 +1,19 @@
 /**
- * ApplyLag detects that this manager's store lags behind the leader. The leader's answers to
- * heartbeats contain its applied index, and the local store must reach that index in time. Agents
- * cannot notice such a lag: their heartbeats are answered, but they receive no new tasks. So
- * `dispatcher.ts` ends their sessions, and they connect to other managers.
+ * ApplyLag detects when this manager's store lags behind the leader. The leader's heartbeat replies
+ * contain its applied index, and the local store must reach that index in time. Agents cannot
+ * detect this lag: their heartbeats are answered, but they receive no new tasks. So `dispatcher.ts`
+ * ends their sessions, and they connect to other managers.
  *
- * Only one index is tracked at a time. So a manager that is always slightly behind, for example
- * under load or while it installs a snapshot, still reaches each tracked index in time and keeps
- * its sessions.
+ * Only one index is tracked at a time. A manager that is always slightly behind, for example under
+ * load or while installing a snapshot, therefore reaches each tracked index in time and keeps its
+ * sessions.
  */
 
 export class ApplyLag {
   #own: number
   /**
-   * The log index that the local store must reach next, and the monotonic time at which the leader
-   * reported it. Undefined if the local store does not lag behind.
+   * The next log index that the local store must reach, and when the leader reported it, in
+   * monotonic time. Undefined if the local store is caught up.
    */
   #awaited: { readonly index: number; readonly sinceMs: number } | undefined
 
@@ -37,8 +37,8 @@ export class ApplyLag {
   }
 
   /**
-   * Returns a log index that the leader has reported at least `limitMs` ago and that the local
-   * store has not reached yet. Returns undefined if there is none.
+   * Returns a log index that the leader reported at least `limitMs` ago and the local store still
+   * has not reached. Returns undefined if there is none.
    */
   findMissing(limitMs: number, nowMs: number): number | undefined {
     const awaited = this.#awaited

@@ -1,6 +1,6 @@
 /**
- * Tests the assignment messages of a session: the complete first message, the incremental later
- * ones, and the epoch and log index by which agents recognise outdated messages.
+ * Tests a session's assignment messages: the full first message, the incremental ones after it, and
+ * the epoch and log index that let agents recognise outdated messages.
  */
 import { expect, test } from 'vitest'
 import { AssertionError } from '../../lib/assert.ts'

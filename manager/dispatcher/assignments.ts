@@ -1,10 +1,10 @@
 /**
- * AssignmentSet computes the assignment messages of one agent session, which tell the agent its
- * tasks. The first message contains all tasks of the node, and later messages contain only the
- * differences. A node receives a task from the state `assigned` until the task is deleted from the
- * store. A change is not sent if it concerns only the task's status, which the agent itself
- * reports, or fields that only managers use. Each message has a mark (epoch and log index) by which
- * the agent recognises outdated messages (see docs/sessions.md).
+ * AssignmentSet computes the assignment messages that tell one agent its tasks. A session's first
+ * message contains all of the node's tasks, and later ones contain only the differences. A task is
+ * included from the `assigned` state until it is deleted from the store. Changes are not sent if
+ * they affect only the task's status, which the agent itself reports, or manager-only fields. Each
+ * message carries a mark (epoch and log index) that lets the agent recognise outdated messages (see
+ * docs/sessions.md).
  *
  * Registry credentials remain in the task, because only the task's own node receives them.
  * `dependencies.ts` selects secrets and configs, and `session-networks.ts` selects network data.
@@ -30,8 +30,8 @@ export class AssignmentSet {
   /** The last version of each task that was sent to the agent. */
   #sent = new Map<string, Task>()
   /**
-   * The mark of the last message that was sent to the agent: the epoch and the log index of the
-   * state from which the message was computed. Undefined before the first message.
+   * The epoch and log index of the state behind the last message sent to the agent. Undefined
+   * before the first message.
    */
   #mark: AssignmentMark | undefined
   /** The ids of tasks that may have changed since they were last sent to the agent. */
@@ -40,8 +40,8 @@ export class AssignmentSet {
   readonly #networks: SessionNetworks
 
   /**
-   * `book` is the manager's shared data about all networks. It must always be as up to date as the
-   * view that is passed to `next`.
+   * `book` holds the manager's shared data about all networks. It must always be as current as the
+   * view passed to `next`.
    */
   constructor(nodeId: string, book: NetworkBook) {
     this.#nodeId = nodeId
@@ -62,10 +62,7 @@ export class AssignmentSet {
     this.#touched.add(taskId)
   }
 
-  /**
-   * Records that the data of a network has changed. Returns false if the node does not need the
-   * data of this network.
-   */
+  /** Marks a network's data as changed. Returns false if the node does not need that network. */
   touchNetwork(networkId: string, ids: Touched): boolean {
     return this.#networks.touch(networkId, ids)
   }
@@ -91,8 +88,8 @@ export class AssignmentSet {
   }
 
   /**
-   * Returns whether `view` is older than the state from which the last message was computed. The
-   * next message must not be computed from such a view.
+   * Returns whether `view` is older than the state behind the last message. Such a view must not be
+   * used for the next message.
    */
   isBehind(view: View): boolean {
     return this.#mark !== undefined && compareMarks(markOf(view), this.#mark) < 0
@@ -165,8 +162,8 @@ export function findEpoch(view: View): number | undefined {
 }
 
 /**
- * Returns whether two versions of a task are the same for an agent. This function compares the
- * contents, because on followers the same object can exist in several copies.
+ * Returns whether two versions of a task look the same to an agent. Compares by value, because a
+ * follower can hold several copies of the same object.
  */
 function isSameAssignment(a: Task, b: Task): boolean {
   return (

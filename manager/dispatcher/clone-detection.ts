@@ -1,12 +1,12 @@
 /**
  * Detects two hosts with the same node identity, for example after a disk was cloned. Each agent
- * process has its own instance id. After a restart, a new instance appears and the old one falls
- * silent. If two instances send heartbeats alternately, there are two hosts, and the newer instance
+ * process has its own instance ID. After a restart, a new instance appears and the old one goes
+ * silent. If two instances keep alternating heartbeats, there are two hosts, and the newer instance
  * is refused while the older one is alive.
  *
- * A delayed heartbeat of a process that has ended must not look like a clone. So the newer instance
- * is refused only after two heartbeats of the older one, which must both arrive more than one
- * heartbeat period after the newer instance appeared.
+ * A delayed heartbeat from a dead process must not look like a clone. So the newer instance is
+ * refused only after two heartbeats from the older one, both arriving more than one heartbeat
+ * period after the newer instance appeared.
  */
 
 /**
@@ -20,9 +20,8 @@ const SETTLED_PERIODS = 10
  */
 const ALTERNATIONS = 2
 /**
- * If two hosts have the identity of the same node, one of their agent processes is accepted and the
- * other one is refused. The refusal ends when the accepted process has sent no heartbeat for this
- * many heartbeat periods.
+ * When two hosts share a node identity, one agent process is accepted and the other is refused. The
+ * refusal ends once the accepted process has been silent for this many heartbeat periods.
  */
 const ALIVE_PERIODS = 5
 /**
@@ -32,20 +31,16 @@ const ALIVE_PERIODS = 5
 const REFUSAL_MS = 60_000
 
 export type CloneDetection = {
-  /** When the last accepted heartbeat of the node arrived, as monotonic time in milliseconds. */
+  /** When the node's last accepted heartbeat arrived, in monotonic milliseconds. */
   heardMs: number
   /**
    * The Raft id of the manager that relayed the node's last heartbeat, or 0 before the first
    * heartbeat.
    */
   holder: number
-  /**
-   * The id of the agent process that is accepted for this node. Empty before the first heartbeat.
-   */
+  /** The ID of the node's accepted agent process. Empty before the first heartbeat. */
   instance: string
-  /**
-   * Whether the node had the state `ready` at this manager's last check of the node's heartbeats.
-   */
+  /** Whether the node was `ready` when this manager last checked its heartbeats. */
   wasReady: boolean
   /**
    * A newer agent process with the same node identity. It may belong to the restarted node or to a
@@ -53,21 +48,21 @@ export type CloneDetection = {
    */
   rival: { readonly instance: string; readonly sinceMs: number; alternations: number } | undefined
   /**
-   * The agent process that is refused, because its host is regarded as a clone (a second host with
-   * the same identity). `untilMs` is the monotonic time at which the refusal ends.
+   * The agent process that is refused as a clone (a second host with the same identity). `untilMs`
+   * is when the refusal expires, in monotonic time.
    */
   refused: { readonly instance: string; untilMs: number } | undefined
 }
 
-/** The agent process that sent the heartbeat or request that is being handled now. */
+/** The agent process that sent the current heartbeat or request. */
 type Speaker = { readonly instance: string; readonly periodMs: number; readonly nowMs: number }
 
 export type Heartbeat = Speaker & {
   readonly holder: number
   /**
-   * Whether the agent's session has ended since this heartbeat was sent. Such a heartbeat only
-   * proves that the node was alive. It is not used to detect clones or to find out which manager
-   * holds the node's session.
+   * Whether the agent's session ended after this heartbeat was sent. If so, the heartbeat only
+   * proves that the node was alive. It is not used to detect clones or to determine which manager
+   * holds the session.
    */
   readonly sessionEnded: boolean
 }
@@ -87,7 +82,7 @@ export function newCloneDetection(heardMs: number): CloneDetection {
   }
 }
 
-/** Records a heartbeat. Returns the reason if the heartbeat is refused, and otherwise undefined. */
+/** Records a heartbeat. Returns the reason for refusing it, or undefined if it is accepted. */
 export function noteHeartbeat(heard: CloneDetection, heartbeat: Heartbeat): string | undefined {
   const { instance, holder, nowMs, sessionEnded } = heartbeat
   const refusal = refusalOf(heard, heartbeat)
@@ -107,12 +102,11 @@ export function noteHeartbeat(heard: CloneDetection, heartbeat: Heartbeat): stri
 }
 
 /**
- * Returns the reason why this agent process is refused, or undefined if it is accepted. If two
- * hosts use the same node identity, only one of their agent processes is accepted.
+ * Returns the reason for refusing this agent process, or undefined if it is accepted. If two hosts
+ * share a node identity, only one of their agent processes is accepted.
  *
- * If the accepted process is dead, the refused one takes its place with its next message of any
- * kind. This message need not be a heartbeat, because a process cannot send heartbeats before its
- * registration.
+ * If the accepted process is dead, the refused one takes over with its next message. Any message
+ * counts, because a process cannot send heartbeats until it has registered.
  */
 export function refusalOf(heard: CloneDetection, speaker: Speaker): string | undefined {
   dropRefusal(heard, speaker)
@@ -142,9 +136,8 @@ function hearInUse(heard: CloneDetection, { instance, nowMs, periodMs }: Heartbe
 function hearNewer(heard: CloneDetection, { instance, nowMs, periodMs }: Heartbeat): void {
   const { rival } = heard
   if (rival === undefined || rival.instance !== instance) {
-    // A third agent process with the same node identity suggests that the node has restarted twice,
-    // and that the second process was no clone. So the second process replaces the first as the
-    // accepted one.
+    // A third agent process with the same node identity suggests that the node restarted twice, and
+    // that the second process was not a clone. So accept the second process in place of the first.
     if (rival !== undefined) heard.instance = rival.instance
     heard.rival = { instance, sinceMs: nowMs, alternations: 0 }
   } else if (rival.alternations === 0 && nowMs - rival.sinceMs > SETTLED_PERIODS * periodMs) {

@@ -1,8 +1,8 @@
 /**
  * Dependencies tracks the secrets and configs that a node has received for its tasks. A task needs
- * them from its assignment until its container has started. They are not needed later, because a
- * container is never started twice. So a secret or config is sent together with the first task that
- * needs it. It is removed from the node when no task waits for it any more (see docs/secrets.md).
+ * them only from its assignment until its container starts, because a container is never started
+ * twice. So a secret or config is sent with the first task that needs it, and removed from the node
+ * once no task is waiting for it (see docs/secrets.md).
  */
 import type { Dependency } from '../../proto/gen/dispatcher.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -15,12 +15,12 @@ export class Dependencies {
    * containers have not started yet are included.
    */
   #needs = new Map<string, readonly string[]>()
-  /** The ids of the secrets and configs that the node has now. */
+  /** The IDs of the secrets and configs that the node currently has. */
   #sent: Set<string> = new Set()
 
   /**
-   * Records which secrets and configs the task needs now. `task` is undefined if the task does not
-   * belong to the node any more.
+   * Records which secrets and configs the task currently needs. `task` is undefined if the task is
+   * no longer assigned to the node.
    */
   note(taskId: string, task: Task | undefined): void {
     const needed = task === undefined ? [] : listWaitedFor(task)
@@ -44,15 +44,15 @@ export class Dependencies {
   }
 
   /**
-   * Returns the ids of the secrets and configs that must now be sent to the node or removed from
-   * it, and records this as done.
+   * Returns the IDs of the secrets and configs to send to the node or remove from it, and marks
+   * those changes as sent.
    */
   next(view: View): { readonly added: readonly string[]; readonly removed: readonly string[] } {
     if (this.#needs.size === 0 && this.#sent.size === 0) return NOTHING
     const needed = new Set([...this.#needs.values()].flat())
     const removed = [...this.#sent].filter((id) => !needed.has(id))
-    // A secret or config may have been deleted although a task needs it. In this case nothing is
-    // sent, and the agent reports that the secret or config is missing.
+    // A secret or config that a task needs may have been deleted. In that case, nothing is sent and
+    // the agent reports it as missing.
     const added = listDependencies(view, this.#listNew()).map(({ id }) => id)
     for (const id of removed) this.#sent.delete(id)
     for (const id of added) this.#sent.add(id)

@@ -1,4 +1,4 @@
-/** Tests the sessions of agents on one manager, from their start to their end. */
+/** Tests the full lifecycle of agent sessions on one manager. */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../../lib/errors.ts'
 import { silentLog } from '../../lib/log.ts'
@@ -22,8 +22,8 @@ const HELLO: Hello = {
 }
 
 /**
- * The first message of another agent process with the same node identity. That process belongs to a
- * restarted node, or to a second machine with a copy of the node's identity.
+ * The first message from another agent process with the same node identity. It comes either from a
+ * restarted node or from a cloned machine.
  */
 const OTHER: Hello = { ...HELLO, instance: 'i2' }
 
@@ -56,7 +56,7 @@ class Desk {
     return this.#take()
   }
 
-  /** Lets the simulated time pass, in steps of 50 ms. */
+  /** Advances simulated time in 50 ms steps. */
   wait(durationMs: number): readonly DispatcherOutput[] {
     const outputs: DispatcherOutput[] = []
     for (let waited = 0; waited < durationMs; waited += 50) {

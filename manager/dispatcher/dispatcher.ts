@@ -1,11 +1,11 @@
 /**
- * Dispatcher is the state machine for the sessions of agents on one manager. It runs on every
- * manager, not only on the leader. Before a session starts, the local store must have reached the
- * newest committed state, and the leader must have registered the node. The dispatcher then sends
- * the agent its assignments, changes of the node's own object and the addresses of the managers. It
- * relays the agents' heartbeats to the leader and returns the answers. The leader decides which
- * nodes are alive (`node-status.ts`) and evaluates the agents' writes (`handlers.ts`). See
- * docs/sessions.md for the whole protocol.
+ * Dispatcher is the state machine for the agent sessions on one manager. It runs on every manager,
+ * not just the leader. Before a session starts, the local store must catch up with the latest
+ * committed state, and the leader must register the node. The dispatcher then sends the agent its
+ * assignments, changes to its node object, and the managers' addresses. It relays the agents'
+ * heartbeats to the leader and returns the replies. The leader decides which nodes are alive
+ * (`node-status.ts`) and evaluates the agents' writes (`handlers.ts`). See docs/sessions.md for the
+ * full protocol.
  */
 import { type Code, SwarmError } from '../../lib/errors.ts'
 import { LivedTime } from '../../lib/lived-time.ts'
@@ -39,8 +39,8 @@ import { SessionWrites, type WriteOutcome } from './session-writes.ts'
  */
 const SESSIONS_MAX = 20_000
 /**
- * The time limit for each of the first two steps of a session: first the agent must send the
- * message `hello`, and then the local store must reach the newest committed state.
+ * The timeout for each of a session's first two phases: waiting for the agent's `hello`, and
+ * waiting for the local store to catch up with the latest committed state.
  */
 const PHASE_TIMEOUT_MS = 10_000
 /**
@@ -49,27 +49,27 @@ const PHASE_TIMEOUT_MS = 10_000
  */
 const SILENT_PERIODS = 5
 /**
- * This manager refuses new sessions after it has been without a leader for this time, which equals
- * the maximum election timeout.
+ * This manager refuses new sessions once it has had no leader for this long. The value equals the
+ * maximum election timeout.
  */
 const LEADERLESS_MS = 1_000
 /**
- * If no leader has answered for this time, the manager ends its sessions, because the agents may
- * reach the leader through another manager. The timeout is longer than an election, because a
- * reconnect of all agents at once is expensive.
+ * If no leader responds for this long, the manager ends its sessions, because the agents may be
+ * able to reach the leader through another manager. The timeout is longer than an election, because
+ * reconnecting all agents at once is expensive.
  */
 const LEADER_SILENT_MS = 4_000
 const EXPIRE_INTERVAL_MS = 1_000
 /**
- * The maximum number of sessions that this manager ends per second because it lags behind or
- * reaches no leader. The limit prevents all agents from reconnecting at once.
+ * The maximum number of sessions per second that this manager ends when it is lagging or cannot
+ * reach a leader. The limit prevents all agents from reconnecting at once.
  */
 const SENT_ELSEWHERE_MAX = 1_000
 
 export type DispatcherInput =
   /**
-   * A node has opened a stream. `nodeId` comes from its certificate. `session` is a new id that is
-   * never used again.
+   * A node opened a stream. `nodeId` comes from its certificate. `session` is a new ID that is
+   * never reused.
    */
   | {
       readonly kind: 'opened'
@@ -81,8 +81,7 @@ export type DispatcherInput =
   | { readonly kind: 'received'; readonly session: number; readonly message: AgentMessage }
   | { readonly kind: 'closed'; readonly session: number }
   /**
-   * The send buffer of the session's stream is full. Assignments wait until the input `drained`
-   * reports that there is space again.
+   * The session's send buffer is full. Assignments are paused until the `drained` input arrives.
    */
   | { readonly kind: 'blocked'; readonly session: number }
   | { readonly kind: 'drained'; readonly session: number }
@@ -94,8 +93,8 @@ export type DispatcherInput =
    */
   | { readonly kind: 'reset'; readonly view: View }
   /**
-   * Whether this manager knows the leader and its address. This input is sent at the start and
-   * after each change.
+   * Reports whether this manager knows the leader and its address. This input is sent at startup
+   * and after each change.
    */
   | { readonly kind: 'leader'; readonly term: number; readonly isKnown: boolean }
   | { readonly kind: 'write-done'; readonly id: number; readonly outcome: WriteOutcome }
@@ -106,9 +105,7 @@ export type DispatcherInput =
    * was refused.
    */
   | { readonly kind: 'read-index-done'; readonly id: number; readonly index: number | undefined }
-  /**
-   * A command for a node's agent. The dispatcher always answers it with the output `command-done`.
-   */
+  /** A command for a node's agent. The dispatcher always responds with a `command-done` output. */
   | {
       readonly kind: 'command'
       readonly id: number
@@ -119,9 +116,9 @@ export type DispatcherInput =
 export type DispatcherOutput =
   | { readonly kind: 'send'; readonly session: number; readonly message: SessionMessage }
   /**
-   * Ends the stream of a session. If there is a `reason`, the agent receives it as the status of
-   * the stream. The dispatcher has already removed the session, so the caller does not have to
-   * report the end of the stream with the input `closed`.
+   * Closes a session's stream. If `reason` is set, the agent receives it as the stream's status.
+   * The dispatcher has already removed the session, so the caller does not need to send a `closed`
+   * input.
    */
   | {
       readonly kind: 'close'
@@ -129,13 +126,12 @@ export type DispatcherOutput =
       readonly reason: SwarmError | undefined
     }
   /**
-   * A request to change the cluster's state, which the leader decides on. Its result always arrives
-   * as the input `write-done`.
+   * A write request for the leader to evaluate. Its result always arrives as a `write-done` input.
    */
   | { readonly kind: 'write'; readonly id: number; readonly request: WriteRequest }
   /**
-   * Heartbeats that must be sent to the leader. The input `relay-done` always follows, even if no
-   * leader has answered.
+   * Heartbeats to relay to the leader. A `relay-done` input always follows, even if no leader
+   * responds.
    */
   | { readonly kind: 'relay'; readonly id: number; readonly request: RelayRequest }
   /**
@@ -180,7 +176,8 @@ export class Dispatcher {
   #catchingUp = new Set<Session>()
 
   /**
-   * The time since which no leader is known, in milliseconds. Undefined while a leader is known.
+   * When this manager last lost track of the leader, in milliseconds. Undefined while a leader is
+   * known.
    */
   #leaderlessMs: number | undefined
   /** The time of the last check for expired sessions, in milliseconds. */
@@ -203,8 +200,8 @@ export class Dispatcher {
   }
 
   /**
-   * Processes an event, such as a message from an agent. `ready()` then returns the actions that
-   * result from it.
+   * Processes an event, such as a message from an agent. Call `ready()` to get the resulting
+   * actions.
    */
   step(input: DispatcherInput): void {
     switch (input.kind) {
@@ -257,9 +254,9 @@ export class Dispatcher {
   }
 
   /**
-   * Updates the time, and ends sessions and requests whose time limits have passed. The caller must
-   * call this method about every 50 ms, and before the inputs of each round of the main loop.
-   * `nowMs` is the monotonic time.
+   * Advances the clock, and expires sessions and requests that have timed out. Call this about
+   * every 50 ms, and before passing in the inputs of each main loop iteration. `nowMs` is the
+   * monotonic time.
    */
   tick(nowMs: number): void {
     this.#nowMs = this.#time.at(nowMs)
@@ -313,7 +310,7 @@ export class Dispatcher {
     if (session === undefined || session.phase === 'leaving') return
     session.heardMs = this.#nowMs
     const body = message.body
-    // A newer agent may send messages of a type that this manager does not know. They are ignored.
+    // Ignore unknown message types, which a newer agent may send.
     if (body === undefined) return
     if ((body.kind === 'hello') !== (session.phase === 'opened')) {
       this.#close(session, 'invalid-argument', 'a session begins with one hello, and only one')
@@ -381,9 +378,9 @@ export class Dispatcher {
   }
 
   /**
-   * Registers the node once the local store has caught up. The store must have reached both the
-   * commit index at the start of the session and the newest state that the agent has ever received.
-   * So the agent never goes back to an older state.
+   * Registers the node once the local store has caught up. The store must reach both the commit
+   * index as of the session's start and the newest state that the agent has ever received, so that
+   * the agent never regresses to an older state.
    */
   #catchUp(session: Session): void {
     const epoch = findEpoch(this.#updates.view)
@@ -477,9 +474,9 @@ export class Dispatcher {
 
   /**
    * Ends running sessions while this manager lags behind the leader, because their nodes would not
-   * receive new tasks. If such a node reconnects to this manager, its new session waits until the
-   * store has caught up. Its heartbeats are relayed in the meantime, so a node is not marked as
-   * down even if all the managers that it can reach are lagging.
+   * receive new tasks. If a node reconnects to this manager, its new session waits for the store to
+   * catch up. Its heartbeats are relayed in the meantime, so it is not marked as down even if every
+   * manager it can reach is lagging.
    */
   #sendElsewhere(limitMs: number): void {
     const missing = this.#lag.findMissing(limitMs, this.#nowMs)
@@ -499,10 +496,7 @@ export class Dispatcher {
       this.#end(session, noLeader())
   }
 
-  /**
-   * Returns the reason why the session has expired and must end now. Returns undefined if it has
-   * not expired.
-   */
+  /** Returns why the session has expired, or undefined if it has not. */
   #expiry(session: Session, silentMs: number): string | undefined {
     const node = `node ${session.nodeId}`
     if (session.phase === 'opened')
@@ -519,16 +513,16 @@ export class Dispatcher {
   // ── Heartbeats ─────────────────────────────────────────────────────────────────────────────
 
   #heartbeat(session: Session, sequence: number): void {
-    // The heartbeat is forwarded to the leader even if the node is not registered yet. Otherwise,
-    // the leader would mark nodes as down while they wait for their registration.
+    // Forward the heartbeat even if the node is not registered yet. Otherwise the leader would mark
+    // nodes as down while they wait to be registered.
     this.#relay.note(session, sequence, this.#nowMs)
     if (this.#needsRegistration(session)) this.#writes.register(session)
   }
 
   /**
-   * Returns whether the node must register again, because the leader has marked it as down or
-   * disconnected although it is alive. This check takes place only when a heartbeat arrives,
-   * because a heartbeat proves that the agent is alive.
+   * Returns whether the node must re-register because the leader marked it as down or disconnected
+   * although it is alive. This is checked only when a heartbeat arrives, which proves that the
+   * agent is alive.
    */
   #needsRegistration(session: Session): boolean {
     if (session.phase !== 'running' || this.#updates.view.index < session.registeredIndex)

@@ -164,8 +164,8 @@ function attachmentsOf(view: View, task: Task): JsonObject {
 }
 
 /**
- * Returns the candidate tasks for the filters, sorted by ID. As an optimisation, a service or node
- * filter narrows the candidates to the tasks of that service or node.
+ * Returns the candidate tasks for the filters, sorted by ID. As an optimisation, a filter for a
+ * single service or node narrows the candidates to its tasks.
  */
 function candidates(
   view: View,
