@@ -1,15 +1,14 @@
 /**
- * Consensus combines the Raft core, its log and its members in one state machine, which runs in the
- * consensus thread. It decides which data is written to disk, which messages are sent and which
- * events the main thread receives. It also observes these rules:
+ * Consensus combines the Raft core, its log and its members in one state machine. It decides what
+ * to write to disk, which messages to send, and which events to deliver to the main thread.
  *
  * - A proposal is valid for one term only.
- * - Reads are confirmed by Raft's ReadIndex, with one request for many reads.
+ * - Reads are confirmed with Raft's ReadIndex, in batches.
  * - The main thread receives committed entries only as fast as it applies them.
- * - A manager whose main thread makes no progress gives up the leadership.
+ * - A leader whose main thread is stalled gives up leadership.
  *
- * `ready()` returns the effects to carry out. `node/manager/consensus-thread.ts` or the simulator
- * carries them out and reports the results through `step()`.
+ * `ready()` returns the effects to perform. `node/manager/consensus-thread.ts` or the simulator
+ * performs them and reports the results through `step()`.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Log } from '../../lib/log.ts'
