@@ -1,7 +1,7 @@
 /**
  * Recognises the key sequence that detaches a user from a container's terminal (normally
- * `ctrl-p,ctrl-q`). The sequence may arrive in several chunks, and is not forwarded to the
- * container. Input that could be its start is buffered until the next key decides the matter.
+ * `ctrl-p,ctrl-q`). The sequence may be split across chunks, and is not forwarded to the container.
+ * A partial match is buffered until the next key completes or breaks it.
  */
 import { SwarmError } from './errors.ts'
 
@@ -23,8 +23,8 @@ export class DetachKeys {
   }
 
   /**
-   * Returns the input to forward to the container's process. `isDetached` is true if the user has
-   * typed the detach sequence. Any input after that sequence is discarded.
+   * Returns the input to forward to the container's process. `isDetached` is true if the user typed
+   * the detach sequence. Any input after the sequence is discarded.
    */
   pass(typed: Uint8Array): { readonly data: Uint8Array; readonly isDetached: boolean } {
     const passed: number[] = []

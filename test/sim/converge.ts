@@ -1,12 +1,11 @@
 /**
- * Checks that the cluster converges to a correct and stable state within a bounded time after the
+ * Checks that the cluster converges to a correct, stable state within a bounded time after the
  * faults end. If it does not, the first remaining problem is reported as a violation. The check
- * compares the hosts with the committed state, adds a host if tasks wait for resources, and finally
- * checks the clients' history.
+ * compares the hosts with the committed state, adds a host if tasks are waiting for resources, and
+ * finally checks the clients' history.
  *
- * Some runs heal only a subset of the nodes, called the core. All other nodes must then be marked
- * as down and are not examined further. docs/simulator.md explains the codes of the rules, such as
- * L4.
+ * Some runs heal only a subset of the nodes, called the core. The remaining nodes must be marked as
+ * down and are not examined further. docs/simulator.md explains the rule codes, such as L4.
  */
 
 import { isCertifiedBy, trustedRoots } from '../../manager/model/root-ca.ts'
@@ -23,18 +22,17 @@ import type { Workload } from './workload.ts'
 import type { World } from './world.ts'
 
 const HEALED_MS = 180_000
-/** How long waiting tasks may take to start after a host was added for them. */
+/** How long pending tasks may take to start after a host is added for them. */
 const CAPACITY_MS = 60_000
 const QUIET_STEP_MS = 2_000
 
 /**
- * Runs the simulation after the phase of faults, until the cluster is in a correct and stable
- * state. If this takes too long, it is reported as a violation.
+ * Runs the simulation after the fault phase until the cluster is correct and stable. Reports a
+ * violation if that takes too long.
  */
 export function converge(world: World, workload: Workload): void {
   settle(world, workload, HEALED_MS)
-  // Rule L4: tasks that wait for resources must start when a new host joins. So a host is added if
-  // there are such tasks.
+  // If tasks are waiting for resources, add a host. They must then start (rule L4).
   const isShort = listWaiting(world.checkers.reference.view()).length > 0
   if (isShort && world.violations.length === 0 && addHost(world))
     settle(world, workload, CAPACITY_MS)
@@ -54,8 +52,8 @@ function settle(world: World, workload: Workload, limitMs: number): void {
   const strangers = new StrangerWatch(world)
   let missing: string | undefined = 'L6: not checked yet'
   while (world.violations.length === 0 && world.schedule.nowMs < untilMs) {
-    // A request that was sent during the faults, such as a drain, may still be committed now. So
-    // each pass of this loop sets all nodes to active again.
+    // A request from the fault phase, such as a drain, may still commit late, so reset all nodes to
+    // active on each pass.
     workload.settle()
     strangers.look()
     world.run(world.schedule.nowMs + QUIET_STEP_MS)
@@ -66,10 +64,7 @@ function settle(world: World, workload: Workload, limitMs: number): void {
     world.violation(`${missing}: not converged ${Math.round(limitMs / 1_000)} s after healing`)
 }
 
-/**
- * Returns the first reason why the cluster is not in a correct and stable state, or undefined if it
- * is.
- */
+/** Returns the first reason why the cluster has not converged, or undefined if it has. */
 export function findMissing(world: World): string | undefined {
   const leader = world.findLeader()
   if (leader === undefined) return 'L6: no manager leads'
@@ -91,7 +86,7 @@ function isHealed({ core }: World, id: string): boolean {
   return core === undefined || core.has(id)
 }
 
-/** Checks rule L6: each host is a node of the cluster, and its state and role are correct. */
+/** Checks that each host is a cluster node with the correct state and role (rule L6). */
 function findWrongNode(world: World, view: View, leader: SimNode): string | undefined {
   for (const id of world.nodes.keys())
     if (isHealed(world, id) && view.nodes.get(id) === undefined) return `L6: host ${id} has no node`
@@ -108,8 +103,8 @@ function findWrongNode(world: World, view: View, leader: SimNode): string | unde
 }
 
 /**
- * Checks that a rotation of the root certificate has completed once every node has a certificate
- * from the new root. All nodes must then trust the same roots.
+ * Checks that a root rotation completes once every node has a certificate from the new root, and
+ * that all nodes then trust the same roots.
  */
 function findWrongRoot(world: World, view: View, hosts: readonly SimNode[]): string | undefined {
   const [cluster] = view.clusters.list()
@@ -130,8 +125,8 @@ function findWrongRoot(world: World, view: View, hosts: readonly SimNode[]): str
 }
 
 /**
- * Checks two rules. L2: every container belongs to a task, and containers run only where their
- * tasks should run. H2: all running containers work.
+ * Checks that every container belongs to a task and runs only where that task should run (rule L2),
+ * and that all running containers work (rule H2).
  */
 function findWrongContainer(world: World, view: View, host: SimNode): string | undefined {
   for (const { taskId } of host.runtime.list())
@@ -148,8 +143,8 @@ function findWrongContainer(world: World, view: View, host: SimNode): string | u
 }
 
 /**
- * Checks rule L2: each running task has a container. Nodes that are down or have no host are not
- * checked.
+ * Checks that each running task has a container (rule L2). Skips nodes that are down or have no
+ * host.
  */
 function findLostTask(world: World, view: View): string | undefined {
   const isThere = (nodeId: string): boolean => isHealed(world, nodeId) && world.nodes.has(nodeId)
@@ -164,10 +159,7 @@ function findLostTask(world: World, view: View): string | undefined {
   return lost
 }
 
-/**
- * Checks rule L9: no report of the host is waiting to be sent, and no log entry is waiting to be
- * processed.
- */
+/** Checks that the host has no unsent reports and no unprocessed log entries (rule L9). */
 function findBacklog(host: SimNode): string | undefined {
   const { reportsWaiting = 0 } = host.agent?.status() ?? {}
   if (reportsWaiting > 0) return `L9: ${reportsWaiting} reports wait at ${host.id}`
