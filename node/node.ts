@@ -591,8 +591,8 @@ export class Node {
   }
 
   /**
-   * Returns the component that shares images with other nodes, or undefined if the node has no
-   * images or sharing is disabled.
+   * Returns the component that shares images with other nodes. Returns undefined if sharing is
+   * disabled, the runtime does not support it, or the node belongs to no cluster.
    */
   #exchangeImages(): ImageExchange | undefined {
     const { identity } = this

@@ -281,8 +281,8 @@ export class Reader {
   #copy: Uint8Array | undefined
 
   constructor(bytes: Uint8Array) {
-    // Wraps the input in a plain Uint8Array, because its `slice` returns a copy, whereas a Buffer's
-    // `slice` shares memory.
+    // Wraps the input in a plain Uint8Array, so that `slice` returns a copy. A Buffer's `slice`
+    // would share memory with the input.
     this.#in = new protobuf.Reader(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length))
   }
 

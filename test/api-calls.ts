@@ -60,8 +60,8 @@ export type Call = {
   /** The directory that holds the simulated containers' files. */
   readonly root?: string
   /**
-   * The encryption key generation of the `front` network, or 0 if it is not encrypted. Each key
-   * rotation increases it.
+   * The generation number of the `front` network's encryption keys, or 0 if the network is not
+   * encrypted. Each key rotation increases it.
    */
   readonly keys?: number
 }

@@ -35,8 +35,8 @@ import type { ConsensusPort } from './consensus-port.ts'
 import { ForwardCall } from './write-forwarding.ts'
 
 /**
- * The timeout for two kinds of calls to another manager: forwarding an agent command, and fetching
- * the manager's state hash.
+ * The timeout for two kinds of calls to another manager: forwarding a command for an agent, and
+ * fetching that manager's state hash.
  */
 const PEER_DEADLINE_MS = 10_000
 /**

@@ -42,7 +42,10 @@ export class RoleChanges {
     this.#addresses = new AddressExchange({ member, managerAddrs: config.managerAddrs, log })
   }
 
-  /** Whether a promotion or demotion of this node is in progress. Only one may run at a time. */
+  /**
+   * Whether a role change is in progress. Certificate renewals, `force-new-cluster` and leaving the
+   * cluster count as role changes too. Only one may run at a time.
+   */
   get isChanging(): boolean {
     return this.#isChanging
   }

@@ -1,8 +1,8 @@
 /**
  * `npm run docker:record [-- NAME…]` records the named transcripts, or all of them by default. A
- * transcript is a scripted docker CLI session. Its commands are run with each installed docker CLI
- * against two real Docker Engines. Recording requires root on Linux, `dockerd` and
- * `busybox-static`.
+ * transcript is a docker CLI session in which only the commands are written by hand. They are run
+ * with each installed docker CLI against two real Docker Engines. Recording requires root on Linux,
+ * `dockerd` and `busybox-static`.
  */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -157,8 +157,8 @@ function parseCommand(
 }
 
 /**
- * Returns the argument value at the start of `text`, or undefined if it has an unclosed opening
- * parenthesis.
+ * Returns the argument value at the start of `text`, or undefined if the value starts with a
+ * parenthesis that is never closed.
  */
 function findValueText(text: string): string | undefined {
   if (!text.startsWith('(')) return /^[^ ]*/.exec(text)?.[0]

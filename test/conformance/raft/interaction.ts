@@ -55,7 +55,9 @@ export function newInteraction(): (next: Case) => string {
   }
 }
 
-/** Runs one command. Returns the error text if the command fails the way it would in etcd. */
+/**
+ * Runs one command. If it fails with an error that etcd would also report, returns the error text.
+ */
 function run(environment: Environment, next: Case): string | undefined {
   switch (next.command) {
     case '_breakpoint':
