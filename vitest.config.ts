@@ -8,8 +8,8 @@ import { join } from 'node:path'
 import type { ViteUserConfig } from 'vitest/config'
 
 /**
- * The settings that the `unit` and `e2e` projects share. `test/patience.ts` applies the same
- * timeout to `vi.waitFor`.
+ * The settings that all test projects share. `test/patience.ts` applies the same timeout to
+ * `vi.waitFor`.
  */
 const common = {
   setupFiles: ['test/patience.ts'],

@@ -62,7 +62,8 @@ const STATUSES_OF_ALL = [400, 413, 414, 500, 501, 503]
  */
 const STATUSES_BESIDE: Readonly<Record<string, readonly number[]>> = {
   'GET /containers/{id}/top': [409],
-  // Unlike Docker, tsswarm returns 409 for this lookup if the image was loaded manually.
+  // Unlike Docker, tsswarm returns 409 for this lookup if the image was built or loaded on this
+  // node and cannot be sent to other nodes.
   'GET /distribution/{name}/json': [404, 409],
   // Status 404 is returned if a filter names an image that does not exist.
   'GET /images/json': [404],

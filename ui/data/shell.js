@@ -67,7 +67,8 @@ async function connect(terminal, { task, command }, signal) {
   const write = (bytes) => socket.readyState === WebSocket.OPEN && socket.send(bytes)
   terminal.onData((text) => write(new TextEncoder().encode(text)))
   terminal.onBinary((text) => write(Uint8Array.from(text, (byte) => byte.charCodeAt(0))))
-  // Ignore resize errors. A resize fails only before the command starts or after it exits.
+  // Ignore resize errors. A resize fails harmlessly if the command has not started yet or has
+  // already exited.
   terminal.onResize(({ rows, cols }) =>
     send(`POST /exec/${Id}/resize?h=${rows}&w=${cols}`).catch(() => undefined),
   )

@@ -9,8 +9,8 @@ import { hasEnded } from './status.js'
 /** @typedef {'preparing' | 'health' | 'running'} Phase */
 
 /**
- * Returns each slot's latest task from before the rollout and its latest task from the rollout.
- * Tasks that ended before the rollout are left out. For a global service, each node is a slot.
+ * Returns each slot's latest old task and its latest up-to-date task. Tasks that ended before the
+ * rollout are left out. For a global service, each node is a slot.
  * @param {readonly Task[]} tasks
  * @param {number} startedMs
  */

@@ -11,7 +11,10 @@ import type { History, Register } from '../../sim/checkers/history.ts'
 import { checkHistory } from '../../sim/checkers/registers.ts'
 
 export type Judgement = {
-  /** The number of acknowledged updates. */
+  /**
+   * The number of acknowledged updates. The next field, `lost`, lists the acknowledged writes that
+   * were lost, each with its object's name and its label.
+   */
   readonly updates: number
   readonly lost: readonly string[]
   readonly reads: number

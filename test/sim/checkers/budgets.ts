@@ -43,7 +43,8 @@ export class BudgetChecker implements StepChecker {
 /**
  * Checks that an update stops a slot's last running task only after its successor is prepared.
  * Tasks that must leave their node are exempt, as are fenced tasks (which must never run twice).
- * Before cluster version 3, the old task may also stop first if its successor needs its resources.
+ * The check is skipped before cluster version 3, where the old task stops first if its successor
+ * needs its resources.
  */
 function* checkPrepared({ before, after }: Step, old: Task): Iterable<string> {
   const [cluster] = before.clusters.list()

@@ -135,7 +135,7 @@ export class ReporterChecker {
 
   /**
    * Checks that every task status in a committed log entry was reported by an agent. `term` is the
-   * term of the entry's proposal.
+   * Raft term in which the entry was proposed.
    */
   *check({ tasks }: Step, term: number): Iterable<string> {
     for (const task of tasks) {

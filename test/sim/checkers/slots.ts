@@ -149,8 +149,8 @@ function isTaker({ before, after }: Step, was: Task | undefined, task: Task): bo
 }
 
 /**
- * Whether the task only replaces an earlier up-to-date task that an update created but that never
- * ran.
+ * Whether the task merely replaces another task that an update created with the current spec and
+ * that never ran.
  */
 function standsIn({ before, after }: Pick<Step, 'before' | 'after'>, task: Task): boolean {
   const service = after.services.get(task.serviceId)

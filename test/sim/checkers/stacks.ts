@@ -25,9 +25,9 @@ export class StackChecker implements StepChecker {
   /** The images whose migration has completed. */
   readonly #migrated = new Set<string>()
   /**
-   * The images whose migration reported success during the job's current run. Only these must never
-   * run again, because a task on a lost node may report success after a user has already
-   * redeployed.
+   * The images whose migration reported success before the job was rerun. Only these migrations
+   * must never run again. A late report from a lost node does not count, because a user may already
+   * have redeployed.
    */
   readonly #confirmed = new Set<string>()
   /** The images restored by a rollback. The start order rules do not apply to them. */

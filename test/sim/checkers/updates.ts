@@ -89,8 +89,8 @@ function* checkStatus(before: Service, after: Service): Iterable<string> {
 }
 
 /**
- * Whether a single log entry that both completes a rollback and starts the next update would
- * explain the transition to the state `is`.
+ * Whether the transition to the update state `is` can be explained by a single log entry that both
+ * completes a rollback and starts the next update.
  */
 function isByCompletion(before: Service, is: State): boolean {
   const hasConverged = (before.updateStatus?.convergedClusterMs ?? 0) > 0

@@ -25,7 +25,8 @@ const LOOK_MS = 500
 const RETURN_SPREAD_MS = 20_000
 /**
  * An old manager that does not know any member of the new Raft group cannot learn that it is
- * excluded. After this timeout, the simulated operator adds it to the new group.
+ * excluded. After this timeout, the simulated operator removes the node and rejoins its host as a
+ * new manager.
  */
 const STRANGER_MS = 10_000
 

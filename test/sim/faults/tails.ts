@@ -33,8 +33,8 @@ const TAIL_MS = 8_000
 const PARTED_MS = 5_000
 const LOOK_MS = 20
 /**
- * The maximum stall of a member's main thread. It is short enough that the member can still be
- * elected.
+ * How long a restarted member is partitioned with a stalled main thread. The stall is short enough
+ * that the member can still be elected.
  */
 const STALL_MS = 2_800
 /** How long to wait before promoting a demoted manager again. */

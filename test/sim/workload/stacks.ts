@@ -32,7 +32,8 @@ export const DEPLOYMENT_LABEL = 'deployment'
 /** One in this many seeds has a stack. */
 const STACK_OF = 3
 /**
- * On average, one stack request is sent per this many requests from the other simulated clients.
+ * On average, the simulator sends one stack request for every `REQUEST_OF` requests from the other
+ * clients.
  */
 const REQUEST_OF = 15
 
