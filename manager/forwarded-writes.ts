@@ -22,8 +22,8 @@ const FORWARD_RETRY_MS = 100
 const WAITING_MAX = 50_000
 
 /**
- * Identifies a write by its sender (the manager's shell or the dispatcher) and the id that the
- * sender assigned.
+ * Identifies a write by its sender and the id that the sender assigned. The sender is the
+ * dispatcher or the manager's I/O shell (`node/manager/manager-shell.ts`).
  */
 export type Origin = { readonly from: 'shell' | 'dispatcher'; readonly id: number }
 export type PendingWrite = {

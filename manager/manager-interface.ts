@@ -133,8 +133,8 @@ export type ManagerOutput =
   | { readonly kind: 'ask-digest'; readonly to: Member; readonly index: number }
   | { readonly kind: 'digest-answer'; readonly id: number; readonly digest: Uint8Array }
   /**
-   * Connects to another manager to prove that it is reachable from this one. That manager receives
-   * a `probed` input and sends no answer.
+   * Connects to another manager to show it that this one can reach it. That manager receives a
+   * `probed` input and sends no answer.
    */
   | { readonly kind: 'probe'; readonly to: Member }
   /** Terminates the node's process. */

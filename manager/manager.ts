@@ -221,7 +221,7 @@ export class Manager {
     this.#emit({ kind: 'consensus', input })
   }
 
-  // ── Events of Raft ─────────────────────────────────────────────────────────────────────────
+  // ── Raft events ────────────────────────────────────────────────────────────────────────────
 
   #event(event: MainEvent): void {
     switch (event.kind) {

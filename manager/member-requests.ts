@@ -76,8 +76,8 @@ export class MemberRequests {
     situation: JoinSituation,
   ): MemberChange | ({ readonly kind: 'outcome' } & MemberAnswer) {
     try {
-      // A node can have only one pending join request. With two concurrent requests, it could
-      // become two members.
+      // A node can have only one pending join request. Two concurrent requests could add it to the
+      // group twice, under different Raft ids.
       for (const { member } of this.#joining.values())
         if (member.nodeId === request.nodeId) throw newJoinUnderWay(request.nodeId)
       const { member, change } = planMemberJoin(situation.view, request, situation)

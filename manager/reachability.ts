@@ -31,8 +31,8 @@ export class Reachability {
   #nowMs: number
   #sentMs = Number.NEGATIVE_INFINITY
   /**
-   * When each member last probed this manager, in milliseconds. For a member that never has, when
-   * this manager learned about it.
+   * When each member last probed this manager, in milliseconds. Until a member's first probe, the
+   * value is the time when this manager learned about the member.
    */
   #probedMs = new Map<number, number>()
 

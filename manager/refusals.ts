@@ -37,8 +37,8 @@ export function newLeaderChanged(): SwarmError {
 }
 
 /**
- * The error for a request that arrives while this manager is about to stop or be demoted to a
- * worker.
+ * The error for a request that this manager will not process because it is stopping or being
+ * demoted to a worker. The request is safe to retry.
  */
 export function newStopping(): SwarmError {
   return new SwarmError('unavailable', 'this node stops being a manager', { retriable: true })

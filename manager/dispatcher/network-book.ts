@@ -69,7 +69,8 @@ export class NetworkBook {
   #attached: Map<string, Attached> = new Map()
   /**
    * For each network, the ids of the endpoints and services that have changed since the last call
-   * of `apply`. An endpoint is a task, or a node's own address on the ingress network.
+   * to `apply`. An endpoint is a task, a standalone container, or a node's own address on the
+   * ingress network.
    */
   #touched: Map<string, Set<string>> = new Map()
 
@@ -112,8 +113,8 @@ export class NetworkBook {
 
   /**
    * Updates the network data after the store changes. Returns, for each network, the ids of the
-   * services and endpoints that may have changed. An endpoint is a task, or a node's own address on
-   * the ingress network.
+   * services and endpoints that may have changed. An endpoint is a task, a standalone container, or
+   * a node's own address on the ingress network.
    */
   apply(view: View, changes: readonly Change[]): ReadonlyMap<string, Touched> {
     for (const change of changes)

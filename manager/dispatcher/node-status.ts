@@ -170,8 +170,8 @@ export class NodeStatus {
   }
 
   /**
-   * Marks nodes as down if they have sent no heartbeat for too long. If two hosts use the same node
-   * identity, the node's status also names the agent processes of both hosts.
+   * Marks nodes as down if they have sent no heartbeat for too long. If two hosts share a node
+   * identity, this is also recorded in the node's status, with both agent processes.
    */
   reconcile(round: Round): Outcome {
     const periodMs = heartbeatPeriodOf(round.view)

@@ -146,7 +146,8 @@ export class SessionUpdates {
   }
 
   /**
-   * Sends a session's pending assignments, unless its last message was less than `INTERVAL_MS` ago.
+   * Sends a session's pending assignments. They are held back if the send buffer is full, or if the
+   * last message was less than `INTERVAL_MS` ago and fewer than `CHANGES_MAX` changes are pending.
    */
   sendAssignments(session: Session, nowMs: number): void {
     const { assignments } = session

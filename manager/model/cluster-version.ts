@@ -4,5 +4,5 @@
  * `manager/versions.ts` raises the version of a running cluster.
  */
 
-/** The newest cluster version whose data this program can read and write. */
+/** The newest cluster version whose data this build can read and write. */
 export const CLUSTER_VERSION = 3

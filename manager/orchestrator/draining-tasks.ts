@@ -37,8 +37,8 @@ export function isWaitedFor(view: View, service: Service, task: Task): boolean {
 /**
  * Returns whether the new task `after` may overlap with the old task `before` in the same slot. It
  * may if the service uses start-first updates, or if the task is only moving to another node and
- * two copies cannot corrupt shared data. It never may if both use the same node's host network, or
- * if they are fenced (stopped by an agent that loses contact with the managers).
+ * two copies cannot corrupt shared data. Overlap is never allowed if both use the same node's host
+ * network, or if either is fenced (stopped by an agent that loses contact with the managers).
  */
 export function mayRunBeside(
   view: View,

@@ -1,7 +1,7 @@
 /**
- * Tests when tasks on down nodes are replaced (docs/disconnect.md). If only the agent can stop a
- * task, the successor must wait until the task is guaranteed to have stopped. A new leader must
- * reach the same decision.
+ * Tests when tasks on down nodes are replaced (docs/disconnect.md). If a task is fenced (stopped by
+ * its agent after losing contact with the managers), its successor must wait until the task is
+ * guaranteed to have stopped. A new leader must reach the same decision.
  */
 import { expect, test } from 'vitest'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -10,9 +10,9 @@ import { node, type Part, service } from '../../test/build.ts'
 import { Orchestration } from '../../test/orchestration.ts'
 
 /**
- * How long until a task on an unreachable node is guaranteed to have stopped, in milliseconds: (30
- * s until the agent stops the task + 10 s stop grace period + 10 s margin) · 11/9. The factor
- * allows for clock drift.
+ * How long until a task on an unreachable node is guaranteed to have stopped, in milliseconds. It
+ * is the sum of the agent's 30 s timeout, the 10 s stop grace period and a 10 s margin, multiplied
+ * by 11/9 to allow for clock drift.
  */
 const FENCE_MS = 61_112
 const FENCED: Part<Disconnect> = { stopAfterMs: 30_000 }

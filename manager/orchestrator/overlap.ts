@@ -150,8 +150,8 @@ function mayBeBeside(view: View, others: readonly Task[], task: Task): boolean {
 }
 
 /**
- * Returns whether at most one of the service's tasks has been placed on a node. If there is one, it
- * is the old task, which would stop to make room for the new one.
+ * Returns whether at most one of the service's tasks is placed on a node and should run. If there
+ * is one, it is the old task, which would stop to make room for the new one.
  */
 function isAlone(view: View, task: Task): boolean {
   const placed = [...view.tasks.by('service', task.serviceId)].filter(

@@ -92,8 +92,9 @@ function isOverdue({ view, now }: Round, task: Task): boolean {
 }
 
 /**
- * Returns the latest cluster time at which an orphaned task may still be running on its node, where
- * only its agent can stop it. Its successor must not start before then.
+ * Returns the latest cluster time at which an orphaned task may still be running on its unreachable
+ * node. Its successor must not start before then. Returns 0 unless the task is fenced (stopped by
+ * its agent after losing contact with the managers).
  */
 function getInWayMs(view: View, task: Task): number {
   return getState(task) === 'orphaned' ? (getFencedUntilMs(view, task) ?? 0) : 0

@@ -274,7 +274,7 @@ function mayBeKept({ view, now }: Round, service: Service, task: Task): boolean 
  * Returns whether the task is being moved to another node, in which case it gets a successor
  * regardless of the restart policy. A task is moved if its node is drained. It is also moved if its
  * service has a disruption budget and its node changed so that it may no longer run there
- * (`enforcer.ts`).
+ * (`enforcer.ts`). The result is also true if another task in the slot must leave its node.
  */
 function isOnTheMove({ view }: Round, { service, tasks }: SlotView, { task, loss }: Lost): boolean {
   if (loss === 'drained' && isMoved(service)) return true

@@ -30,8 +30,8 @@ export const STOP_WAIT_MS: number = MINUTE_MS
 const STOP_MARGIN_MS = 10 * SECOND_MS
 
 /**
- * How long an update waits for the scheduler to find a node for a new task. After this timeout, the
- * task is considered unschedulable, and the slot's old task stops waiting for it.
+ * How long an update or a drain waits for the scheduler to find a node for a new task. After this
+ * timeout, the task is considered unschedulable, and the slot's old task stops waiting for it.
  */
 export const PLACE_WAIT_MS: number = 30 * SECOND_MS
 

@@ -90,9 +90,10 @@ export function appliedTo(raft: Raft, index: number, bytes: number): void {
 }
 
 /**
- * Proposes leaving the joint configuration if this node is the leader, has applied it, and should
- * leave it automatically. During a leadership transfer the proposal is dropped, and is retried when
- * the next entry is applied. Unlike in etcd, it is also retried when the transfer is aborted.
+ * Proposes leaving the joint configuration if this node is the leader, the configuration has been
+ * applied, and `autoLeave` is set. During a leadership transfer the proposal is dropped, and is
+ * retried when the next entry is applied. Unlike in etcd, it is also retried when the transfer is
+ * aborted.
  */
 export function leaveJointIfDue(raft: Raft): void {
   const { confState } = raft

@@ -30,8 +30,8 @@ export interface Storage {
    */
   initialState(): { readonly hardState: HardState; readonly confState: ConfState }
   /**
-   * Returns the entries in [low, high) whose total size is at most `bytesMax`. The first of these
-   * entries is returned even if it is larger.
+   * Returns the entries in [low, high), up to a total size of `bytesMax`. The first entry is
+   * returned even if it alone exceeds the limit.
    */
   entries(low: number, high: number, bytesMax: number): readonly Entry[] | Absence
   /** Returns the term of an entry, which may also be the entry just before the start of the log. */

@@ -72,7 +72,7 @@ export function toStoreChange(change: Change): StoreChange {
 
 /**
  * Converts a change back from its form in a log entry. Throws SwarmError 'unimplemented' if this
- * version of the program does not know the kind of object.
+ * version of tsswarm does not know the kind of object.
  */
 export function fromStoreChange(stored: StoreChange): Change | Step {
   const row = unwrap(stored)
