@@ -24,9 +24,9 @@ import type { Managers } from './managers.ts'
 
 /**
  * The backoff after attempts on all managers have failed. It must be short, because the leader
- * marks a node down after 12 s without contact. If two of three managers are dead and the third has
- * just become leader, two failed attempts plus this delay take 11 s, which is just under that
- * limit.
+ * marks a node down after 12 s without contact. Suppose that the agent cannot reach two of three
+ * managers, and the third has just become leader. Two failed attempts plus this delay take 11 s,
+ * which is just under that limit.
  */
 const RECONNECT: Backoff = { baseMs: 100, maxMs: 5_000 }
 /** A session that lasts at least this many milliseconds resets the reconnect backoff. */

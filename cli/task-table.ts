@@ -174,7 +174,10 @@ function rowOf(
   }
 }
 
-/** Shortens the progress message of a task that is pulling its image. */
+/**
+ * Extracts the image pull's progress from a task's status message, in parentheses. Returns an empty
+ * string for any other message.
+ */
 function formatPull(message: string): string {
   const pulled = /^preparing: (.+ pulled)$/.exec(message)?.[1]
   return pulled === undefined ? '' : ` (${pulled})`

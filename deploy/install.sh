@@ -60,9 +60,9 @@ find_processes() {
   done
 }
 
-# Stops every containerd whose keeper (the helper process that owns it) has exited, which shows in
-# the keeper's lock file being unlocked. Other containerd instances keep running, because they may
-# belong to a quickstart cluster.
+# Stops every containerd whose keeper (the helper process that owns it) has exited and so no longer
+# holds its lock file. Other containerd instances keep running, because they may belong to a
+# quickstart cluster.
 end_containerd() {
   for folder in /run/tsswarm/*/; do
     [ -e "$folder/containerd.json" ] || continue

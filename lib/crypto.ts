@@ -105,8 +105,8 @@ export function open(
 }
 
 /**
- * Compares two byte arrays in constant time, so that the timing reveals nothing about their
- * contents.
+ * Whether two byte arrays are equal. The running time depends only on their lengths, so it reveals
+ * nothing about their contents.
  */
 export function equalBytes(left: Uint8Array, right: Uint8Array): boolean {
   return left.length === right.length && timingSafeEqual(left, right)

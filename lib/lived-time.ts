@@ -6,8 +6,8 @@
  */
 
 /**
- * The most that one gap between clock readings can count, in milliseconds. A longer gap probably
- * means that the process was suspended.
+ * The maximum time that is counted between two clock readings, in milliseconds. A longer gap
+ * probably means that the process was suspended.
  */
 export const GAP_MAX_MS = 1_000
 

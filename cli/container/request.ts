@@ -190,8 +190,8 @@ function parseTmpfs(text: string): readonly [string, string] {
 }
 
 /**
- * Makes a relative mount source such as `./data` absolute. A source without a dot or a slash is a
- * volume name.
+ * Makes a relative mount source such as `./data` absolute. Any source that does not start with a
+ * dot is an absolute path or a volume name, and is left unchanged.
  */
 function withAbsoluteSource(text: string): string {
   const [source = '', ...rest] = text.split(':')

@@ -32,7 +32,10 @@ export type Attempts = {
   readonly earlier: ReadonlySet<string> | undefined
   /** The failures in each slot, or on each node for global services. */
   readonly failures: ReadonlyMap<string, Failures>
-  /** When each slot was first seen with all of its tasks ended and no successor. */
+  /**
+   * For each slot whose tasks have all ended without a replacement, the time when this was first
+   * observed.
+   */
   readonly overSinceMs: ReadonlyMap<string, number>
   /**
    * When each stuck task was first seen with an error. A stuck task is waiting for a suitable node

@@ -68,8 +68,8 @@ function readEnvFile(path: string, warn?: (line: string) => void): readonly stri
 }
 
 /**
- * Returns warning text for the parts of a value that `--env-file` keeps but a shell or Compose
- * would strip: quotes, a comment or surrounding spaces.
+ * Describes the part of a value that `--env-file` keeps but a shell or Compose would strip: quotes,
+ * a comment or surrounding spaces. The description is used in a warning.
  */
 function findSurprise(value: string): string | undefined {
   if (/^(["']).*\1$/.test(value)) return 'its quotes'

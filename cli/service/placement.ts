@@ -1,8 +1,9 @@
 /**
  * Applies the task placement flags: Docker's `--placement-pref` and `--generic-resource`, and
- * tsswarm's `--affinity`, `--anti-affinity`, `--placement-strategy` and `--max-unavailable`. The
- * order of preferences matters, so an update appends new ones at the end. To replace or remove an
- * item, an update matches generic resources by kind, and affinities by service name.
+ * tsswarm's `--affinity`, `--anti-affinity`, `--placement-strategy` and `--max-unavailable`.
+ * Preferences are ordered from coarsest to finest, so an update appends new ones at the end. To
+ * replace or remove an item, an update matches generic resources by kind, and affinities by service
+ * name.
  */
 
 import {

@@ -100,8 +100,8 @@ export function progressOf(watch: Watch, sight: Sight, ref: string): Progress {
   const isUpdating = status === 'updating' || status === 'rollback_started'
   const monitorMs = monitorOf(sight.service)
   const convergedAtMs = count.isConverged ? (watch.convergedAtMs ?? sight.nowMs) : undefined
-  // The status `updating` means that an update has superseded the user's rollback. Any later
-  // rollback is automatic, so it counts as a failure.
+  // The status `updating` means that an update is in progress. Any later rollback is then automatic
+  // rather than requested by the user, so it counts as a failure.
   const wantsRollback = watch.wantsRollback && status !== 'updating'
   const next: Watch = { ...watch, attempts, convergedAtMs, wantsRollback, places: count.places }
   const lines = new Map(count.lines)

@@ -82,7 +82,7 @@ function findPlace(folder: string | undefined): QuickstartPlace {
     }
   const hash = hashOf(folder)
   // Each cluster needs its own network number, which selects the subnet of its hosts. The
-  // end-to-end tests use the numbers below 256, so the quickstart uses a higher one.
+  // end-to-end tests use numbers below 256, so a cluster in a custom folder gets a higher one.
   return {
     folder,
     net: { prefix: `tsq${hash.slice(-4)}`, number: 257 + 2 * (hashNumber(folder) % 127) },

@@ -117,8 +117,8 @@ function addDefaultNetwork(project: MapNode): MapNode {
 }
 
 /**
- * Adds an implicit `depends_on` entry for each service that this one links to or shares namespaces
- * or volumes with.
+ * Adds an implicit `depends_on` entry for each service that this one refers to through a link, a
+ * shared namespace or shared volumes.
  */
 function addDependencies(service: MapNode): MapNode {
   const dependencies = new Map(entriesOf(findNode(service, 'depends_on')))
