@@ -1,8 +1,8 @@
 /**
- * Manages the cluster version (`Cluster.clusterVersion`), which is the lowest software version
- * among the managers. New object kinds and fields are written only once the cluster version
- * supports them. The cluster version never decreases, so after it is raised, managers running older
- * software can no longer join.
+ * Manages the cluster version (`Cluster.clusterVersion`), which is the newest data format that all
+ * managers support. New object kinds and fields are written only once the cluster version supports
+ * them. The cluster version never decreases, so after it is raised, managers running older software
+ * can no longer join.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { WriteRequest } from '../proto/gen/control.ts'

@@ -23,10 +23,7 @@ type Version<K extends TableName> = {
 }
 
 export class PendingTable<K extends TableName> {
-  /**
-   * All objects of the table, including changes that were proposed but not yet applied by the
-   * store.
-   */
+  /** All objects of the table, including all pending changes, whether proposed or not. */
   readonly table: Table<K>
   /** The store's own table, which contains applied changes only. */
   readonly #base: Table<K>

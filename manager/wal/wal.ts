@@ -308,8 +308,8 @@ export class Wal {
 
   /**
    * Removes segment files that contain only entries up to `index` and are covered by the newest
-   * snapshot. Also removes all snapshot files but the newest and the `oldSnapshots` (at least one)
-   * before it. If a removed snapshot was being sent to a follower, the transfer fails with
+   * snapshot. Also removes old snapshot files, keeping the newest one and `oldSnapshots` older ones
+   * (at least one). If a removed snapshot was being sent to a follower, the transfer fails with
    * `not-found` and restarts with a newer one.
    */
   compact(index: number, oldSnapshots = 0): void {

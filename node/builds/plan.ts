@@ -84,8 +84,8 @@ export function withoutUnusedStages(plan: Plan, find: (name: string) => string |
 
 /** Returns the stages and images that an instruction takes files from. */
 function listOrigins({ name, text, flags, line }: Instruction): readonly string[] {
-  // Include the instruction inside ONBUILD, because a later stage that is based on this one will
-  // run it.
+  // Also check the instruction that ONBUILD wraps, because a later stage based on this one will run
+  // it.
   if (name === 'ONBUILD') return listOrigins(parseInstruction(text, line, '\\'))
   return flags.flatMap(({ name: flag, value = '' }) => {
     if (flag === 'from') return [value]

@@ -271,8 +271,9 @@ function withNetworksOf(view: KernelView, link: Omit<TaskLink, 'networks'>): Tas
 }
 
 /**
- * Omits the macvlan interfaces that a task has lost, so that they get recreated. The kernel removes
- * them when their parent interface disappears. They are omitted only once the parent is back.
+ * Omits a task's lost macvlan interfaces, so that they get recreated. The kernel removes such an
+ * interface when its parent interface disappears. It can be recreated only after the parent is
+ * back, so it stays in the result until then.
  */
 function withoutLost(view: KernelView, link: TaskLink): TaskLink {
   const lost = view.lostLans.get(link.taskId) ?? []

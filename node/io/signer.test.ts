@@ -1,6 +1,7 @@
 /**
- * Tests how certificates are created and parsed: names, lifetime, issuer, and their use in TLS.
- * @peculiar/x509 creates them and Node.js parses them, so the two implementations check each other.
+ * Tests how certificates are created and parsed: names, lifetime, issuer, and their use in TLS. The
+ * `@peculiar/x509` library creates them and Node.js parses them, so the two implementations check
+ * each other.
  */
 import { createPublicKey, X509Certificate } from 'node:crypto'
 import { connect, createServer } from 'node:tls'

@@ -1,7 +1,7 @@
 /**
  * StateFile stores the agent's state in one encrypted file, which every save rewrites. The
- * simulated agents in the benchmarks (`bench/load/agents.ts`) do not use it, because real agents
- * would write to their own disks, not the one being measured.
+ * simulated agents in the benchmarks (`bench/load/agents.ts`) do not use it. They stand in for
+ * other machines, so they must not load the disk being measured.
  */
 import { existsSync, mkdirSync, readFileSync, renameSync } from 'node:fs'
 import { dirname } from 'node:path'

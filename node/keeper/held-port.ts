@@ -42,8 +42,9 @@ export class HeldPort {
 
   /**
    * Opens the port on the addresses in `port`, and forwards new connections to `backends`. Existing
-   * connections stay open unless the port no longer listens on their address. If an address is
-   * unavailable, throws a SwarmError and changes nothing.
+   * connections stay open unless the port no longer listens on their address. Throws a SwarmError
+   * if an address is unavailable. The port is then unchanged, except that a failed switch to or
+   * from the wildcard address leaves it closed.
    */
   async set(port: HostPort, backends: readonly string[]): Promise<void> {
     const addresses = port.protocol === 'sctp' ? [] : (port.openOn ?? [EVERYWHERE])

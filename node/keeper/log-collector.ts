@@ -1,8 +1,8 @@
 /**
  * Copies the output of containers from named pipes (FIFOs) to their log files. Each task has its
  * pipes in a subfolder of `pipes/`. If the keeper is killed, the containers keep the pipes open,
- * and the next keeper continues with them. It recovers the last read from a journal
- * (`log-journal.ts`).
+ * and the next keeper takes them over. It also recovers the most recently read output from a
+ * journal (`log-journal.ts`).
  *
  * Output is not split into lines: each log record holds the data of one read
  * (`agent/runtime/log-file.ts`). Pipes are opened for reading *and* writing, so that reads never

@@ -271,7 +271,8 @@ export class Shipment {
 
   /**
    * Whether to stop retrying and drop the current log lines. This happens if the backlog of unsent
-   * bytes is too large, or if the container's log files were removed more than `FAREWELL_MS` ago.
+   * bytes is too large, or if sending still fails `FAREWELL_MS` after the container's log files
+   * were removed.
    */
   #isTooLate(): boolean {
     const { folder } = this.#options

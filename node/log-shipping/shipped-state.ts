@@ -8,8 +8,8 @@ import { join } from 'node:path'
 
 export type ShippedState = {
   /**
-   * The log shipping checkpoint. `offset` is a line boundary in log file number `index`. Everything
-   * before it has been sent or dropped, and `lines` counts the lines after it that have been too.
+   * The log shipping checkpoint. `offset` is a line boundary in log file number `index`. All lines
+   * before it, and the first `lines` lines after it, have been sent or dropped.
    */
   readonly index: number
   readonly offset: number
