@@ -132,7 +132,7 @@ export function newBridgeAddresses(
 }
 
 /**
- * Whether `container` is using the IPv4 or IPv6 address that a user requested for another
+ * Whether `container` already has the IPv4 or IPv6 address that a user requested for another
  * container.
  */
 export function holdsAddress(

@@ -50,9 +50,9 @@ export function joinKnown(
 }
 
 /**
- * Whether the daemon changed a network object during a scan of the kernel. The object looked
- * half-created in the scan, and `part` is the change that would remove it. If the daemon did change
- * it, it may be complete by now and must be kept.
+ * Whether the daemon changed a network object during a scan of the kernel. `part` is the change
+ * that would remove the object, which looked half-created in the scan. If the daemon did change the
+ * object, it may be complete by now and must be kept.
  */
 export function isTouched(part: NetworkChange, touched: ReadonlySet<string>): boolean {
   return [...listTouched([part])].some((name) => name !== '' && touched.has(name))

@@ -2,11 +2,11 @@
  * Generates the published-port rules in the host's nftables table. The rules DNAT each port to
  * local tasks or to the ingress sandbox, the namespace that forwards to tasks on any node. Ports
  * that are open on all addresses and have one backend share an nftables map, so they need a single
- * lookup. Every other port has its own rule.
+ * lookup. Every other port has its own rule. DNAT preserves the client's address.
  *
  * The kernel cannot forward connections that arrive on loopback or IPv6 addresses. The keeper, a
  * helper process, proxies those, which hides the client's address. If a port must preserve the
- * client's address, these connections are rejected instead.
+ * client's address, connections from other machines are rejected rather than proxied.
  */
 import { findAddress, isSameAddress } from '../../lib/cidr.ts'
 import { formatSet } from './nft-table.ts'
@@ -98,9 +98,9 @@ export function formatLeads(ports: readonly PublishedPort[]): readonly string[] 
 }
 
 /**
- * Returns rules that reject any connection to a published port that earlier rules did not forward.
- * Connections from the host itself are let through if the port has a backend, because the keeper (a
- * helper process) can still proxy them.
+ * Returns rules for the published ports that must preserve the client's address. The rules reject
+ * any connection that earlier rules did not forward. Connections from the host itself are let
+ * through if the port has a backend, because the keeper (a helper process) can still proxy them.
  */
 export function formatRefusals(ports: readonly PublishedPort[]): readonly string[] {
   return ports

@@ -39,9 +39,9 @@ const ROUTER_OFF = [
 /**
  * The anti-spoofing rules of a network's bridge. Neighbour and router advertisements from tasks are
  * dropped, so that a task cannot pose as another task or as a router. The VXLAN device answers ARP
- * and neighbour requests instead. Unicast requests are turned into broadcasts, so that they reach
- * that device. VLAN-tagged frames are dropped, because the tag would hide their content from these
- * rules.
+ * and neighbour requests instead. If such a request is unicast, it is turned into a broadcast so
+ * that it reaches that device. VLAN-tagged frames are dropped, because the tag would hide their
+ * content from these rules.
  */
 const GUARD = `table bridge tsswarm
 delete table bridge tsswarm

@@ -1,9 +1,9 @@
 /**
  * Generates the host's nftables table. It allows outgoing connections from tasks and connections to
- * published ports, and drops all other connections to tasks. Outgoing packets are masqueraded.
- * Connections to published ports keep the client's address. An overlay network's VXLAN packets are
- * accepted only from nodes on that network, and never from a task, which could forge them. This
- * table cannot override other programs' tables: packets that they drop stay dropped.
+ * published ports, and drops all other connections to tasks. The tasks' outgoing packets are
+ * masqueraded. Connections to published ports keep the client's address. An overlay network's VXLAN
+ * packets are accepted only from nodes on that network, and never from a task, which could forge
+ * them. This table cannot override other programs' tables: packets that they drop stay dropped.
  */
 import { formatClosedLinks } from './closed-links.ts'
 import { isOnLan } from './lan.ts'
@@ -174,9 +174,9 @@ function formatUntracked({ segments, vxlanPort }: HostTableInput): string {
 
 /**
  * Returns source NAT rules for UDP packets from clients to tasks that are also on a macvlan
- * network. The client's address is replaced with the host's gateway address, so that the task
- * replies through the host. Otherwise the reply could leave through the macvlan link, with a source
- * address that the client does not expect.
+ * network. The client's address is replaced with the tasks' gateway address, which belongs to the
+ * host, so that the task replies through the host. Otherwise the reply could leave through the
+ * macvlan link, with a source address that the client does not expect.
  */
 function hideCallers({ links, gateway }: HostTableInput): readonly string[] {
   const addresses = formatSet(

@@ -85,7 +85,7 @@ test.each([
   ['/srv/page', { it: 'of the node' }],
   ['/etc/hosts', { it: 'names' }],
   // These paths go through symbolic links that the container created. The first link points to a
-  // mount point, and the second points outside a mount.
+  // mount point, and the second leads out of the mount that contains it.
   ['/run/app', { 'it/pid': '7' }],
   ['/data/out', { it: 'of the node' }],
   ['/data/../data/../../data/deep/row', { it: 'in a volume' }],

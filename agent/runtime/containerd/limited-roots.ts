@@ -35,7 +35,8 @@ export class LimitedRoots {
   readonly #lock = new KeyedLock()
 
   /**
-   * `directory` holds the image files of the size-limited file systems, in one subfolder per task.
+   * `directory` holds the backing files of the size-limited file systems, in one subfolder per
+   * task.
    */
   constructor(host: Host, directory: string) {
     this.#host = host
@@ -125,8 +126,8 @@ export class LimitedRoots {
   }
 
   /**
-   * Mounts the container's size-limited file system unless it is already mounted. This is needed
-   * after a reboot, for example.
+   * Mounts the container's size-limited file system if it is not mounted, for example after a
+   * reboot.
    */
   async #mount({ image, mounted }: Paths): Promise<void> {
     if (await isMountPoint(mounted)) return

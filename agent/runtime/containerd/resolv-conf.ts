@@ -8,7 +8,7 @@ import type { DnsConfig } from '../../../proto/gen/specs.ts'
 
 const OVERLAY_RESOLVER = /^nameserver 127\.0\.0\.11$/m
 /**
- * This resolver option makes a name without dots, such as a service name, be looked up as is before
+ * With this resolver option, a name without dots, such as a service name, is looked up as is before
  * any search domain is tried.
  */
 const NO_DOTS = 'ndots:0'

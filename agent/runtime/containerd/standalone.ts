@@ -103,8 +103,8 @@ export class ContainerdStandalone implements StandaloneRuntime {
     const record = await this.#getRecord(task.id)
     const isStale = record.labels.has(STARTED_LABEL) || lacksNetwork(record)
     if (isStale) await this.#renew(task, options)
-    // Recreate the container's network and its /etc/hosts, because the addresses of linked
-    // containers (`--link`) may have changed since it was created.
+    // Rewrite the container's /etc/hosts, because the addresses of linked containers (`--link`) may
+    // have changed since it was created.
     else if (options.links.length > 0) await this.#options.preparation.renew(task, options)
     if (options.links.length > 0) await this.#setVariables(task)
     if (options.network === 'container') await this.#share(task.id, options.networkContainer)

@@ -222,8 +222,8 @@ export class Pruner {
   }
 
   /**
-   * Drops the usage records of images that no longer exist, and of services that have not used an
-   * image in a long time.
+   * Drops the usage records of images that no longer exist. Also forgets a service's use of an
+   * image if that use was long ago and the service has no container on this node.
    */
   #forget(names: ReadonlySet<string>, users: readonly ImageUser[]): void {
     const { settledMs, unusedMsMax } = this.#options.retention

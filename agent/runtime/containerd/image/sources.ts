@@ -26,7 +26,8 @@ import type { BlobStream, Fetch, FetchedManifest, Registry } from './registry.ts
 export type SharedFetch = Fetch & { readonly peers?: PeerReader | undefined }
 
 /**
- * If a request to another node takes this many milliseconds to fail, it counts as a slow failure.
+ * If a request to another node takes longer than this many milliseconds to fail, it counts as a
+ * slow failure.
  */
 const SLOW_MS = 2_000
 /**

@@ -307,9 +307,10 @@ function newConsole({ container, standalone }: SpecInput): Pick<OciSpec['process
 }
 
 /**
- * Returns the container's seccomp profile, or undefined if the service turns seccomp off or the
- * kernel does not support it. Throws if the service has a custom profile but the kernel lacks
- * seccomp support.
+ * Returns the `seccomp` field of the container's OCI spec. A service's custom profile always
+ * applies, and causes an error if the kernel lacks seccomp support. Without one, the default
+ * profile applies, unless the container is privileged, the service turns seccomp off, or the kernel
+ * does not support it.
  */
 function newSeccomp(
   { privileged, seccompUnconfined, seccompProfile }: ContainerSpec,

@@ -80,8 +80,8 @@ export class VolumeStore implements LocalVolumes {
   readonly #expected = new Map<string, VolumeUser>()
 
   /**
-   * Whether any volume on this node may have a file system mounted, such as an NFS share. If false,
-   * as on most nodes, the search for unused mounts is skipped.
+   * Whether any volume on this node might have a file system mounted, such as an NFS share. If
+   * false, as on most nodes, the search for unused mounts is skipped.
    */
   #hasMounts = false
 
@@ -111,8 +111,8 @@ export class VolumeStore implements LocalVolumes {
   }
 
   /**
-   * Creates and mounts the volume if necessary, then calls `work` with its files. Throws if the
-   * volume already exists with different options.
+   * Creates and mounts the volume if necessary, then calls `work` with its files. Throws if
+   * `wanted` has options that differ from those of the existing volume.
    */
   use<T>(folder: string, wanted: NewVolume, work: (files: VolumeFiles) => Promise<T>): Promise<T> {
     return this.#lock.run(folder, async () => {
