@@ -209,8 +209,8 @@ class ProcessRuntime implements Runtime {
     const [kind, ...words] = probe.test
     const giveUp = (): void => {
       // Ignore a failure to cancel the health check. It means that the connection to the keeper
-      // (the helper process that runs the check) is lost, and the keeper then ends the check
-      // itself.
+      // (the helper process that runs the check) is lost. The keeper still kills the check when it
+      // times out.
       keeper.endProbe(task.id).catch(() => undefined)
     }
     if (signal.aborted) return { kind: 'late', output: '' }
