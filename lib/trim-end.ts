@@ -1,7 +1,7 @@
 /**
  * Removes given characters from the end of a string in linear time. A regular expression such as
- * `/\/+$/` takes quadratic time, because it tries every slash as the start of a match. That would
- * be minutes for a million slashes.
+ * `/\/+$/` takes quadratic time, because it tries every slash as the start of a match. With a
+ * million slashes, that takes minutes.
  */
 
 /** Removes all trailing characters that occur in `letters`. */

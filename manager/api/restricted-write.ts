@@ -270,8 +270,8 @@ function checkName({ caller, before }: Write, kind: ScopedKind, spec: Annotated 
 }
 
 function checkRevision(caller: ApiCaller, stack: Stack | undefined): void {
-  // Skip revisions without services. They only record a removed stack's last revision number, and
-  // removing any stack may delete an old one.
+  // Skip revisions without services. Such a revision only records the last revision number of a
+  // removed stack, and the removal of any other stack may clean it up.
   if (stack === undefined || stack.services.length === 0 || isStackInScope(caller, stack)) return
   throw newDenial(caller, `may not change stack ${stack.name}`)
 }

@@ -72,7 +72,7 @@ export class TaskNoter {
     serviceLabels: NO_LABELS,
   }
   /**
-   * An intern table of task state and health combinations. Events share these objects to save
+   * The combinations of task state and health, interned so that events can share them and save
    * memory. There are at most a hundred.
    */
   readonly #facts = new Map<number, Facts>()

@@ -78,8 +78,8 @@ export class Offers<T> {
   }
 
   /**
-   * The offered certificate with the latest expiry. Undefined if no offer has a different role or a
-   * later expiry than the node's current certificate, so the node should keep it.
+   * The offered certificate with the latest expiry. Undefined if the node should keep its current
+   * certificate, because every offer has the same role and expires no later.
    */
   get best(): T | undefined {
     return this.#best?.offer

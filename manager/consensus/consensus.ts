@@ -1,6 +1,6 @@
 /**
- * Consensus combines the Raft core, its log and its members in one state machine. It decides what
- * to write to disk, which messages to send, and which events to deliver to the main thread.
+ * Consensus combines the Raft core, its log and its members in the consensus thread. It decides
+ * what to write to disk, to send, and to deliver to the main thread. It also enforces these rules:
  *
  * - A proposal is valid for one term only.
  * - Reads are confirmed with Raft's ReadIndex, in batches.
@@ -121,8 +121,8 @@ export class Consensus {
   /** Whether a quorum of the members can connect to this manager's control port. */
   #isReached = true
   /**
-   * The members that this leader has already asked, without success, to take over because its
-   * control port is unreachable. They may be unreachable too.
+   * A leader whose control port is unreachable asks other members to take over. This set holds
+   * those that were asked but did not take over, perhaps because they are unreachable too.
    */
   #unwilling = new Set<number>()
   /** The number of ticks since the group last had an active leader. */
@@ -168,7 +168,7 @@ export class Consensus {
   /**
    * Whether all membership changes are complete: this leader knows of no pending change, and a
    * quorum has persisted a commit index that covers the last one. From then on, the other members
-   * can elect a new leader without this one.
+   * can elect a new leader without this one, as long as they form a quorum.
    */
   get isMembershipSettled(): boolean {
     if (this.#role !== 'leader' || !this.#changes.isEmpty || this.#isNewLeader()) return false
@@ -652,8 +652,8 @@ export class Consensus {
 }
 
 /**
- * Returns whether the message carries a snapshot that predates the receiver's joining, and that the
- * receiver would therefore reject. In that case, a newer snapshot is already in progress.
+ * Returns whether the message carries a snapshot that was taken before the receiver joined. The
+ * receiver would reject it, and a newer snapshot is already in progress.
  */
 function isUseless({ snapshot, to }: Message): boolean {
   if (snapshot === undefined) return false

@@ -65,8 +65,9 @@ function isOnlyCommit(message: Message): boolean {
 
 /**
  * Returns whether the later message makes the earlier one redundant. An empty append message can
- * also be a probe for the follower's match index. Probes are never dropped, because Raft sends no
- * append message for a higher index until the follower has answered.
+ * also be a probe for the follower's match index. A probe can be replaced only by another probe for
+ * the same index, because Raft sends no append message for a higher index until the follower has
+ * answered.
  */
 function isCovered(earlier: Message, later: Message): boolean {
   return (

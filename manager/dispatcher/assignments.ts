@@ -30,8 +30,8 @@ export class AssignmentSet {
   /** The last version of each task that was sent to the agent. */
   #sent = new Map<string, Task>()
   /**
-   * The epoch and log index of the state behind the last message sent to the agent. Undefined
-   * before the first message.
+   * The epoch and log index of the state from which the last message to the agent was computed.
+   * Undefined before the first message.
    */
   #mark: AssignmentMark | undefined
   /** The ids of tasks that may have changed since they were last sent to the agent. */
@@ -88,8 +88,8 @@ export class AssignmentSet {
   }
 
   /**
-   * Returns whether `view` is older than the state behind the last message. Such a view must not be
-   * used for the next message.
+   * Returns whether `view` is older than the state from which the last message was computed. Such a
+   * view must not be used for the next message.
    */
   isBehind(view: View): boolean {
     return this.#mark !== undefined && compareMarks(markOf(view), this.#mark) < 0

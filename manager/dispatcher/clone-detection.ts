@@ -10,8 +10,8 @@
  */
 
 /**
- * If a node's older agent process has sent no heartbeat for this many heartbeat periods, the node
- * is assumed to have restarted, and the newer process takes over.
+ * If a node's older agent process stays silent for this many heartbeat periods after a newer one
+ * appears, the node is assumed to have restarted, and the newer process takes over.
  */
 const SETTLED_PERIODS = 10
 /**

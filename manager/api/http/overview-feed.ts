@@ -91,8 +91,8 @@ export class OverviewFeed {
   #explainedMs = 0
 
   /**
-   * `history` selects a service whose past tasks are sent too. If it is empty, no task history is
-   * sent.
+   * `history` is the name of a service whose past tasks are sent too. If it is empty, no task
+   * history is sent.
    */
   constructor(history: string) {
     this.#history = history

@@ -43,7 +43,10 @@ const TEXTS: Readonly<Record<string, string>> = {
  * Unsupported `docker build` parameters. They either need BuildKit or are experimental in Docker.
  */
 const REFUSED = ['squash', 'outputs']
-/** The `remote` parameter values that Docker 20.10 uses to indicate a BuildKit build context. */
+/**
+ * The `remote` parameter values with which Docker 20.10 requests a BuildKit build. Such requests
+ * are refused.
+ */
 const OLD_BUILDKIT_CONTEXTS = ['client-session', 'upload-request']
 const NOTHING = ['', '0', 'false', '[]', 'null']
 const SHORT_ID_LENGTH = 12
@@ -86,8 +89,8 @@ async function build(api: Api, ask: Ask): Promise<Answer> {
     held.push(text)
     heldChars += text.length
     while (heldChars > HELD_CHARS_MAX) heldChars -= held.shift()?.length ?? 0
-    // A quiet build sends the reply headers without waiting for output, because the server cannot
-    // detect a client disconnect until the reply has started.
+    // A quiet build holds back its output, so start the reply explicitly. The server cannot detect
+    // a client disconnect until the reply has started.
     lines.begin()
   }
   const work = async (): Promise<void> => {

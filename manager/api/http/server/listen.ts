@@ -70,8 +70,8 @@ const NODE_UNITS = ['swarm-manager', 'swarm-worker', 'swarm-ca']
 const CLOSE_GRACE_MS = 1_000
 
 /**
- * Records whether a socket is trusted, meaning that its client is an administrator and needs no
- * token. Not every socket has an entry.
+ * Records which sockets are trusted, meaning that their client is an administrator and needs no
+ * token. A socket without an entry is trusted only if it does not use TLS.
  */
 const trust = new WeakMap<object, boolean>()
 

@@ -54,8 +54,8 @@ export type ContainerFacts = {
   readonly standalone?: StandaloneContainer | undefined
   readonly bridge?: StandaloneContainers['bridge']
   /**
-   * The location of the container's files on this node. Undefined if the container is on another
-   * node.
+   * The container's address on its interface to the host, and the host paths of files such as its
+   * /etc/hosts. Undefined if the container is on another node.
    */
   readonly place?: ContainerPlace | undefined
 }
