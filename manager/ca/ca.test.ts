@@ -7,6 +7,7 @@ import {
   emptyCaller,
   emptyCertificateIssue,
 } from '../../proto/gen/control.ts'
+import { emptyNextRoot } from '../../proto/gen/objects.ts'
 import { cluster, node, storeWith } from '../../test/build.ts'
 import { CLUSTER_VERSION } from '../model/cluster-version.ts'
 import { REVOKED_KEEP_MS, revoke } from '../model/revocation.ts'
@@ -138,6 +139,26 @@ describe('a join', () => {
 })
 
 describe('a renewal', () => {
+  test('during a root rotation is refused if a lagging manager signed it with the old root', () => {
+    const next = { ...emptyNextRoot, digest: 'n'.repeat(50) }
+    const rotating = storeWith({
+      clusters: [{ ...fresh, rootCa: { ...getRootCa(view), next } }],
+      nodes: [node({ id: 'worker', spec: { role: 'worker' } })],
+    }).view()
+    const signedBy = (rootDigest: string, part: Partial<CertificateIssue> = {}): string =>
+      codeOf(() =>
+        issue({ nodeId: 'worker', role: 'worker', rootDigest, ...part }, 'worker', rotating),
+      )
+
+    expect([root.digest, next.digest].map((digest) => signedBy(digest))).toEqual([
+      'aborted, again',
+      'allowed',
+    ])
+    expect(signedBy(root.digest, { nodeId: 'new', token: tokens?.workerToken ?? '' })).toBe(
+      'allowed',
+    )
+  })
+
   test('gives the desired role, and keeps the rest of the node', () => {
     expect(planRenewal(view, 'promoted')).toBe('manager')
 

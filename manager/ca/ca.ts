@@ -24,6 +24,7 @@ import {
 } from '../../proto/gen/specs.ts'
 import type { Availability, NodeRole } from '../../proto/gen/types.ts'
 import { CLUSTER_VERSION } from '../model/cluster-version.ts'
+import { signingRoot } from '../model/root-ca.ts'
 import { newUnlockKey } from '../model/unlock-key.ts'
 import type { Handle } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
@@ -181,7 +182,7 @@ export const handleCertificateIssue: Handle<CertificateIssue> = (view, request, 
         'compare the clocks of the managers',
       { retriable: true, facts: { node: nodeId, expiresMs } },
     )
-  if (request.rootDigest !== '' && !isKnownRoot(getRootCa(view), request.rootDigest))
+  if (request.rootDigest !== '' && !maySign(getRootCa(view), request.rootDigest, isJoin))
     throw new SwarmError('aborted', 'the root changed while the certificate was made, try again', {
       retriable: true,
     })
@@ -211,6 +212,12 @@ export const handleCertificateIssue: Handle<CertificateIssue> = (view, request, 
   return { changes: [{ kind: 'update', table: 'nodes', object: renewed }], reply: { id: nodeId } }
 }
 
-function isKnownRoot({ digest, next }: RootCa, other: string): boolean {
-  return digest === other || next?.digest === other
+/**
+ * Returns whether the root with this digest may sign the certificate. During a rotation, a lagging
+ * manager still signs with the old root. A joining node can use such a certificate, and is then
+ * asked to renew it. A renewal must be refused, because the node would not be asked a second time
+ * and the rotation would never finish.
+ */
+function maySign(root: RootCa, digest: string, isJoin: boolean): boolean {
+  return digest === signingRoot(root).digest || (isJoin && digest === root.digest)
 }
