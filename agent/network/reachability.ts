@@ -37,7 +37,7 @@ type Peer = {
   hasAnswered: boolean
   /** How many consecutive probes the peer has failed to answer. */
   misses: number
-  /** When the first probe in the current run of unanswered probes was sent. */
+  /** The send time of the oldest unanswered probe. */
   askedMs: number
   /** The peer's lowest observed round-trip time, in milliseconds. */
   roundTripMs: number

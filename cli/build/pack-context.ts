@@ -59,11 +59,11 @@ async function addFiles(
   const path = join(folder, '.dockerignore')
   const ignored = existsSync(path) ? readText(path, path) : undefined
   const needed = [dockerfile, '.dockerignore']
-  const place = { folder, rules: parseIgnoreRules(ignored ?? ''), needed }
-  if (extra === undefined) return packFolder(writer, { ...place, omitted: '' }, '')
+  const selection = { folder, rules: parseIgnoreRules(ignored ?? ''), needed }
+  if (extra === undefined) return packFolder(writer, { ...selection, omitted: '' }, '')
   const lines = [ignored ?? '.dockerignore', extra.name, '']
   await addText(writer, { name: '.dockerignore', text: lines.join('\n') })
-  await packFolder(writer, { ...place, omitted: '.dockerignore' }, '')
+  await packFolder(writer, { ...selection, omitted: '.dockerignore' }, '')
   await addText(writer, extra)
 }
 
@@ -73,7 +73,7 @@ async function addText(writer: TarWriter, { name, text }: ExtraFile): Promise<vo
   await writer.add({ ...entry, kind: 'file', mode: 0o644 }, [data])
 }
 
-type Place = {
+type Selection = {
   readonly folder: string
   readonly rules: IgnoreRules
   /** Files that are sent even if `.dockerignore` excludes them. */
@@ -87,12 +87,12 @@ type Place = {
  */
 const PLAIN = { uid: 0, gid: 0, target: '', sizeBytes: 0 }
 
-async function packFolder(writer: TarWriter, place: Place, folder: string): Promise<void> {
-  const { rules, needed, omitted } = place
-  for (const child of (await readdir(join(place.folder, folder))).toSorted()) {
+async function packFolder(writer: TarWriter, selection: Selection, folder: string): Promise<void> {
+  const { rules, needed, omitted } = selection
+  for (const child of (await readdir(join(selection.folder, folder))).toSorted()) {
     const name = folder === '' ? child : `${folder}/${child}`
     if (name === omitted) continue
-    const path = join(place.folder, name)
+    const path = join(selection.folder, name)
     const isOut = rules.excludes(name) && !needed.includes(name)
     const stat = await lstat(path)
     const common = {
@@ -104,7 +104,7 @@ async function packFolder(writer: TarWriter, place: Place, folder: string): Prom
     if (stat.isDirectory()) {
       if (!isOut) await writer.add({ ...common, kind: 'folder' })
       const isNeeded = needed.some((each) => each.startsWith(`${name}/`))
-      if (!isOut || isNeeded || rules.mayInclude(name)) await packFolder(writer, place, name)
+      if (!isOut || isNeeded || rules.mayInclude(name)) await packFolder(writer, selection, name)
     } else if (isOut) continue
     else if (stat.isSymbolicLink())
       await writer.add({ ...common, kind: 'link', target: await readlink(path) })

@@ -75,23 +75,23 @@ function lookAt(round: Round, serviceId: string): Look {
   }
   if (!isRebalanced(service) || !isSettled(view, service, slots)) return NOTHING
   const spread = newSpread(view, service, slots)
-  const [sample] = spread.places.flatMap(({ tasks }) => tasks)
+  const [sample] = spread.loads.flatMap(({ tasks }) => tasks)
   if (sample === undefined) return NOTHING
-  const isOpen = ({ node }: Place): boolean => couldRunOn(view, node, sample)
-  const task = findMove(spread.places, spread.levels, isOpen)
+  const isOpen = ({ node }: NodeLoad): boolean => couldRunOn(view, node, sample)
+  const task = findMove(spread.loads, spread.levels, isOpen)
   if (task === undefined) return NOTHING
   const quietMs = getQuietMs(slots)
   if (now < quietMs) return { changes: [], nextMs: quietMs }
   // A node that just returned may fail again, so tasks are moved to it only after it has been up
   // for a while.
-  const isSteady = (place: Place): boolean => getSteadyMs(place) <= now && isOpen(place)
-  const ready = findMove(spread.places, spread.levels, isSteady)
+  const isSteady = (load: NodeLoad): boolean => getSteadyMs(load) <= now && isOpen(load)
+  const ready = findMove(spread.loads, spread.levels, isSteady)
   if (ready !== undefined)
     return {
       changes: [updateTask({ ...ready, moveUntilMs: now + MOVE_MS })],
       nextMs: now + MOVE_MS,
     }
-  const steadyMs = spread.places.map(getSteadyMs).filter((atMs) => atMs > now)
+  const steadyMs = spread.loads.map(getSteadyMs).filter((atMs) => atMs > now)
   return { changes: [], nextMs: steadyMs.reduce(earlier, undefined) }
 }
 
@@ -138,11 +138,11 @@ function getQuietMs(slots: readonly Slot[]): number {
   return quietMs
 }
 
-function getSteadyMs({ node }: Place): number {
+function getSteadyMs({ node }: NodeLoad): number {
   return node.stateSinceMs === 0 ? 0 : node.stateSinceMs + STEADY_MS
 }
 
-type Place = { readonly node: Node; readonly tasks: readonly Task[] }
+type NodeLoad = { readonly node: Node; readonly tasks: readonly Task[] }
 
 /**
  * Maps a node to its group at one level of the spread hierarchy, such as its zone. At the lowest
@@ -150,7 +150,7 @@ type Place = { readonly node: Node; readonly tasks: readonly Task[] }
  */
 type Level = (node: Node) => string
 
-type Spread = { readonly places: readonly Place[]; readonly levels: readonly Level[] }
+type Spread = { readonly loads: readonly NodeLoad[]; readonly levels: readonly Level[] }
 
 /**
  * Returns how the service's tasks are spread across the nodes, not counting the successors of tasks
@@ -168,7 +168,7 @@ function newSpread(view: View, service: Service, slots: readonly Slot[]): Spread
   }
   const preferences = service.spec?.task?.placement?.preferences ?? []
   return {
-    places: [...view.nodes.list()].map((node) => ({ node, tasks: byNode.get(node.id) ?? [] })),
+    loads: [...view.nodes.list()].map((node) => ({ node, tasks: byNode.get(node.id) ?? [] })),
     levels: [
       ...preferences.map(
         ({ label }): Level =>
@@ -186,12 +186,12 @@ function newSpread(view: View, service: Service, slots: readonly Slot[]): Spread
  * counts differ by less than two.
  */
 function findMove(
-  places: readonly Place[],
+  loads: readonly NodeLoad[],
   [level, ...below]: readonly Level[],
-  isOpen: (place: Place) => boolean,
+  isOpen: (load: NodeLoad) => boolean,
 ): Task | undefined {
   if (level === undefined) return undefined
-  const branches = [...Map.groupBy(places, ({ node }) => level(node)).values()]
+  const branches = [...Map.groupBy(loads, ({ node }) => level(node)).values()]
     .map((inside) => ({ inside, count: countTasks(inside) }))
     .sort((left, right) => right.count - left.count)
   const [most] = branches
@@ -206,13 +206,13 @@ function findMove(
 }
 
 /** Returns the newest task on the node with the most tasks. */
-function findNewest(places: readonly Place[]): Task | undefined {
-  const [fullest] = places.toSorted((left, right) => right.tasks.length - left.tasks.length)
+function findNewest(loads: readonly NodeLoad[]): Task | undefined {
+  const [fullest] = loads.toSorted((left, right) => right.tasks.length - left.tasks.length)
   return fullest?.tasks.toSorted((left, right) => right.runningClusterMs - left.runningClusterMs)[0]
 }
 
-function countTasks(places: readonly Place[]): number {
-  return places.reduce((sum, { tasks }) => sum + tasks.length, 0)
+function countTasks(loads: readonly NodeLoad[]): number {
+  return loads.reduce((sum, { tasks }) => sum + tasks.length, 0)
 }
 
 type Move = {
@@ -238,8 +238,8 @@ function isOver({ view, now }: Round, { service, slot, task, spread }: Move): bo
 }
 
 /** Returns whether moving a task from node `from` to node `to` improves the balance. */
-function isBetter({ places, levels }: Spread, from: Node, to: Node): boolean {
-  let inside = places
+function isBetter({ loads, levels }: Spread, from: Node, to: Node): boolean {
+  let inside = loads
   for (const level of levels) {
     const [left, right] = [from, to].map((end) =>
       inside.filter(({ node }) => level(node) === level(end)),

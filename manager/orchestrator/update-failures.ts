@@ -43,8 +43,8 @@ export function countFailures(
   { config, works }: Update,
 ): { readonly status: UpdateStatus; readonly end: EarlyEnd | undefined } {
   const known = new Set(status.failedTaskIds)
-  // In a rollback, the service may have had tasks with the same spec before. Tasks that failed
-  // before the update started do not count against it.
+  // A rollback returns to an earlier spec, whose tasks may have failed in the past. Only failures
+  // since the start of this update or rollback count.
   const isBefore = ({ createdClusterMs, endedClusterMs }: Task): boolean =>
     createdClusterMs < status.startedClusterMs && endedClusterMs <= status.startedClusterMs
   const isNew = (task: Task): boolean =>

@@ -57,11 +57,10 @@ function untilWritten(writer: Writer, count: number): Promise<true> {
  * Returns the longest gap without an acknowledged write, in milliseconds. `sinceMs` is when the
  * leader failed.
  */
-async function firstWriteMs(writer: Writer, sinceMs: number): Promise<number> {
-  const later = await waitFor('a write after the failure', WAIT_MS, async () => {
-    const at = writer.acknowledged.findLast((write) => write.atMs > sinceMs)
-    return at === undefined || writer.acknowledged.length < 1 ? undefined : at
-  })
+async function measureGapMs(writer: Writer, sinceMs: number): Promise<number> {
+  const later = await waitFor('a write after the failure', WAIT_MS, async () =>
+    writer.acknowledged.find((write) => write.atMs > sinceMs),
+  )
   await untilWritten(writer, writer.acknowledged.length + 20)
   const gaps = writer.acknowledged.map(
     ({ atMs }, at) => atMs - (writer.acknowledged[at - 1]?.atMs ?? atMs),
@@ -93,7 +92,7 @@ test('a killed leader is replaced without lost writes, containers or sessions', 
   const writer = await startWriter()
 
   await cluster.end(leader, 'SIGKILL')
-  const gapMs = await firstWriteMs(writer, performance.now())
+  const gapMs = await measureGapMs(writer, performance.now())
   const sessions = await Promise.all(agents.map(sessionsOf))
   await cluster.start(leader)
 
@@ -106,7 +105,7 @@ test('a leader whose host is disconnected is replaced', async () => {
   const writer = await startWriter()
   cluster.setLink(leader, false)
 
-  const gapMs = await firstWriteMs(writer, performance.now())
+  const gapMs = await measureGapMs(writer, performance.now())
   cluster.setLink(leader, true)
 
   expect(gapMs).toBeLessThan(8_000)
@@ -117,7 +116,7 @@ test('a leader whose main thread hangs gives up the leadership', async () => {
   const writer = await startWriter()
   kill(leader.pid, 'SIGUSR2')
 
-  const gapMs = await firstWriteMs(writer, performance.now())
+  const gapMs = await measureGapMs(writer, performance.now())
 
   expect(gapMs).toBeLessThan(10_000)
   await expectNothingLost(writer)
