@@ -270,8 +270,8 @@ export class Node {
     const raftId = newRaftId({ members: [], random: systemRandom })
     const managers = [record.advertiseAddr]
     const identity = { ...certificates, record: { ...record, raftId, managers } }
-    // Collects the node's description early. The manager picks the ingress subnet before the agent
-    // connects, and needs the node's routes to avoid an overlap.
+    // Describe the node now, instead of waiting for its agent to connect. The manager picks the
+    // ingress subnet before that, and needs the node's routes to avoid an overlap.
     const description = await this.#options.describe(identity)
     this.#identity.remove()
     this.#member.bootstrap(cluster.id, {
@@ -358,8 +358,9 @@ export class Node {
   }
 
   /**
-   * Whether a crash interrupted `swarm init`: this node is the only manager, but the cluster object
-   * does not exist. The user never saw the command succeed, so the leftovers may be removed.
+   * Whether a crash interrupted `swarm init`. The sign is that this node is the only manager and
+   * the cluster object does not exist. The command never reported success, so it is safe to remove
+   * what it left behind.
    */
   #isInitUnfinished(): boolean {
     const shell = this.manager?.shell

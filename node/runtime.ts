@@ -69,9 +69,8 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
     ...(config.containerd === undefined ? {} : { containerd: withScheme(config.containerd) }),
   })
   const target = findApiSocket(config)
-  // Tells the keeper (the daemon's helper process) to open the relay socket that containers mount
-  // to reach the API. The socket is needed this early because tasks can start before the API is
-  // listening.
+  // Containers reach the API through a relay socket, which the keeper (the daemon's helper process)
+  // serves. Open it now, because tasks that mount it can start before the API is listening.
   if (target !== undefined) await keeper.relayApi(target)
   const runtime = await openContainerd({
     ...{ host, logShipping },
@@ -167,8 +166,9 @@ export function machineResources(): { readonly nanoCpus: number; readonly memory
 }
 
 /**
- * Returns the ports that containers may not publish because the cluster needs them, even if nothing
- * listens on them at the moment. Any other port may be published if binding it succeeds.
+ * Returns the ports that are reserved for the cluster, each with a description of its use.
+ * Containers may never publish these ports, even while nothing listens on them. They may publish
+ * any other port that can be bound.
  */
 export function refusedPorts({
   listen,

@@ -1,9 +1,10 @@
 /**
- * Compares assignment marks, the sequence numbers that agents use to detect outdated task
- * assignments. A mark consists of the cluster's epoch and the Raft log index at which the
- * assignments were computed. Marks are compared by epoch first, then by index. Only
- * force-new-cluster and a restore raise the epoch. An agent rejects any message whose mark is lower
- * than one it has already seen.
+ * Compares assignment marks, the sequence numbers of the task assignments that managers send to
+ * agents. An agent rejects a message as outdated if it has already seen a higher mark.
+ *
+ * A mark has two parts, compared in this order:
+ * 1. the cluster's epoch, which increases only with force-new-cluster or a restore
+ * 2. the Raft log index at which the assignments were computed
  */
 import type { AssignmentMark } from './gen/dispatcher.ts'
 

@@ -1,8 +1,8 @@
 /**
- * Defines Docker's config-only networks and parses their options. A config-only network holds one
- * node's settings for a LAN, such as the name of its interface. Tasks never connect to it directly.
- * A swarm-wide macvlan network refers to it, and so gets the right settings on each node
- * (docs/networking.md).
+ * Defines Docker's config-only networks and parses their options (docs/networking.md). A
+ * config-only network holds one node's settings for a LAN, such as the interface name. Tasks do not
+ * connect to it. They connect to a swarm-wide macvlan network, which takes its settings on each
+ * node from that node's config-only network.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { IpamConfig } from './gen/specs.ts'
@@ -21,9 +21,11 @@ export type ConfigNetwork = WantedConfigNetwork & {
 }
 
 /**
- * The macvlan mode, which decides whether tasks on the same parent interface reach each other:
- * directly (bridge), not at all (private), or through an external switch (vepa). With passthru,
- * only one task can use the interface.
+ * The macvlan mode, which controls traffic between tasks on the same parent interface:
+ * - `bridge`: they reach each other directly.
+ * - `private`: they cannot reach each other.
+ * - `vepa`: their traffic goes through an external switch.
+ * - `passthru`: only one task can use the interface.
  */
 export type MacvlanMode = 'bridge' | 'private' | 'vepa' | 'passthru'
 const MODES: readonly MacvlanMode[] = ['bridge', 'private', 'vepa', 'passthru']

@@ -56,8 +56,8 @@ interface FieldText {
   readonly type: string
   readonly empty: string
   /**
-   * The code fragments that declare the field's local variable, encode the property, and decode
-   * into the variable (a `case` clause).
+   * Three code fragments. `declare` declares a local variable for the field. `write` encodes the
+   * property. `read` is the `case` clause that decodes the field into the variable.
    */
   readonly declare: string
   readonly write: string
@@ -80,8 +80,8 @@ const integer = (wire: number): Scalar => ({
   empty: '0',
   isSet: (value) => `${value} !== 0`,
 })
-// Describes a floating-point type. -0 and NaN must be encoded, because they differ from the default
-// value 0. Only `Object.is` tells -0 from 0.
+// Describes a floating-point type. A field is left out of the encoding only if it is exactly 0, so
+// -0 and NaN must be written. The check uses `Object.is`, because `===` treats -0 as 0.
 const real = (wire: number): Scalar => ({ ...integer(wire), isSet: (v) => `!Object.is(${v}, 0)` })
 
 export const SCALARS: Readonly<Record<ScalarName, Scalar>> = {

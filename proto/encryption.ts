@@ -34,8 +34,8 @@ export function pathAddressOf(nodeId: string): string {
   const digest = sha256(new TextEncoder().encode(nodeId)).subarray(0, HASH_BYTES)
   const groups = Array.from({ length: HASH_BYTES / 2 }, (_, at) => {
     const group = (digest[2 * at] ?? 0) * 256 + (digest[2 * at + 1] ?? 0)
-    // Avoids zero groups in the IPv6 address. The kernel abbreviates zeros when it prints an
-    // address, which would give the same address two notations.
+    // Replace a group of zeros with 1. The kernel abbreviates zero groups when it prints an IPv6
+    // address, so its output could otherwise differ from this string.
     return (group || 1).toString(16)
   })
   return [PREFIX, ...groups].join(':')

@@ -1,9 +1,12 @@
 /**
  * Generates `gen/NAME.ts` for every `NAME.proto` in a directory tree. protobufjs parses the files,
- * and `emit.ts` generates the code. Only proto3 is supported, without groups or extensions. The
- * only supported options are `(roles)` for methods and `(shared)` for fields. Any other feature
- * causes an error that names the file and the declaration. The output depends only on the .proto
- * files. Unchanged files are not rewritten, and generated files without a .proto file are removed.
+ * and `emit.ts` generates the code. The output depends only on the .proto files. Unchanged files
+ * are not rewritten. A generated file is removed if its .proto file is gone.
+ *
+ * Only proto3 is supported, without groups or extensions. The only options are `(roles)` for
+ * methods and `(shared)` for fields. Anything else causes an error that names the file and the
+ * declaration.
+ *
  * Usage: `node proto/generate.ts [source folder, output folder]`.
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'

@@ -634,8 +634,8 @@ describe('one TLS listener for two servers', () => {
     await expect(newClient(closed, textService).ask('')).rejects.toMatchObject(UNAVAILABLE)
     closed.close()
 
-    // A second, open channel serves as a timer. By the time it has tried to connect three times,
-    // the closed channel would have reconnected if it were going to.
+    // Give the closed channel enough time to reconnect, in case it wrongly tries. The test measures
+    // that time by opening a second channel and waiting for its third connection attempt.
     const other = open(world.address, tls(world, { identity: world.member }))
     const client = newClient(other, textService)
     await expect.poll(() => client.ask('').catch(() => '')).toMatch(/^member/)

@@ -74,9 +74,9 @@ export type ChannelCredentials =
   | {
       readonly kind: 'tls'
       /**
-       * The root certificate used to verify the server. If undefined, the server is not verified. A
-       * joining node skips verification to fetch the cluster's root certificate, which it then
-       * checks against a known hash.
+       * The root certificate used to verify the server. If undefined, the server is not verified.
+       * This is for a joining node, which must first fetch the cluster's root certificate. It then
+       * checks that certificate against a known hash.
        */
       readonly ca: string | undefined
       readonly identity: { readonly cert: string; readonly key: string } | undefined
@@ -106,9 +106,9 @@ export interface Channel {
 // Silences grpc-js logging, because every error already reaches the caller.
 grpc.setLogVerbosity(grpc.logVerbosity.NONE)
 
-// Works around a bug in grpc-js 1.14.7: after a refused connection, it reconnects when its backoff
-// ends, even if the channel was closed in the meantime. That connection would leak. This patch
-// skips the reconnect for closed channels.
+// Works around a connection leak in grpc-js 1.14.7. After a refused connection, the library waits
+// for a backoff period and then reconnects. It does so even if the channel was closed in the
+// meantime. This patch skips the reconnect for closed channels.
 const tryAgain: unknown = Reflect.get(Subchannel.prototype, 'handleBackoffTimer')
 assert(typeof tryAgain === 'function', 'grpc-js tries again as it did')
 Reflect.set(Subchannel.prototype, 'handleBackoffTimer', function (this: Subchannel): void {
@@ -326,8 +326,8 @@ export function newClient<S extends Service>(channel: Channel, service: S): Clie
       (request: unknown, options?: CallOptions) => call(channel.native, method, request, options),
     ] as const
   })
-  // TypeScript cannot verify this cast. It is safe because each client function's implementation
-  // and declared type both follow from the same `requestStream` and `responseStream` flags.
+  // TypeScript cannot verify this cast, but it is safe. A method's `requestStream` and
+  // `responseStream` flags select both its implementation here and its type in `Client<S>`.
   return Object.fromEntries(methods) as Client<S>
 }
 
@@ -448,8 +448,8 @@ type Connector = ReturnType<grpc.ChannelCredentials['_createSecureConnector']>
 
 /**
  * Channel credentials that can abort unfinished TLS handshakes when their channel is closed.
- * grpc-js would otherwise complete the handshake and leak the connection. When thousands of agents
- * switch to another manager, such connections would overload the old one.
+ * Otherwise grpc-js would complete the handshake and leak the connection. When thousands of agents
+ * switch managers, these leaked connections would overload the manager that they are leaving.
  */
 class AbandonableCredentials extends grpc.ChannelCredentials {
   readonly #inner: grpc.ChannelCredentials

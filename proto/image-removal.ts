@@ -1,7 +1,7 @@
 /**
  * Decides whether an image may be removed from a node, and which of its names to remove. The rules
- * and messages match `docker rmi`, except that no dangling image is left behind. As a result, an
- * image's last name cannot be removed while a container uses the image, even with force.
+ * and messages match `docker rmi`, with one exception: removal never leaves a dangling (unnamed)
+ * image. So while a container uses an image, even force cannot remove the image's last name.
  */
 import { SwarmError } from '../lib/errors.ts'
 import { parseReference } from '../lib/image-reference.ts'
@@ -71,9 +71,9 @@ export function isBuildStep(images: readonly NodeImage[], { id, names }: NodeIma
 }
 
 /**
- * Adds digest references such as `web:1@sha256:…` to the names being removed (`going`) if their
- * repository is losing its last tag. Services create these references, and Docker removes them
- * along with the last tag.
+ * Extends `going`, the list of names to remove. If a repository loses its last tag, its digest
+ * references are removed too, as in Docker. These are names such as `web:1@sha256:…`, which
+ * services create.
  */
 function withDigestNames({ names }: NodeImage, going: readonly ImageName[]): readonly ImageName[] {
   const isTag = ({ name }: ImageName): boolean => !name.includes('@')

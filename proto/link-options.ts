@@ -1,8 +1,10 @@
 /**
- * Parses the `driver-opt` options that a service can set for its tasks' network interfaces, as in
- * Docker: the interface's name in the container, and its sysctls. Options without the prefix
- * `com.docker.network.` are ignored, as in Docker's overlay driver. Managers validate the options
- * when a service is created or changed, and nodes when they create the interface.
+ * Parses the `driver-opt` options of a service's network attachment. As in Docker, they set the
+ * name and sysctls of the network interface in the container. Like Docker's overlay driver, this
+ * code ignores options without the prefix `com.docker.network.`.
+ *
+ * Managers validate the options when a service is created or changed. Nodes validate them again
+ * when they create the interface.
  */
 import { SwarmError } from '../lib/errors.ts'
 

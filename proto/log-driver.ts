@@ -15,9 +15,9 @@ export type LogLimits = { readonly fileBytes: number; readonly fileCount: number
 /** The default log file limits. */
 export const LOG_LIMITS: LogLimits = { fileBytes: 10 * 1024 * 1024, fileCount: 10 }
 /**
- * The log file limits that emulate the `none` log driver. Older versions of the keeper (the process
- * that writes log files) do not support that driver, but these limits make them truncate the file
- * after every write.
+ * Emulates the `none` log driver with limits that cause the log file to be truncated after every
+ * write. This works even with older versions of the keeper (the process that writes log files),
+ * which do not know that driver.
  */
 const NO_LOGS: LogLimits = { fileBytes: 0, fileCount: 1 }
 
@@ -63,8 +63,9 @@ const FIRST_DRIVERS = ['', 'json-file', 'local']
 const FIRST_OPTIONS = ['max-size', 'max-file']
 
 /**
- * The minimum size limit of a log file in bytes. Smaller limits are raised to it, because the
- * largest chunk of output must fit into half a file (`agent/runtime/log-file.ts`).
+ * The lowest allowed size limit for a log file, in bytes. A lower limit is raised to this value.
+ * The reason is that the largest chunk of output must fit into half a file
+ * (`agent/runtime/log-file.ts`).
  */
 const SIZE_MIN = 150_000
 const FILES_MAX = 1_000
@@ -120,9 +121,8 @@ export function isCompressed({ name, options }: LogDriver): boolean {
 }
 
 /**
- * Finds a log driver or option that older agents (cluster version 2) do not support, and returns
- * `log driver NAME` or `log option NAME`. Returns undefined if they support the whole
- * configuration.
+ * Checks whether older agents (cluster version 2) support this log configuration. Returns undefined
+ * if they do. Otherwise returns the unsupported part, as `log driver NAME` or `log option NAME`.
  */
 export function findYoungPart({ name, options }: LogDriver): string | undefined {
   if (!FIRST_DRIVERS.includes(name)) return `log driver ${name}`

@@ -20,8 +20,8 @@ export type NodeImage = {
   /** The containers that use this image, including stopped ones. */
   readonly users: readonly ImageContainer[]
   /**
-   * Whether the agent retains the image for an internal reason, for example because a service could
-   * be rolled back to it, or because it comes from the airgap folder.
+   * Whether the agent keeps the image for its own purposes. For example, a service rollback may
+   * need the image, or it was loaded from the image folder for air-gapped nodes.
    */
   readonly isKept: boolean
   /** The id of the parent image in the build. Empty if this image was not built on this node. */
@@ -226,9 +226,8 @@ export function isImageId({ id, names }: NodeImage, text: string): boolean {
 }
 
 /**
- * Returns the image names that the reference `text` matches. A reference with a digest matches all
- * names in its repository that have this digest. Any other reference matches only the identical
- * name and tag.
+ * Returns the image names that the reference `text` matches. If `text` has a digest, they must have
+ * the same repository and digest. Otherwise they must have the same repository and tag.
  */
 export function listMeant(names: readonly ImageName[], text: string): readonly ImageName[] {
   const reference = parseReference(text)

@@ -37,9 +37,11 @@ export interface ServerStream<Out> {
 
 /**
  * A bidirectional gRPC stream. Iterating over it yields the peer's messages, and throws if the call
- * has failed. A server may see the end of the messages before a cancellation, so it cannot always
- * tell a cancelled call from a complete one. A protocol that needs all messages must therefore mark
- * the last one.
+ * has failed.
+ *
+ * When a client cancels, the server may see the stream end normally before it learns of the
+ * cancellation. A truncated stream can therefore look complete. A protocol that needs all messages
+ * must mark the last one.
  */
 export interface BidiStream<In, Out> extends ServerStream<Out>, AsyncIterable<In> {}
 

@@ -91,9 +91,9 @@ function envField(entry: string): string {
 }
 
 /**
- * The functions that a template in a secret or config can use. They return the content of another
- * secret or config, or an environment variable. They return undefined if the task has no secret,
- * config or variable with the given name.
+ * The lookup functions available to a template in a secret or config. Each returns the value of one
+ * of the task's secrets, configs or environment variables. The result is undefined if the task has
+ * none with that name.
  */
 export type Lookup = {
   readonly secret: (target: string) => string | undefined
@@ -134,8 +134,8 @@ function functionsOf(lookup: Lookup): Readonly<Record<string, Method>> {
     (name) => {
       const found = lookup[kind](formatValue(name))
       if (found !== undefined) return found
-      // The error does not contain the name of the secret or config, because a template may have
-      // computed that name from another secret.
+      // Leave the requested name out of the error message. The template may have computed that name
+      // from a secret, so the message could leak the secret.
       throw new SwarmError('invalid-argument', `the task has no such ${kind}`)
     }
   return { secret: find('secret'), config: find('config'), env: find('env') }

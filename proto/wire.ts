@@ -1,10 +1,13 @@
 /**
- * Reads and writes protobuf's wire format, for the generated code in `gen/`. The classes are based
- * on those of protobufjs. They refuse integers that are out of range or beyond 2^53, strings that
- * are not valid Unicode, and nesting deeper than DEPTH_MAX. Decoded byte arrays never alias the
- * input, because the caller may reuse that buffer. To save allocations, all long byte arrays of a
- * message are views into one copy of it. This file also defines the types that describe gRPC
- * services.
+ * Reads and writes protobuf's wire format, for the generated code in `gen/`. This file also defines
+ * the types that describe gRPC services. The reader and writer are based on those of protobufjs.
+ * They refuse:
+ * - integers that are out of range or beyond 2^53
+ * - strings that are not valid Unicode
+ * - nesting deeper than DEPTH_MAX
+ *
+ * Decoded byte arrays never share memory with the input, because the caller may reuse that buffer.
+ * To save allocations, the input is copied once, and all long byte arrays are views into that copy.
  */
 import protobuf from 'protobufjs/minimal.js'
 import { SwarmError } from '../lib/errors.ts'
@@ -348,8 +351,8 @@ export class Reader {
   }
 
   /**
-   * Preserves an unknown field: skips it and appends its raw bytes to the writer `kept`, which is
-   * created if undefined. Returns that writer.
+   * Preserves an unknown field by copying its raw bytes to the writer `kept` instead of decoding
+   * it. Creates the writer if `kept` is undefined. Returns the writer.
    */
   keep(kept: Writer | undefined): Writer {
     const writer = kept ?? new Writer()
@@ -489,9 +492,9 @@ export function sortedEntries<K extends string | number, V>(
   return [...map].sort(([a], [b]) => (a < b ? -1 : 1))
 }
 
-// Throws if a decoded 64-bit integer is too large to be exact as a JavaScript number. Checking
-// after the conversion is reliable, because rounding never brings a number beyond 2^53 back into
-// the safe range.
+// Throws if a decoded 64-bit integer is too large to be exact as a JavaScript number. The value may
+// already have been rounded, but the check still works: a number beyond 2^53 never rounds to a safe
+// integer.
 function safe(value: number): number {
   if (!Number.isSafeInteger(value)) throw new RangeError(`64-bit integer ${value} is beyond 2^53`)
   return value

@@ -130,8 +130,8 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   },
   'PUT /containers/{id}/archive': {
     ...{ id: 'here', query: 'path=/', body: NO_FILES },
-    // Linux does not allow new files in `/sys`, so uploading a file to a container with this root
-    // yields status 403.
+    // To provoke a 403, the test uses `/sys` as the container's root directory. Linux does not
+    // allow creating files there.
     also: { 400: { query: '' }, 403: { body: ONE_FILE, root: '/sys' } },
   },
   'GET /images/json': {},

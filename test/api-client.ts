@@ -1,8 +1,9 @@
 /**
- * A test client that sends requests to the HTTP API of a TestBackend without a socket. It validates
- * every reply: Docker's operations against Docker's official API definition, if that is available,
- * and tsswarm's own operations against the OpenAPI document that the server serves. The file also
- * exports `member`, which reads a field of a reply.
+ * A test client that sends requests to the HTTP API of a TestBackend, without a socket. It
+ * validates every reply. Docker's operations are checked against Docker's official API definition,
+ * if that is available. tsswarm's own operations are checked against the server's OpenAPI document.
+ *
+ * The file also exports `member`, which reads a field of a reply.
  */
 import { assert } from '../lib/assert.ts'
 import { silentLog } from '../lib/log.ts'

@@ -1,8 +1,11 @@
 /**
- * Builds valid objects for tests. Each builder takes the fields that matter to a test, at any
- * depth, and fills in the rest: `task({ id: 't1', nodeId: 'n1', status: { state: 'running' } })`.
- * Lists, maps, byte arrays and tagged unions replace the default instead of being merged. Objects
- * are frozen, so modifying one throws. `storeWith` creates a store that contains the given objects.
+ * Builds valid objects for tests. A test passes only the fields that it cares about, at any depth,
+ * and the builder fills in the rest: `task({ id: 't1', nodeId: 'n1', status: { state: 'running' }
+ * })`.
+ *
+ * Lists, maps, byte arrays and tagged unions replace the default instead of being merged with it.
+ * Objects are frozen, so modifying one throws. `storeWith` creates a store that contains the given
+ * objects.
  */
 
 import type { PublishedPort } from '../agent/network/published.ts'
@@ -340,8 +343,8 @@ function merged(template: unknown, base: unknown, part: unknown): unknown {
   const out: Record<string, unknown> = { ...from }
   for (const [key, value] of Object.entries(part))
     out[key] = merged(isMessage(template) ? template[key] : undefined, from[key], value)
-  // If the base object lacks this message, it is built from the template. The template's nested
-  // messages are not copied, so they stay undefined unless the test specifies them.
+  // The base object lacks this message, so its defaults came from the template. Clear any nested
+  // messages that the test did not specify.
   if (from === template)
     for (const [key, value] of Object.entries(from))
       if (!(key in part) && isMessage(value)) out[key] = undefined

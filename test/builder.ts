@@ -65,8 +65,8 @@ export class TestBuilding implements ImageBuilding, ImageBuild {
   }
 
   async listSteps(): Promise<ReadonlyMap<string, BuildImage>> {
-    // Lists the intermediate images in reverse, because the real image store does not return them
-    // in creation order either.
+    // Reverse the intermediate images, so that tests cannot rely on creation order. The real image
+    // store does not guarantee that order.
     const images = this.steps.map(({ name, key, id }, at) => ({
       name,
       labels: new Map([[STEP_LABEL, `${key} ${id} ${at}`]]),

@@ -1,7 +1,7 @@
 /**
  * A fake buildx client for tests that cannot use the real plugin. It makes the same calls as buildx
  * 0.34 with its default driver. It connects through the HTTP API, and serves files and secrets over
- * a BuildKit session. The paths that the node requests are matched as prefixes.
+ * a BuildKit session. When the node requests a path, the client treats it as a prefix.
  */
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'

@@ -2,9 +2,9 @@
  * Generates random valid changes for property tests of the store. The file also contains a
  * reference model of the store, made of plain maps that are copied on every change.
  *
- * The pools of ids and service names are small, so that objects change often and names are reused.
- * Objects are never renamed: the API does not allow it, and the store could not apply a log entry
- * that moves a name between two objects.
+ * Ids and service names come from small pools, so that objects change often and names are reused.
+ * Objects are never renamed, because the API does not allow it. The store also could not apply a
+ * log entry that moves a name from one object to another.
  */
 import fc from 'fast-check'
 import type { Change } from '../manager/store/change.ts'

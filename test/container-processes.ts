@@ -34,8 +34,12 @@ import {
 import { emptyPlatform, emptyResources } from '../proto/gen/types.ts'
 
 /**
- * A simulated process. `cat` echoes its input. `say OUT ERR CODE` writes OUT to stdout and ERR to
- * stderr, and exits with CODE. `sleep` waits for a signal, and `flood` writes until it is stopped.
+ * A simulated process that supports these commands:
+ * - `cat` echoes its input.
+ * - `say OUT ERR CODE` writes OUT to stdout and ERR to stderr, and exits with CODE.
+ * - `sleep` waits for a signal.
+ * - `flood` writes until it is stopped.
+ *
  * Any other command fails as not found.
  */
 export class TestProcess implements Session {
@@ -151,8 +155,8 @@ class TestInspection implements ContainerInspection {
   }
 
   /**
-   * In a real container, all attached clients share one process. Here each client has its own fake
-   * process, so all of them are signalled.
+   * Signals the container's main process. This fake gives each attached client its own copy of that
+   * process, so every copy gets the signal.
    */
   async signal(_taskId: string, number: number): Promise<void> {
     this.#containers.signals.push(number)

@@ -1,7 +1,6 @@
 /**
- * Records how much of a container's log has been sent to its log server, in a small file next to
- * the log files, so that a restarted daemon can resume at the next line. The file holds the offset
- * of a line boundary and the number of lines sent after it.
+ * Saves how much of a container's log has been sent to its log server, so that a restarted daemon
+ * can resume at the next line. This checkpoint is a small file next to the log files.
  */
 import { closeSync, constants, openSync, readFileSync, writeSync } from 'node:fs'
 import { join } from 'node:path'

@@ -1,6 +1,6 @@
 /**
- * Turns per-container log shipping reports into node warnings. There is one warning for each log
- * server that is unreachable or had lines dropped in the last hour.
+ * Turns per-container log shipping reports into node warnings, one per log server. A server gets a
+ * warning if it is unreachable, or if lines meant for it were dropped in the last hour.
  */
 
 export type TaskNews = {
@@ -39,8 +39,8 @@ export class ShippingNews {
   }
 
   /**
-   * Called when a task has no more log lines to ship. The task stops contributing to the warning
-   * about an unreachable log server.
+   * Called when a task has no more log lines to ship. From then on, the task no longer causes a
+   * warning that its log server is unreachable.
    */
   forget(taskId: string): void {
     const known = this.#tasks.get(taskId)

@@ -1,8 +1,8 @@
 /**
- * LogPositions tracks which of each task's log lines a client has received. If the stream from an
- * agent breaks, the log is requested again from the last line's timestamp, and duplicates are
- * dropped. This relies on lines with the same timestamp arriving together, which holds because they
- * come from a single write by the container.
+ * LogPositions tracks which log lines of each task a client has received. If an agent's stream
+ * breaks, the log is requested again from the timestamp of the last received line. Lines up to and
+ * including that timestamp are then dropped as duplicates. This is safe because lines with the same
+ * timestamp come from a single write by the container, so they arrive together.
  */
 import { NEWLINE } from '../../lib/lines.ts'
 import type { LogLine } from '../../proto/gen/logs.ts'
@@ -32,8 +32,8 @@ export class LogPositions {
     const last = this.#known.get(taskId)?.[line.stream]
     if (last === undefined || line.timestampMs > last.timestampMs) return false
     if (line.timestampMs < last.timestampMs || line.timestampNs < last.timestampNs) return true
-    // An unterminated last line arrives later than the other lines with the same timestamp. So it
-    // may be new to the client, even if the client has already seen that timestamp.
+    // A line with the last received timestamp is normally a duplicate. The exception is a final
+    // line without a newline: it is sent later than the others, so the client may not have it yet.
     const isWhole = line.text.length === 0 || line.text.at(-1) === NEWLINE
     return line.timestampNs === last.timestampNs && isWhole
   }

@@ -37,8 +37,8 @@ type Part =
   | { readonly kind: 'end'; readonly taskId: string; readonly error: string }
 
 /**
- * The timestamp of the end-of-log marker. Logs are merged by time, so using the lowest timestamp
- * sends the marker immediately, without holding up other tasks' logs.
+ * The timestamp of the end-of-log marker. The merge of all logs sends the oldest item first. With a
+ * timestamp of zero, the marker goes out immediately and does not hold up other tasks' logs.
  */
 const NO_TIME: Timed = { timestampMs: 0, timestampNs: 0 }
 

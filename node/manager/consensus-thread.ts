@@ -36,8 +36,8 @@ import type { ConsensusStart, FromThread, ToThread } from './consensus-port.ts'
  */
 const ROUNDS_MAX = 64
 /**
- * While the disk is full, the Raft log write is retried every half second, and a warning is logged
- * once a minute. Both intervals are measured in Raft ticks.
+ * Two intervals that apply while the disk is full, in Raft ticks. The write to the Raft log is
+ * retried every half second, and a warning is logged once a minute.
  */
 const RETRY_TICKS = 10
 const WARN_TICKS = 1_200
@@ -225,8 +225,9 @@ function armHold(): void {
 }
 
 /**
- * Posts events to the main thread. Each byte array is copied into a buffer of its exact size, which
- * is then transferred. Otherwise `postMessage` would clone the array's much larger backing buffer.
+ * Posts events to the main thread. A byte array may be a view of a much larger buffer, which
+ * `postMessage` would clone in full. So each array is copied into a buffer of its own, and that
+ * buffer is transferred.
  */
 function postEvents(events: readonly MainEvent[]): void {
   if (events.length === 0) return

@@ -21,14 +21,14 @@ const STRANGERS_MAX = 64
 const STRANGERS_PER_ADDRESS_MAX = 4
 const STRANGER_MS = 5_000
 /**
- * The grace period for a client without a certificate. After this time, its connection may be
- * closed to make room for other clients.
+ * How long a client without a certificate is guaranteed to keep its connection. After that, it may
+ * be disconnected to make room for another client.
  */
 const STRANGER_CALL_MS = 1_000
 const STRANGER_BYTES_MAX = 64 * 1024
 /**
- * How long one TLS handshake may hold up the next one in the queue. Thousands of agents on slow
- * hosts may connect at once.
+ * The longest time that a running TLS handshake may block the next one in the queue. The limit
+ * matters when thousands of agents on slow hosts connect at once.
  */
 const TURN_MS = 1_000
 /**
@@ -162,8 +162,8 @@ export class Listener {
     }
     const role = this.#options.findRole(claims)
     if (role === undefined) {
-      // A removed node may still connect briefly, so that its calls fail with an explanation that
-      // it can show to the operator.
+      // This node was removed from the cluster. Accept its connection briefly anyway, so that its
+      // calls get an error message that it can show to the operator.
       this.#acceptBriefly(socket, this.#injectMember)
       return
     }
@@ -171,9 +171,9 @@ export class Listener {
     const { nodeId } = member.claims
     const ofNode = this.#membersOf.get(nodeId) ?? new Map<TLSSocket, Member>()
     this.#membersOf.set(nodeId, ofNode.set(socket, member))
-    // Schedules the connection to close when the node's certificate expires. If the certificate
-    // seems to have expired although TLS just accepted it, this host's clock is wrong. The
-    // connection then stays open, because reconnecting would not help.
+    // Close the connection when the node's certificate expires. TLS has just accepted the
+    // certificate, so if it already looks expired, this host's clock is wrong. In that case the
+    // connection stays open, because reconnecting would not help.
     const leftMs = certificate.validToDate.getTime() - Date.now()
     const timer =
       leftMs > 0 ? setTimeout(() => socket.destroy(), Math.min(leftMs, 2 ** 31 - 1)) : undefined

@@ -154,8 +154,8 @@ export class ManagerRole {
     shell.attach(port)
     shell.watch((changes, view) => {
       this.logs.applied(changes, view)
-      // The cluster object holds the list of removed nodes, so any change to it triggers a recheck
-      // of the nodes' connections.
+      // Recheck the connections of all nodes if the cluster object may have changed, because it
+      // holds the list of removed nodes.
       if (changes === undefined || changes.some(({ table }) => table === 'clusters')) {
         this.#listener.recheck()
         const [cluster] = view.clusters.list()
@@ -190,8 +190,8 @@ export class ManagerRole {
   }
 
   /**
-   * Resolves once this manager has caught up with the cluster state or has become the leader, as it
-   * does in a new, empty cluster.
+   * Resolves once this manager's copy of the cluster state includes its own node. Also resolves
+   * once it is the leader, which covers a new cluster whose state is still empty.
    */
   async untilCaughtUp(): Promise<void> {
     await this.#until(() => {
@@ -209,7 +209,7 @@ export class ManagerRole {
   }
 
   /**
-   * Renews this node's certificate through the local manager. This bypasses the network, where
+   * Renews this node's certificate by calling its own manager directly. Over the network, the
    * managers might reject the old certificate.
    */
   renewOwn(csrPem: string): Promise<CertificateReply> {

@@ -45,9 +45,9 @@ const PEER_DEADLINE_MS = 10_000
  */
 const RELAY_DEADLINE_MS = 3_000
 /**
- * The idle time after which a connection to another manager gets a keepalive ping. Without a reply
- * within `KEEPALIVE_TIMEOUT_MS`, the connection is closed. The timeout must allow for a busy
- * manager, because reconnecting would only add to its load.
+ * A connection to another manager is pinged after being idle this long. It is closed if no reply
+ * arrives within `KEEPALIVE_TIMEOUT_MS`. That timeout must be long enough for a busy manager,
+ * because reconnecting would only add to its load.
  */
 const KEEPALIVE_MS = 2_000
 const KEEPALIVE_TIMEOUT_MS = 5_000
@@ -87,8 +87,8 @@ export class ManagerShell implements LoopPart {
   /** The connections to other managers, by address. */
   #channels = new Map<string, Link>()
   /**
-   * The open gRPC calls that forward writes to the leader, including calls that accept no new
-   * writes and are only waiting for their remaining replies.
+   * The open gRPC calls that forward writes to the leader. Some of them may no longer accept
+   * writes, and stay open only to receive outstanding replies.
    */
   #forwards = new Set<ForwardCall>()
   #watchers = new Set<(changes: readonly Change[] | undefined, view: View) => void>()
@@ -144,9 +144,8 @@ export class ManagerShell implements LoopPart {
 
   /**
    * Keeps a connection open to every other manager, because any of them may become the leader.
-   * After a failover, thousands of agents reconnect to the new leader at once. Connecting at that
-   * point would mean queuing behind them, which would delay the heartbeats that this manager
-   * forwards.
+   * Connecting only after a failover would be too slow, since thousands of agents then reconnect to
+   * the new leader. This manager would wait in line behind them, unable to forward heartbeats.
    */
   #connectMembers(nowMs: number): void {
     if (nowMs < this.#connectMs) return

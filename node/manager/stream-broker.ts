@@ -1,8 +1,8 @@
 /**
  * StreamBroker connects a manager to a container on another node, on behalf of a user. It sends a
- * random stream id to that node's agent, which connects back to this manager and presents the id.
- * The data therefore bypasses both the leader and the manager that holds the agent's session. No
- * other node may use the id.
+ * random stream id to that node's agent. The agent then connects to this manager and presents the
+ * id, which is valid only for that node. The connection is direct, so the data passes through
+ * neither the leader nor the manager that holds the agent's session.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../lib/errors.ts'

@@ -1,9 +1,12 @@
 /**
- * Forwards users' write requests from a manager to the leader. All requests share one streaming
- * gRPC call, because a call per request would cost several times as much as the request itself
- * (docs/performance.md). `ForwardCall` is the sender's end, and `serveForwards` the leader's end.
- * Answers may arrive in any order. An unanswered request has an unknown outcome, because the leader
- * may have received it. `manager/forwarded-writes.ts` decides whether it may be retried.
+ * Forwards users' write requests from a manager to the leader. `ForwardCall` is the sender's end,
+ * and `serveForwards` is the leader's end.
+ *
+ * All requests share one streaming gRPC call, and answers may arrive in any order. Opening a call
+ * for each request would cost several times as much as handling it (docs/performance.md).
+ *
+ * If a request gets no answer, its outcome is unknown, because the leader may have received it.
+ * `manager/forwarded-writes.ts` decides whether a retry is safe.
  */
 import { CODES, SwarmError } from '../../lib/errors.ts'
 import type {

@@ -11,9 +11,9 @@ import { type Address, formatAddress, isUnspecified, parseAddress } from '../add
 type Interfaces = ReturnType<typeof networkInterfaces>
 
 /**
- * Returns this node's advertised address. `text` is the user's choice: an IP address or an
- * interface name, with an optional `:port`. If `text` is empty, the machine's only address is used.
- * The port defaults to the node's listen port. `interfaces` lists the machine's network interfaces.
+ * Returns the address that this node advertises. `text` is the user's choice: an IP address or an
+ * interface name, with an optional `:port`. If `text` is empty, the listen address is used. If that
+ * is a wildcard, the machine's only address is used. The port defaults to the listen port.
  */
 export function resolveAdvertise(
   text: string,

@@ -31,8 +31,8 @@ beforeEach(() => {
 afterEach(() => rmSync(old.stateDirectory, { recursive: true }))
 
 /**
- * Writes a Raft log for the manager with Raft id 7. The log starts with the bootstrap snapshot.
- * Unless `isYoung` is set, it also has an uncommitted entry that creates the cluster object.
+ * Writes a Raft log for the manager with Raft id 7. The log holds the bootstrap snapshot and an
+ * uncommitted entry that creates the cluster object. With `isYoung`, it holds only the snapshot.
  */
 function writeLog(isYoung = false): void {
   using disk = new NodeDisk(old.stateDirectory)

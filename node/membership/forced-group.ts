@@ -1,9 +1,11 @@
 /**
  * Performs the disk operations of `force-new-cluster`, which creates a new Raft group with only
- * this manager (docs/disasters.md). It builds the new group's log from the old log, and swaps the
- * two atomically. A crash before the swap leaves the old group intact. A crash after it leaves the
- * new log with the old Raft id in `identity/`, which `findForcedGroup` detects at the next start.
- * `manager/force-new-cluster.ts` decides what the new log contains.
+ * this manager (docs/disasters.md). It builds a new log from the old one, and then swaps the two
+ * atomically. `manager/force-new-cluster.ts` decides what the new log contains.
+ *
+ * A crash before the swap leaves the old group intact. After a crash just past the swap, the new
+ * log is in place, but `identity/` still holds the old Raft id. `findForcedGroup` detects this
+ * mismatch at the next start.
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'

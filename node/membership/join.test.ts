@@ -93,8 +93,9 @@ async function managerAt(aheadDays: number): Promise<string> {
 }
 
 /**
- * Renews a node's certificate against managers with skewed clocks. Returns the clock skew, in days,
- * of the manager whose certificate the node accepted. Returns the error if it accepted none.
+ * Renews a node's certificate against managers whose clocks are off by `clocksDays` days each.
+ * Returns the clock offset of the manager that signed the accepted certificate. If no certificate
+ * was accepted, returns the error code.
  */
 async function renewedAt(heldDays: number, clocksDays: readonly number[]): Promise<unknown> {
   const held = claimsAt(heldDays)

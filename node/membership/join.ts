@@ -29,8 +29,8 @@ const CALL_MS = 5_000
 const ISSUE_MS = 15_000
 const MEMBERS_MS = 20_000
 /**
- * The TLS server name that every manager's certificate contains. Any manager may answer a join
- * request, so the client verifies the role instead of a node id.
+ * The TLS server name in every manager's certificate. Any manager may answer a join request, so the
+ * client checks for this shared name instead of a specific node id.
  */
 const SERVER_NAME = 'swarm-manager'
 
@@ -73,12 +73,14 @@ export async function requestCertificate(options: {
 
 /**
  * Requests a new certificate that carries this node's desired role. A manager's clock may be wrong,
- * so managers are tried in turn until one signs a certificate that is valid and not yet due for
- * renewal.
+ * so managers are tried in turn. The first certificate that is valid and not yet due for renewal is
+ * accepted.
  *
- * If none does, the function falls back to the valid certificate that expires last. That
- * certificate must have a different role or a later expiry than the current one (`held`), or the
- * function throws. A manager that cannot reach any other manager signs its own certificate.
+ * If there is no such certificate, the valid one that expires last is used. It must improve on the
+ * current certificate (`held`) by having a different role or a later expiry. Otherwise this
+ * function throws.
+ *
+ * A manager that cannot reach any other manager signs its own certificate.
  */
 export async function renewCertificate(options: {
   readonly managers: readonly string[]
@@ -158,8 +160,8 @@ async function fetchRoot(addr: string, digest: string): Promise<string> {
       .getRootCertificate({}, { deadlineMs: CALL_MS })
       .catch((cause: unknown) => {
         if (!(cause instanceof SwarmError && cause.code === 'unimplemented')) throw cause
-        // A node that does not implement this gRPC call is a worker. Workers listen on their port
-        // only to send images to other nodes.
+        // The node does not implement this gRPC call, so it must be a worker. Workers also listen
+        // on the cluster port, but only to send images to other nodes.
         throw new SwarmError('unavailable', `${addr} is not a manager`, { cause })
       })
     if (digestOf(certificatePem) !== digest)
@@ -211,8 +213,8 @@ export function askManagers<T>(
 }
 
 /**
- * Treats no refusal as final, so that the next manager is always tried. The refusing manager may
- * have stale data, or may not know yet that it was removed from the cluster.
+ * An `isFinal` callback that always moves on to the next manager after a refusal. The refusing
+ * manager may have stale data, or may not know yet that it was removed from the cluster.
  */
 function neverFinal(): boolean {
   return false

@@ -1,8 +1,11 @@
 /**
- * Evaluates the answer that a leaderless manager gets when it asks other managers whether it is
- * still a Raft member. Only the manager's own group can end its membership. If the answer comes
- * from a newer group (after `force-new-cluster`), the manager stops but keeps its log, which may be
- * the only copy of some data (docs/disasters.md). Answers from an older group are ignored.
+ * A manager without a leader asks the other managers whether it is still a Raft member. This file
+ * interprets the answer, depending on which Raft group it comes from:
+ * - The manager's own group: only this answer can end the membership.
+ * - A newer group, created by `force-new-cluster`: the manager stops. It keeps its log, which may
+ *   be the only copy of some data (docs/disasters.md).
+ * - An older group: the answer is ignored.
+ *
  * `role-changes.ts` and the simulator act on the result.
  */
 

@@ -1,9 +1,13 @@
 /**
- * Detects changes to this node's address, such as after a new DHCP lease, a move to another network
- * or a change in the settings. The daemon checks at startup and while it runs, and notifies the
- * managers (`role-changes.ts`). `--advertise-addr` takes precedence, unless `init` or `join`
- * overrode it. Without that setting, the node uses the current address of the interface that had
- * its old address. If no interface ever had the old address, the node is behind NAT and keeps it.
+ * Detects changes to this node's address, for example after a new DHCP lease or a move to another
+ * network. The daemon checks at startup and while it runs, and notifies the managers
+ * (`role-changes.ts`). The first rule that applies determines the address:
+ * 1. Use the daemon's `--advertise-addr` setting. Skip this rule if the user gave `init` or `join`
+ *    a different address and has not changed the setting since.
+ * 2. Keep the saved address if a network interface still has it.
+ * 3. Use the new address of the interface that used to have the saved one.
+ * 4. Keep the saved address. This covers a node behind NAT, whose address was never on an
+ *    interface.
  */
 import { isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
@@ -28,14 +32,14 @@ export function findRelocation(
 }
 
 /**
- * Returns the daemon's `--advertise-addr` setting if the node's saved address overrides it.
- * Otherwise returns an empty string.
+ * Checks whether `init` or `join` overrode the daemon's current `--advertise-addr` setting. Returns
+ * the setting if so, and an empty string otherwise.
  */
 function findOverridden(record: NodeRecord, setting: string, interfaces: Interfaces): string {
   if (record.overriddenSetting !== undefined)
     return record.overriddenSetting === setting ? setting : ''
-  // Records from tsswarm 0.1.0 do not say whether `--advertise-addr` was overridden. After an
-  // upgrade, the saved address wins if an interface still has it.
+  // Records in the format of tsswarm 0.1.0 lack `overriddenSetting`. Assume an override if the
+  // saved address differs from the setting and is still on a network interface.
   const isPresent = linkOf(parseAddress(record.advertiseAddr, 0).host, interfaces) !== undefined
   const isOther = findAdvertised(record, setting, interfaces) !== record.advertiseAddr
   return isPresent && isOther ? setting : ''

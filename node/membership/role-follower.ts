@@ -57,8 +57,8 @@ type Wanted = Pick<NodeChange, 'role' | 'renewCertificate'> &
 
 export class RoleFollower {
   /**
-   * The node's desired role and any request to renew its certificate, as last received from the
-   * managers. Undefined if nothing new has arrived since the last renewal.
+   * The managers' latest instructions: the role that this node should have, and whether it must
+   * renew its certificate. Undefined if no instructions have arrived since the last renewal.
    */
   #wanted: Wanted | undefined
   /**
@@ -77,13 +77,14 @@ export class RoleFollower {
    */
   #isShutOut = false
   /**
-   * Whether this manager may delete the log of a Raft group that `force-new-cluster` has replaced.
-   * Demoting the node grants this permission, and promoting it again does not revoke it.
+   * Whether this manager may delete its old Raft log after `force-new-cluster` has replaced its
+   * group. Set when the node is demoted. It stays set if the node is promoted again.
    */
   #isLogGivenUp = false
   /**
-   * When this manager lost its leader or last asked whether it is still a Raft member, in
-   * wall-clock time. Undefined while it has a leader.
+   * The start of the wait before this manager next asks whether it is still a Raft member, in
+   * wall-clock time. Set when the leader is lost, and again each time the manager asks. Undefined
+   * while there is a leader.
    */
   #aloneSinceMs: number | undefined
   /** When the certificate is due for routine renewal, in wall-clock time. */
@@ -138,9 +139,9 @@ export class RoleFollower {
       this.#renewing = this.#wanted
       return 'renew'
     }
-    // If `force-new-cluster` has replaced this manager's Raft group, the manager does nothing
-    // further. Its log may be the only copy of some data, so the log is kept until an operator
-    // intervenes (docs/disasters.md).
+    // Do not start a manager whose Raft group was replaced by `force-new-cluster` (`isShutOut`).
+    // Its log may be the only copy of some data, so it is kept until an operator intervenes
+    // (docs/disasters.md).
     if (claims.role === 'worker' || isManager || isShutOut) return undefined
     return raftId === 0 || !hasLog ? 'join-and-start' : 'start'
   }
@@ -169,9 +170,9 @@ export class RoleFollower {
   }
 
   /**
-   * Records that another manager refused this node's Raft membership check. Only managers may make
-   * that call, so `permission-denied` means that this node was demoted. The node then requests a
-   * new certificate with its current role.
+   * Handles a refusal from another manager, after this node asked whether it is still a Raft
+   * member. Only managers may ask that, so `permission-denied` means that this node was demoted.
+   * Its next step is then to request a worker certificate.
    */
   refused(code: Code): void {
     if (code === 'permission-denied') this.#wanted ??= { role: 'worker', renewCertificate: true }
@@ -205,9 +206,9 @@ export class RoleFollower {
   }
 
   /**
-   * Whether a certificate renewal requested by the cluster is due. For a role change, it is due
-   * immediately. For a root rotation, renewals are staggered so that they do not overload the
-   * managers.
+   * Whether it is time for a certificate renewal that the managers requested. After a role change,
+   * the node renews immediately. After a root rotation, each node waits for a different time, so
+   * that the renewals do not overload the managers.
    */
   #isAnotherWanted(role: CertificateClaims['role'], wallMs: number): boolean {
     const wanted = this.#wanted

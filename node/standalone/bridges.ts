@@ -48,9 +48,9 @@ export class Bridges {
   }
 
   /**
-   * Creates a node-local network. The caller must ensure that the name is unused. `containers`
-   * lists all containers on this node. If another network's file is damaged, its subnet is inferred
-   * from their addresses, so that the new network does not overlap with it.
+   * Creates a node-local network. The caller must ensure that the name is unused. The new subnet
+   * must not overlap any existing network, including one whose file is damaged. The addresses in
+   * use on such a network are taken from `containers`, which lists all containers on this node.
    */
   create(spec: NetworkSpec, containers: readonly StandaloneContainer[]): Network {
     const { runtime, files } = this.#options

@@ -102,9 +102,9 @@ export class NodeStandalone implements StandaloneContainers {
   readonly #options: StandaloneContainersOptions
   readonly #held = new Map<string, HeldContainer>()
   /**
-   * Containers that are being created or connected to a network. Keeping them here reserves their
-   * names and addresses. Running containers with damaged record files are kept here too, because
-   * their addresses are still in use.
+   * Reserves names and addresses for two kinds of containers:
+   * - containers that are being created or connected to a network
+   * - running containers whose record file is damaged, because their addresses are still in use
    */
   readonly #planned = new Map<string, StandaloneContainer>()
   /** Serializes the start, stop, update and remove operations on each container. */
@@ -160,9 +160,9 @@ export class NodeStandalone implements StandaloneContainers {
       this.#planned.set(id, container)
       this.#options.places.hold(container)
     }
-    // Sets up networking if the node has any `docker run` containers or local networks. Even
-    // containers that use only swarm networks need this step, because it passes their name servers
-    // to the DNS resolver.
+    // Set up networking if the node has any `docker run` containers or local networks. This step
+    // also passes each container's name servers to the DNS resolver. It is therefore needed even if
+    // the containers use only swarm networks.
     const all = this.#listPlanned()
     if (this.listNetworks().length + all.length > 0)
       await this.#options.bridges.tell(all).catch((error: unknown) => {
@@ -292,8 +292,8 @@ export class NodeStandalone implements StandaloneContainers {
       this.#setStatus(held, { ...held.status, stopped: true })
     }
     await this.#options.runtime.inspection.signal(id, number)
-    // Resumes a paused container that is being killed. If SIGKILL has already ended its processes,
-    // resuming fails harmlessly.
+    // Resume a paused container so that it can act on the signal. This may fail because SIGKILL has
+    // already ended its processes, which is harmless.
     if (isEnd && held.status.state === 'paused') await this.resume(id).catch(() => undefined)
     this.#tell(held, 'kill', { signal: String(number) })
     if (number === SIGKILL) await untilEnded(held)
@@ -507,9 +507,9 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Reclaims the requested static IP addresses from any stopped containers that hold them. As in
-   * Docker, only running containers keep an address reserved. The caller must not hold any
-   * container's lock.
+   * Frees the static IP addresses that container `id` requests, by taking them away from stopped
+   * containers. As in Docker, a stopped container has no claim to its address. This method locks
+   * those containers, so the caller must not hold any container's lock.
    */
   async #reclaim(id: string, endpoints: readonly WantedEndpoint[]): Promise<void> {
     for (const endpoint of endpoints.filter(({ ofSwarm }) => !ofSwarm))
@@ -578,8 +578,8 @@ export class NodeStandalone implements StandaloneContainers {
       const { options = emptyStandaloneOptions } = container
       const task = withLiveLinks(container, this.list())
       this.#planned.set(container.id, container)
-      // Sets up both the container's old and new networks on the host. A network must exist before
-      // the container joins it, and until the container has left it.
+      // A network must be set up on the host before the container joins it, and must stay until the
+      // container has left it. So at this point both the old and the new networks are set up.
       await bridges.tell(this.#listPlanned())
       await runtime.standalone.connect(withJoined(task), options)
       this.#change(held, { ...container, status: held.status })
@@ -657,8 +657,8 @@ export class NodeStandalone implements StandaloneContainers {
   async #startAll(): Promise<void> {
     const all = [...this.#held.values()]
     const due = all.filter(({ container }) => mustStartWithDaemon(container))
-    // Marks all containers that are due for a restart before starting the first one, so that users
-    // can stop or remove a container that is still queued.
+    // Mark all due containers as restarting before starting the first one. Users can then stop or
+    // remove a container that is still waiting for its turn.
     for (const held of due)
       this.#setStatus(held, { ...held.status, state: 'restarting', stopped: false })
     for (const { id } of inStartOrder(due.map(({ container }) => container))) {
@@ -713,8 +713,8 @@ export class NodeStandalone implements StandaloneContainers {
       this.#tell(held, 'start')
     } catch (cause) {
       const failure = newStartFailure(cause, held.container, this.list())
-      // It does not count as a failed start if a user stopped or removed the container while it was
-      // waiting for an address.
+      // Record the failed start, unless a user caused it by stopping or removing the container
+      // while it waited for an address.
       if (!held.isEnding) this.#setStatus(held, afterFailure(held.status, failure))
       await this.#unlink(held)
       if (held.isEnding) return
@@ -897,8 +897,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Returns all containers. A container that is being created or connected to a network is returned
-   * with the name and addresses reserved for it.
+   * Returns all containers, including those in `#planned`. If a container is being created or
+   * connected to a network, the result shows its planned name and addresses.
    */
   #listPlanned(): readonly StandaloneContainer[] {
     const current = this.list().map((container) => [container.id, container] as const)
@@ -939,8 +939,8 @@ function withPrefix(prefix: string, check: () => void): void {
 }
 
 /**
- * Builds a placeholder for a container whose record file is damaged, using its id and addresses.
- * The format of each network id shows whether it is a swarm network or a local one.
+ * Builds a placeholder for a container whose record file is damaged. Only its id and addresses are
+ * known. Swarm networks and local networks are told apart by the format of their ids.
  */
 function newUnreadable(id: string, networks: readonly NetworkAddress[]): StandaloneContainer {
   const endpoints = networks.map(({ networkId }) => {

@@ -45,9 +45,9 @@ export class SwarmPlaces {
   }
 
   /**
-   * Throws a SwarmError if adding this container to the node's description would make the
-   * description invalid. The managers would reject all of it, and the node could no longer run
-   * tasks.
+   * Checks that the node description would still be valid with this container added, and throws a
+   * SwarmError if not. The managers reject an invalid description as a whole, which would stop the
+   * node from running any tasks.
    */
   check(container: StandaloneContainer): void {
     const others = [...this.#wanted].flatMap(([id, own]) => (id === container.id ? [] : own))

@@ -38,8 +38,8 @@ type Follower = {
   state: 'waiting' | 'opening' | 'open'
   stream: ContainerStream | undefined
   /**
-   * The next deadline for a node's usage stream. In the `waiting` state, this is when to try
-   * connecting again. In the `open` state, it is when the next report times out.
+   * The meaning depends on `state`. In `waiting`, this is the time of the next connection attempt.
+   * In `open`, it is the deadline for the node's next usage report.
    */
   dueMs: number
   failures: number

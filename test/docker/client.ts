@@ -1,9 +1,10 @@
 /**
  * Finds the docker CLIs installed on this machine, and runs shell commands in which `docker` is one
- * of them. Tests use this to record a command's output against a real Docker Engine, and later to
- * compare it with the output against tsswarm. Both runs pin API version 1.41, because the CLI's
- * requests and output depend on the version, and the Engine used for recording supports nothing
- * newer.
+ * of them. Tests first record a command's output against a real Docker Engine, and later compare it
+ * with the output against tsswarm.
+ *
+ * Both runs must use the same API version, because the CLI's requests and output depend on it. They
+ * use 1.41, the newest version that the recorded Engine supports.
  */
 import { execFile, execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, realpathSync, symlinkSync, writeFileSync } from 'node:fs'

@@ -77,9 +77,9 @@ describe.runIf(isInstalled)('docker', { timeout: 60_000 }, () => {
       return plan.out.trim().split('\n')
     }
     try {
-      // `docker stack deploy` does not send the dependencies between services, so the first
-      // `tsswarm stack plan` shows them as a change. Once tsswarm has deployed them, a second
-      // `docker stack deploy` must not remove them.
+      // `docker stack deploy` does not send the dependencies between services, so tsswarm's first
+      // plan lists them as a change. tsswarm then deploys them. The second plan checks that another
+      // `docker stack deploy` has not removed them.
       expect(await both()).toEqual([
         '~ service shop_api',
         '    Dependencies: nothing -> {"Service":"shop_db","Condition":"started"}',

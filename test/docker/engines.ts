@@ -1,8 +1,10 @@
 /**
  * Starts two real Docker Engines, `alpha` and `beta`, to record their output. Each has its own
  * network namespace, host name and mounts, so the machine's networks stay unchanged. A virtual link
- * connects the two. They share a PID namespace that shuts down when its stdin closes, so they exit
- * even if the recorder is killed.
+ * connects the two.
+ *
+ * They share a PID namespace whose first process exits when its stdin closes. That kills both
+ * Engines, so they never outlive the recorder, even if it is killed.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'

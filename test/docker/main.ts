@@ -1,8 +1,8 @@
 /**
  * `npm run docker:record [-- NAME…]` records the named transcripts, or all of them by default. A
- * transcript is a docker CLI session in which only the commands are written by hand. They are run
- * with each installed docker CLI against two real Docker Engines. Recording requires root on Linux,
- * `dockerd` and `busybox-static`.
+ * transcript is a docker CLI session: handwritten commands and their recorded output. This script
+ * runs the commands with each installed docker CLI against two real Docker Engines. It requires
+ * root on Linux, `dockerd` and `busybox-static`.
  */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -61,8 +61,8 @@ async function record(
 }
 
 /**
- * Attaches newly recorded output to a transcript command. It keeps the newest docker CLI's output,
- * plus that of any older version that differs.
+ * Adds the newly recorded output to one command of a transcript. The output of the newest docker
+ * CLI is always kept. The output of an older CLI is kept only if it differs.
  */
 function withOutputs(
   step: Step,

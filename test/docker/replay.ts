@@ -1,8 +1,8 @@
 /**
  * Replays a transcript (a recorded session of the docker CLI) against tsswarm. The production API
- * runs on a TestBackend with the recording's two nodes and the ingress network of a new swarm.
- * Values that change with each run are masked in the output, as in the recording. Each reply is
- * checked against Docker's API definition.
+ * runs on a TestBackend that mirrors the recorded swarm, with two nodes and an ingress network.
+ * Output values that change between runs are masked, as in the recording. Each reply is checked
+ * against Docker's API definition.
  */
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'

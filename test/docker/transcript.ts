@@ -82,11 +82,11 @@ export function formatSteps(steps: readonly Step[]): string {
 }
 
 /**
- * An allowed difference between the outputs of Docker Engine and tsswarm. `engine` has one of three
- * forms:
- * - Part of a line of the Engine's output. The `tsswarm` field is the text that replaces it.
- * - The same with a leading `…`, which also replaces the text before the match.
- * - A command, `$ docker …`. The `tsswarm` field is that command's complete output.
+ * An allowed difference between the outputs of Docker Engine and tsswarm. The `engine` field has
+ * one of three forms:
+ * - `TEXT`: where the Engine prints TEXT within a line, tsswarm prints the `tsswarm` field instead.
+ * - `…TEXT`: the `tsswarm` field replaces everything from the start of the line through TEXT.
+ * - `$ docker …`: the `tsswarm` field is the complete output of this command.
  */
 export type Difference = { readonly engine: string; readonly tsswarm: readonly string[] }
 

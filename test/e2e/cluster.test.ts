@@ -300,9 +300,9 @@ test('all managers report the same events, and none is missed during a restart',
   await cluster.untilReady(first, 4)
   await remove('told')
 
-  // The events may mention more tasks than the service has replicas. On a busy machine, a node may
-  // lose its connection long enough for its tasks to be replaced. Tasks of the previous test may
-  // also end during this test.
+  // The events may mention more tasks than the service has replicas, for two reasons. On a busy
+  // machine, a node may be disconnected long enough for its tasks to be replaced. Also, tasks from
+  // the previous test may end during this one.
   const count = (events: string, what: string) => events.split(what).length - 1
   const tasksOf = (events: string, action: string) =>
     events

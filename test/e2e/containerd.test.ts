@@ -967,8 +967,8 @@ test('devices are added by path and by CDI name with their edits', async () => {
   const tryOut = (path: string, device: Partial<Device>): Promise<string> =>
     outputOf(
       `echo $ACME $(cat /acme/name); (: < ${path}) && echo read; (: > ${path}) && echo write`,
-      // The test device is the kernel log, which requires CAP_SYSLOG. With that capability granted,
-      // only the device's cgroup rule can deny access.
+      // The test device is the kernel log, and reading it requires CAP_SYSLOG. Grant that
+      // capability, so that any denied access must come from the device's cgroup rule.
       { capabilityAdd: ['SYSLOG'], devices: [{ ...emptyDevice, ...device }] },
     )
 
@@ -1022,8 +1022,8 @@ test('a container can share the PID and IPC namespaces of its node, and is pinne
   expect(shared).toBe(host.stdout.trim())
   expect(own.split('\n').slice(2)).toEqual(['1024', 'Cpus_allowed_list:\t0'])
   expect(await exitOf(parent)).toMatchObject({ exitCode: 143 })
-  // The container's child process must be gone too. The container shares the host's PID namespace,
-  // so the kernel does not kill the child when the main process exits.
+  // Check that the runtime also killed the container's child process. The kernel does that when PID
+  // 1 of a namespace exits, but this container shares the host's PID namespace.
   expect(() => readCgroup(parent, 'pids', 'cgroup.procs', 'cgroup.procs')).toThrow('ENOENT')
 })
 

@@ -101,9 +101,9 @@ test('full-size packets pass, unless a link has a smaller MTU or VXLAN is blocke
   expect(ip('netns')).not.toContain(`ts-${hash}-`)
 
   ip('-n', bridge, 'link', 'set', name, 'mtu', '1400')
-  // The largest packet has 1354 bytes: the link's MTU of 1400, minus 50 for the overlay header,
-  // plus 4 that a bridge allows for a VLAN tag. The MTU limits only one direction, so only that one
-  // is checked.
+  // The expected size is the link's MTU of 1400 bytes, minus 50 for the overlay header, plus 4 that
+  // a bridge allows for a VLAN tag. The lower MTU affects only one direction, so the other is not
+  // checked.
   expect((await probe())[0]).toBe(1_354)
   ip('-n', bridge, 'link', 'set', name, 'mtu', '1500')
 

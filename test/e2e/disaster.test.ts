@@ -132,8 +132,8 @@ test('force-new-cluster is refused while there is a quorum', async () => {
 test('a manager with an old copy of its directory refuses to start and names the remedy', async () => {
   const leader = await cluster.leader(survivor)
   const old = cluster.hosts.find((host) => host !== leader) ?? cluster.host(1)
-  // The backup includes `log.mark`, which identifies the Raft log's newest record. If only the log
-  // were restored, it would not match this file, and the manager would detect that the log is
+  // Back up `log.mark` along with the Raft log. That file identifies the log's newest record.
+  // Without it, the restored manager would see the mismatch and know right away that its log is
   // outdated.
   const copied = ['raft', 'identity/log.mark']
   const copy = join(cluster.folder, 'copy')

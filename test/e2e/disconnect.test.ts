@@ -1,8 +1,10 @@
 /**
  * Tests hosts that lose their connection to the managers, with real daemons and processes
- * (docs/disconnect.md). Some tasks must never run twice, so their agent stops them after a timeout,
- * before their replacements start. Other tasks are configured to keep running and get their slot
- * back on reconnection. The test asks the kernel which processes are actually running.
+ * (docs/disconnect.md). The tests ask the kernel which processes are actually running. They cover
+ * two kinds of tasks:
+ * - Tasks that must never run twice. Their agent stops them after a timeout, before their
+ *   replacements start.
+ * - Tasks that keep running, and get their slot back when the host reconnects.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Host, sleep, waitFor } from '../../deploy/quickstart/cluster.ts'

@@ -1,9 +1,10 @@
 /**
- * Tests unmodified Docker clients against a cluster. `docker stack deploy` creates a stack of five
- * services, and a redeploy updates only the services whose files were edited. Two client libraries,
- * dockerode for Node.js and Docker's Python SDK, run all their swarm calls against both tsswarm and
- * a real Docker Engine. The results must match, except for the differences listed in
- * docs/docker-api.md.
+ * Tests unmodified Docker clients against a cluster.
+ * - `docker stack deploy` creates a stack of five services. A redeploy must update only the
+ *   services whose files were edited.
+ * - dockerode (Node.js) and Docker's Python SDK run all their swarm calls against both tsswarm and
+ *   a real Docker Engine. The results must match, except for the differences listed in
+ *   docs/docker-api.md.
  */
 import { execFile } from 'node:child_process'
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'

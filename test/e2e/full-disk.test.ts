@@ -67,8 +67,8 @@ test('a daemon that starts on a full disk reports it, keeps its containers, and 
 
 test('a host that boots with a full disk runs its tasks when there is space again', async () => {
   const before = await cluster.untilRunning(host, 'web', 2)
-  // The simulated power cut unmounts the state directory's file system. A bind mount elsewhere
-  // keeps its contents, so that it can be mounted again.
+  // The simulated power cut unmounts the state directory's file system, which would lose its
+  // contents. Keep it alive with a second bind mount, and mount it back afterward.
   const kept = join(cluster.state.place.folder, 'disk')
   execFileSync('mount', ['--mkdir', '--bind', '--make-private', host.stateDirectory, kept])
   cluster.cutPower(host)

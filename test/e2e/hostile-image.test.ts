@@ -288,8 +288,9 @@ function hardLink(path: string, target: string): ImageFile {
 }
 
 /**
- * Returns a decompression bomb: an image with two 5 GB files of zeros. Its small layer repeats one
- * compressed chunk, which works because concatenated gzip streams are valid gzip.
+ * Returns a decompression bomb: a small image that unpacks to two 5 GB files of zeros. The layer is
+ * built by repeating one compressed chunk. This works because concatenated gzip streams are valid
+ * gzip.
  */
 function newBomb(): BuiltImage {
   const piece = gzipSync(Buffer.alloc(64 << 20))

@@ -32,8 +32,8 @@ import { type ContainerSpec, emptyContainerSpec, emptyTaskSpec } from '../../pro
 import { openTestHost, type TestHost } from './keeper-host.ts'
 
 /**
- * Intercepts a request to a registry. The function either answers the request itself, or returns
- * how many bytes of the registry's response the proxy forwards.
+ * Intercepts a request to a registry. Returns `answered` if the function has sent the response
+ * itself. Otherwise it returns how many bytes of the registry's response the proxy should forward.
  */
 export type Meddle = (request: IncomingMessage, response: ServerResponse) => 'answered' | number
 

@@ -82,8 +82,8 @@ test('a pull continues after a restart of its registry at 60 %', async () => {
 
   expect(restarted).toBeDefined()
   expect(said).toBe(`${hash('sha256', Buffer.concat(noise))}  -`)
-  // The download must resume after the registry's crash, so that only the data in transit is sent
-  // twice. A restart from the beginning would transfer 1.6 times the size of the image.
+  // Check that the download resumed after the registry's crash. Then only the data that was in
+  // transit is sent twice. Starting over would have transferred 1.6 times the size of the image.
   expect(sentBytes / sizeBytes).toBeLessThan(1.35)
 })
 

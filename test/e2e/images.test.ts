@@ -1,7 +1,7 @@
 /**
  * Tests managing a node's images with the unmodified docker CLI. Images that a service needs cannot
- * be removed. The node is a worker with its own registry on loopback. All hosts can also reach this
- * registry over TLS, using a password and a certificate stored under `/etc/docker`.
+ * be removed. The node under test is a worker that runs a registry on loopback. The registry is
+ * also open to all hosts over TLS, with a password. Its certificate is stored under `/etc/docker`.
  */
 import { type ChildProcess, execFile, execFileSync, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -225,8 +225,8 @@ test('a service on all nodes uses a private registry with its certificate and lo
   await cluster.untilRunning(leader, 'private', 2)
   const stored = JSON.stringify(await cluster.call(leader, 'GET', '/services/private'))
   expect(stored).toContain(`${locked}/app:1@${image.manifest.digest}`)
-  // Clients send registry credentials in base64. The test encodes only their first 39 bytes: 39 is
-  // a multiple of three, so the result is a prefix of the full base64 text.
+  // Search the disks for the registry credentials, which clients send in base64. Base64 encodes
+  // groups of three bytes, so encoding the first 39 bytes yields an exact prefix of the full text.
   const secret = Buffer.from(`{"username":"${name}","password":"${password}"`).subarray(0, 39)
   const kept = cluster.hosts.map((host) => host.stateDirectory)
   const search = ['-rlF', secret.toString('base64url'), ...kept]

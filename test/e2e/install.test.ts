@@ -1,7 +1,7 @@
 /**
- * Tests the installer on hosts with and without systemd. Each host is a set of namespaces in which
- * empty directories cover the paths that the installer modifies, so nothing is left on this
- * machine.
+ * Tests the installer on hosts with and without systemd. Each host is a set of namespaces.
+ * Temporary file systems are mounted over the paths that the installer modifies, so nothing is left
+ * on this machine.
  */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'

@@ -1,8 +1,13 @@
 /**
- * Parses the data-driven test format of etcd-io/raft. A test case consists of a command line, input
- * lines, a `----` separator, and the expected output, which ends at a blank line. Output enclosed
- * in doubled `----` lines may contain blank lines. Between cases, `#` starts a comment. Other files
- * define what the commands and their arguments mean.
+ * Parses the data-driven test format of etcd-io/raft. Other files define what the commands and
+ * their arguments mean. A test case has these parts:
+ * 1. a command line
+ * 2. input lines
+ * 3. a `----` separator
+ * 4. the expected output, up to the next blank line
+ *
+ * Output that contains blank lines must be enclosed in doubled `----` lines. Between cases, `#`
+ * starts a comment.
  */
 
 /** An argument of a command: `key`, `key=value` or `key=(value, value)`. */

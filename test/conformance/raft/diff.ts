@@ -30,8 +30,8 @@ export function diffLines(expected: string, actual: string): string {
 }
 
 /**
- * Returns a function that, given `i` and `j`, looks up the length of the longest common subsequence
- * of two suffixes: the first text from line `i`, and the second from line `j`.
+ * Builds the table of longest common subsequences, and returns a lookup function. For `(i, j)`, it
+ * gives the length of the longest common subsequence of `a.slice(i)` and `b.slice(j)`.
  */
 function longestCommon(
   a: readonly string[],

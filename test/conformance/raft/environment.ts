@@ -1,8 +1,11 @@
 /**
- * The simulated cluster for etcd's interaction tests. It has nodes with their storage, one ordered
- * queue of in-flight messages, and a work queue for each storage thread. A node's state machine
- * just concatenates the data of the entries that it applies, and its latest state serves as the
- * snapshot. Each step is printed in etcd's format.
+ * The simulated cluster for etcd's interaction tests. It consists of:
+ * - the nodes and their storage
+ * - one ordered queue of in-flight messages
+ * - a work queue for each storage thread
+ *
+ * A node's state machine just concatenates the data of the entries that it applies. The result also
+ * serves as the node's snapshot. Each step is printed in etcd's format.
  */
 import { defined } from '../../../lib/assert.ts'
 import { newSeededRandom } from '../../../lib/random.ts'

@@ -1,7 +1,7 @@
 /**
- * Runs etcd's quorum test files, which use the commands `committed` and `vote` on a simple or a
- * joint configuration. Each result is cross-checked, for example with a second algorithm or with
- * the two halves of a joint configuration swapped. Results that disagree are printed.
+ * Runs etcd's quorum test files. Their commands, `committed` and `vote`, apply to a simple or a
+ * joint configuration. Each result is also computed in other ways, such as with a second algorithm
+ * or with the halves of a joint configuration swapped. Any disagreement is printed.
  */
 import {
   type AcknowledgedIndex,

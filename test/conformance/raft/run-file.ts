@@ -1,8 +1,7 @@
 /**
- * Runs one of etcd's test data files. The file's directory name determines the kind of test. Each
- * case's output is compared with the expected output, and all differences are reported. With the
- * `behaviour` option, log lines are ignored, and output that consists only of log lines counts as
- * `ok`.
+ * Runs one of etcd's test data files, and reports every case whose output differs from the expected
+ * output. The file's directory name determines the kind of test. With the `behaviour` option, log
+ * lines are removed before the comparison. If nothing remains, the output counts as `ok`.
  */
 import { basename, dirname, resolve } from 'node:path'
 import { newConfChange } from './confchange.ts'
