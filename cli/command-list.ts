@@ -10,12 +10,12 @@ import { withNodeFlag } from './node-flag.ts'
 export const ENTRIES: readonly Entry[] = [
   {
     name: 'daemon',
-    summary: 'Run this node: an agent, and a manager if it has that role',
+    summary: 'Run the daemon for this node, as a worker or manager',
     load: async () => (await import('./command/daemon.ts')).daemonCommand,
   },
   {
     name: 'init',
-    summary: 'Start a swarm with this node as its manager',
+    summary: 'Create a swarm with this node as its manager',
     load: async () => (await import('./command/swarm.ts')).initCommand,
   },
   {
@@ -30,17 +30,17 @@ export const ENTRIES: readonly Entry[] = [
   },
   {
     name: 'join-token',
-    summary: 'Show or rotate the token that nodes join with',
+    summary: 'Show or rotate a token for joining the swarm',
     load: async () => (await import('./command/swarm.ts')).joinTokenCommand,
   },
   {
     name: 'info',
-    summary: 'Show this node and its swarm',
+    summary: 'Show information about this node and its swarm',
     load: async () => (await import('./command/info.ts')).infoCommand,
   },
   {
     name: 'doctor',
-    summary: 'Examine all nodes of the swarm and suggest remedies',
+    summary: 'Check all nodes for problems and suggest fixes',
     load: async () => (await import('./command/doctor.ts')).doctorCommand,
   },
   {
@@ -50,12 +50,12 @@ export const ENTRIES: readonly Entry[] = [
   },
   {
     name: 'events',
-    summary: 'Show the events of the swarm',
+    summary: 'Stream events from the swarm',
     load: async () => (await import('./command/events.ts')).eventsCommand,
   },
   {
     name: 'version',
-    summary: 'Show the versions of command line and daemon',
+    summary: 'Show the client and daemon versions',
     load: async () => (await import('./command/version.ts')).versionCommand,
   },
   {
@@ -65,7 +65,7 @@ export const ENTRIES: readonly Entry[] = [
   },
   {
     name: 'node',
-    summary: 'Manage the nodes of the swarm',
+    summary: 'Manage swarm nodes',
     load: async () => (await import('./command/node.ts')).nodeCommands,
   },
   {
@@ -75,12 +75,12 @@ export const ENTRIES: readonly Entry[] = [
   },
   {
     name: 'stack',
-    summary: 'Manage applications that are described by Compose files',
+    summary: 'Manage applications defined in Compose files',
     load: async () => (await import('./command/stack.ts')).stackCommands,
   },
   {
     name: 'task',
-    summary: 'Run commands and copy files in the containers of tasks',
+    summary: 'Run commands and copy files in task containers',
     load: async () => (await import('./command/task.ts')).taskCommands,
   },
   {
@@ -100,7 +100,7 @@ export const ENTRIES: readonly Entry[] = [
   },
   {
     name: 'volume',
-    summary: 'Manage the volumes of this node',
+    summary: 'Manage volumes on this node',
     load: async () => (await import('./command/volume.ts')).volumeCommands,
   },
   {
@@ -110,54 +110,54 @@ export const ENTRIES: readonly Entry[] = [
   },
   {
     name: 'image',
-    summary: 'Manage the images of all nodes',
+    summary: 'Manage images across all nodes',
     load: async () => (await import('./command/image.ts')).imageCommands.map(withNodeFlag),
   },
   ...listOfModule(async () => (await import('./command/image.ts')).imageShortcuts, {
-    images: 'List the images of all nodes',
-    pull: 'Pull an image from its registry to this node',
-    push: 'Push an image that any node has to its registry',
-    tag: 'Give an image of this node another name',
+    images: 'List images on all nodes',
+    pull: 'Pull an image from a registry to this node',
+    push: 'Push an image from any node to a registry',
+    tag: 'Add a name to an image on this node',
     rmi: 'Remove images from all nodes',
   }),
   ...listOfModule(async () => (await import('./command/container.ts')).containerCommands, {
-    run: 'Create a container and start it',
+    run: 'Create and start a container',
     create: 'Create a container without starting it',
-    ps: 'List the containers of a node',
-    logs: 'Show the output of a container',
+    ps: 'List containers on a node',
+    logs: "Show a container's logs",
     exec: 'Run a command in a container',
-    attach: 'Attach to the first process of a container',
-    cp: 'Copy files between here and a container',
+    attach: "Attach to a container's main process",
+    cp: 'Copy files between this machine and a container',
     start: 'Start containers',
     stop: 'Stop containers',
-    restart: 'Stop containers and start them again',
-    kill: 'Send a signal to the first process of containers',
+    restart: 'Restart containers',
+    kill: "Send a signal to each container's main process",
     rm: 'Remove containers',
-    inspect: 'Show the details of containers, images and other objects',
+    inspect: 'Show details of containers, images and other objects',
   }),
   {
     name: 'token',
-    summary: 'Manage the tokens of people and pipelines',
+    summary: 'Manage API tokens for users and pipelines',
     load: async () => (await import('./command/token.ts')).tokenCommands,
   },
   {
     name: 'role',
-    summary: 'Manage the roles of tokens',
+    summary: 'Manage roles for API tokens',
     load: async () => (await import('./command/role.ts')).roleCommands,
   },
   {
     name: 'audit',
-    summary: 'Show who has changed what, on all nodes',
+    summary: 'Show who changed what, across all nodes',
     load: async () => (await import('./command/audit.ts')).auditCommand,
   },
   {
     name: 'completion',
-    summary: 'Print the completion script of a shell',
+    summary: 'Print a shell completion script',
     load: async () => (await import('./command/completion.ts')).completionCommand,
   },
   {
     name: '__complete',
-    summary: 'Print the completions of a command line',
+    summary: 'Print completions for a command line',
     isHidden: true,
     load: async () => (await import('./command/completion.ts')).newCompleteCommand(loadAll),
   },

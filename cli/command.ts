@@ -117,7 +117,7 @@ export type Flags = {
   readonly list: (name: string) => readonly string[]
 }
 
-export const JSON_FLAG: FlagSpec = { flags: '--json', help: 'Machine-readable output and errors' }
+export const JSON_FLAG: FlagSpec = { flags: '--json', help: 'Print output and errors as JSON' }
 
 /** Returns the long name of a flag without dashes. */
 export function nameOfFlag(flags: string): string {

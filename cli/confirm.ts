@@ -7,7 +7,7 @@ import { SwarmError } from '../lib/errors.ts'
 import type { Client } from './client.ts'
 import type { FlagSpec, Flags, World } from './command.ts'
 
-export const YES_FLAG: FlagSpec = { flags: '-y, --yes', help: 'Do not ask' }
+export const YES_FLAG: FlagSpec = { flags: '-y, --yes', help: 'Do not ask for confirmation' }
 
 type Deed = {
   /** The command that needs confirmation, for example `volume prune`. */

@@ -8,7 +8,7 @@ import { usageError } from './usage-error.ts'
 export type Filters = Readonly<Record<string, readonly string[]>>
 
 export function filterFlag(keys: string): FlagSpec {
-  return { flags: '-f, --filter <KEY=VALUE>', help: `Only those that match: ${keys}`, isList: true }
+  return { flags: '-f, --filter <KEY=VALUE>', help: `Filter the output by ${keys}`, isList: true }
 }
 
 /** Returns the filters from the flags. If one is invalid, throws a usage error that quotes it. */

@@ -7,15 +7,15 @@
 export const HOST_OPTIONS = [
   [
     '-H, --host <ADDRESS>',
-    'The daemon: unix:///PATH or tcp://HOST:PORT (env TSSWARM_HOST, DOCKER_HOST)',
+    'Daemon to connect to: unix:///PATH or tcp://HOST:PORT (env TSSWARM_HOST, DOCKER_HOST)',
   ],
-  ['--tlscacert <FILE>', 'Certificates that the daemon of tcp:// is trusted by'],
-  ['--tlscert <FILE>', 'Certificate to show to it'],
-  ['--tlskey <FILE>', 'Key of that certificate'],
-  ['--node <NODE>', 'Use this node of the swarm, through the daemon (env TSSWARM_NODE)'],
+  ['--tlscacert <FILE>', 'CA certificates for verifying a tcp:// daemon'],
+  ['--tlscert <FILE>', 'TLS client certificate'],
+  ['--tlskey <FILE>', 'Private key for the TLS client certificate'],
+  ['--node <NODE>', 'Swarm node to act on, reached through the daemon (env TSSWARM_NODE)'],
   [
     '--consistency <KIND>',
-    'stale: show what the asked manager has, also without a leader; or linearizable (env TSSWARM_CONSISTENCY)',
+    "Read consistency: linearizable, or stale to read the manager's own state even without a leader (env TSSWARM_CONSISTENCY)",
   ],
 ] as const
 

@@ -13,12 +13,12 @@ import { usageError } from './usage-error.ts'
 
 export const INSPECT_FORMAT_FLAG: FlagSpec = {
   flags: '-f, --format <TEMPLATE>',
-  help: 'Print by a Go template, or json',
+  help: 'Output format: json or a Go template',
 }
 
 export const INSPECT_FLAGS: readonly FlagSpec[] = [
   INSPECT_FORMAT_FLAG,
-  { flags: '--pretty', help: 'Print for people' },
+  { flags: '--pretty', help: 'Print in a human-readable format' },
 ]
 
 export type Inspection = {
@@ -33,7 +33,7 @@ export type Inspection = {
   readonly configKey?: string
 }
 
-/** Prints the objects on stdout. Then throws an error if any are missing. */
+/** Prints the objects it finds on stdout, then throws an error if any are missing. */
 export async function inspect(
   world: World,
   flags: Flags,

@@ -8,7 +8,7 @@ import type { CommandSpec } from './command.ts'
 export function withNodeFlag(spec: CommandSpec): CommandSpec {
   return {
     ...spec,
-    flags: [...spec.flags, { flags: '--node <NODE>', help: 'Use this node of the swarm' }],
+    flags: [...spec.flags, { flags: '--node <NODE>', help: 'Swarm node to act on' }],
     run: (invocation) => {
       const node = invocation.flags.text('node')
       const { client } = invocation

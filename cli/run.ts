@@ -82,7 +82,7 @@ function findOperand(args: readonly string[], from: number): number {
 
 function newProgram(found: Loaded | undefined, world: World): Command {
   const program = new Command('tsswarm')
-    .description('A swarm of container hosts: services, their tasks, and the nodes they run on')
+    .description('Run and manage services on a swarm of container hosts')
     .version(`tsswarm version ${manifest.version}`, '-v, --version', 'Show the version')
     .helpOption('-h, --help', 'Show help')
     .helpCommand(false)
@@ -96,7 +96,7 @@ function newProgram(found: Loaded | undefined, world: World): Command {
   for (const [flags, help] of HOST_OPTIONS) program.addOption(new Option(flags, help))
   program.addHelpText(
     'after',
-    "\nRun 'tsswarm COMMAND --help' for more on a command; its flags stand after it.",
+    "\nRun 'tsswarm COMMAND --help' for details. A command's flags go after its name.",
   )
   for (const entry of ENTRIES) addEntry(program, entry, entry === found?.entry ? found : undefined)
   return program

@@ -16,9 +16,9 @@ import type { TemplateObject } from './text/template.ts'
 
 export const TASK_LIST_FLAGS: readonly FlagSpec[] = [
   FORMAT_FLAG,
-  { flags: '--no-resolve', help: 'Show ids instead of names' },
-  { flags: '--no-trunc', help: 'Show ids, images and errors in full' },
-  { flags: '-q, --quiet', help: 'Print ids alone' },
+  { flags: '--no-resolve', help: 'Show IDs instead of names' },
+  { flags: '--no-trunc', help: 'Do not truncate IDs, images and errors' },
+  { flags: '-q, --quiet', help: 'Only display IDs' },
 ]
 
 const ERROR_LENGTH_MAX = 30

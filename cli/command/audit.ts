@@ -13,12 +13,12 @@ const WIDTHS = [20, 10, 10, 15, 10, 28]
 
 export const auditCommand: CommandSpec = {
   name: 'audit',
-  summary: 'Show who has changed what, on all nodes',
+  summary: 'Show who changed what, across all nodes',
   args: '',
   flags: [
-    { flags: '-f, --follow', help: 'Also print new entries' },
-    { flags: '--since <TIME>', help: 'Only entries from a time, or from a duration ago (10m)' },
-    { flags: '-n, --tail <N>', help: 'Number of past entries (default 1000, at most 100000)' },
+    { flags: '-f, --follow', help: 'Keep printing new entries' },
+    { flags: '--since <TIME>', help: 'Show entries since a timestamp or a relative time, such as 10m' },
+    { flags: '-n, --tail <N>', help: 'Number of past entries to show (default 1000, maximum 100000)' },
   ],
   examples: ['tsswarm audit --since 24h', 'tsswarm audit --follow --json'],
   run: showAudit,

@@ -1,8 +1,8 @@
 /**
  * `tsswarm completion SHELL` prints a shell's completion script. The script calls `tsswarm
  * __complete` each time the user presses Tab. Completion must be fast, so object names are omitted
- * if the daemon does not respond quickly. They are fetched with stale reads, which any manager can
- * serve even without a leader.
+ * if the daemon does not respond quickly. The names are fetched with stale reads, which any manager
+ * can serve even without a leader.
  */
 
 import { type Json, listAt, parseJson, textAt, textsAt } from '../../lib/json.ts'
@@ -17,7 +17,7 @@ const WAIT_MS = 1_000
 
 export const completionCommand: CommandSpec = {
   name: 'completion',
-  summary: 'Print the completion script of a shell',
+  summary: 'Print a shell completion script',
   args: '<bash|zsh|fish>',
   flags: [],
   examples: [
@@ -38,7 +38,7 @@ export const completionCommand: CommandSpec = {
 export function newCompleteCommand(loadTree: () => Promise<readonly Loaded[]>): CommandSpec {
   return {
     name: '__complete',
-    summary: 'Print the completions of a command line',
+    summary: 'Print completions for a command line',
     args: '[word...]',
     isPassThrough: true,
     flags: [],

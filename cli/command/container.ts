@@ -23,19 +23,19 @@ import { attachCommand, copyCommand, execCommand, killCommand, stopCommand } fro
 
 const DETACH_KEYS_FLAG: FlagSpec = {
   flags: '--detach-keys <KEYS>',
-  help: 'Keys to detach (default "ctrl-p,ctrl-q")',
+  help: 'Key sequence for detaching (default "ctrl-p,ctrl-q")',
 }
 const NO_CHECKPOINTS = 'there are no checkpoints'
 
 const runCommand: CommandSpec = {
   name: 'run',
-  summary: 'Create a container and start it',
+  summary: 'Create and start a container',
   args: '<image> [command...]',
   isPassThrough: true,
   flags: [
-    { flags: '-d, --detach', help: 'Print its ID and leave it running in the background' },
+    { flags: '-d, --detach', help: 'Run the container in the background and print its ID' },
     DETACH_KEYS_FLAG,
-    { flags: '--sig-proxy', help: 'Pass Ctrl-C and other signals on to it (default true)' },
+    { flags: '--sig-proxy', help: 'Forward Ctrl-C and other signals to the container (default true)' },
     ...CONTAINER_FLAGS,
   ],
   refused: REFUSED,
@@ -60,17 +60,17 @@ const createCommand: CommandSpec = {
 
 const psCommand: CommandSpec = {
   name: 'ps',
-  summary: 'List the containers of a node',
+  summary: 'List containers on a node',
   args: '',
   flags: [
-    { flags: '-a, --all', help: 'Also those that do not run' },
-    filterFlag('ancestor, exited, health, id, is-task, label, name, network, status, volume, …'),
+    { flags: '-a, --all', help: 'Include containers that are not running' },
+    filterFlag('ancestor, exited, health, id, is-task, label, name, network, status, volume, etc.'),
     FORMAT_FLAG,
-    { flags: '-n, --last <N>', help: 'Only the newest N, in any state' },
-    { flags: '-l, --latest', help: 'Only the newest one, in any state' },
-    { flags: '--no-trunc', help: 'Show all columns in full' },
-    { flags: '-q, --quiet', help: 'Print IDs alone' },
-    { flags: '-s, --size', help: 'Show the size of their files' },
+    { flags: '-n, --last <N>', help: 'Show the N newest containers, in any state' },
+    { flags: '-l, --latest', help: 'Show the newest container, in any state' },
+    { flags: '--no-trunc', help: 'Do not truncate output' },
+    { flags: '-q, --quiet', help: 'Only display IDs' },
+    { flags: '-s, --size', help: "Show the size of each container's files" },
   ],
   examples: ['tsswarm ps', 'tsswarm ps --node h2 -a --filter is-task=false'],
   run: listContainers,
@@ -78,15 +78,15 @@ const psCommand: CommandSpec = {
 
 const logsCommand: CommandSpec = {
   name: 'logs',
-  summary: 'Show the output of a container',
+  summary: "Show a container's logs",
   args: '<container>',
   flags: [
-    { flags: '--details', help: 'Show the labels and variables that the log options name' },
-    { flags: '-f, --follow', help: 'Wait for new output' },
-    { flags: '--since <TIME>', help: 'From this date or duration on, such as 10m' },
-    { flags: '-n, --tail <N>', help: 'Only the last N lines (default all)' },
-    { flags: '-t, --timestamps', help: 'Show the time of each line' },
-    { flags: '--until <TIME>', help: 'Up to this date or duration' },
+    { flags: '--details', help: 'Show the labels and variables selected by the log options' },
+    { flags: '-f, --follow', help: 'Show new lines as they are written' },
+    { flags: '--since <TIME>', help: 'Show logs since a timestamp or a relative time, such as 10m' },
+    { flags: '-n, --tail <N>', help: 'Only show the last N lines (default all)' },
+    { flags: '-t, --timestamps', help: 'Show a timestamp on each line' },
+    { flags: '--until <TIME>', help: 'Show logs before a timestamp or a relative time, such as 10m' },
   ],
   examples: ['tsswarm logs -f --tail 20 web', 'tsswarm logs --node h2 db'],
   run: printContainerLogs,
@@ -97,8 +97,8 @@ const startCommand: CommandSpec = {
   summary: 'Start containers',
   args: '<container...>',
   flags: [
-    { flags: '-a, --attach', help: 'Show its output and return its exit code' },
-    { flags: '-i, --interactive', help: 'Also give it what is typed or piped in' },
+    { flags: '-a, --attach', help: "Show the container's output and return its exit code" },
+    { flags: '-i, --interactive', help: 'Attach to the container, including its standard input' },
     DETACH_KEYS_FLAG,
   ],
   refused: { checkpoint: NO_CHECKPOINTS, 'checkpoint-dir': NO_CHECKPOINTS },
@@ -124,7 +124,7 @@ async function start(invocation: Invocation): Promise<void> {
 
 const restartCommand: CommandSpec = {
   name: 'restart',
-  summary: 'Stop containers and start them again',
+  summary: 'Restart containers',
   args: '<container...>',
   flags: stopCommand.flags,
   examples: ['tsswarm restart web', 'tsswarm restart -t 60 db'],
@@ -142,8 +142,8 @@ const rmCommand: CommandSpec = {
   summary: 'Remove containers',
   args: '<container...>',
   flags: [
-    { flags: '-f, --force', help: 'Kill those that run, and ignore those that do not exist' },
-    { flags: '-v, --volumes', help: 'Also remove their anonymous volumes' },
+    { flags: '-f, --force', help: 'Kill running containers and ignore missing ones' },
+    { flags: '-v, --volumes', help: "Also remove the containers' anonymous volumes" },
   ],
   refused: { link: 'links end with their container', '-l': 'links end with their container' },
   examples: ['tsswarm rm web', 'tsswarm rm --node h2 -fv db'],
@@ -164,12 +164,12 @@ const TYPES = ['container', 'image', 'network', 'volume', 'service', 'task', 'no
 
 const inspectCommand: CommandSpec = {
   name: 'inspect',
-  summary: 'Show the details of containers, images and other objects',
+  summary: 'Show details of containers, images and other objects',
   args: '<name...>',
   flags: [
     INSPECT_FORMAT_FLAG,
-    { flags: '-s, --size', help: 'Add the size of a container’s files' },
-    { flags: '--type <TYPE>', help: TYPES.join(', ') },
+    { flags: '-s, --size', help: "Include the size of a container's files" },
+    { flags: '--type <TYPE>', help: `Only look for this type: ${TYPES.join(', ')}` },
   ],
   examples: ["tsswarm inspect -f '{{.State.Status}}' web", 'tsswarm inspect --type image shop:7'],
   run: ({ args, flags, world, client }) => {
@@ -227,12 +227,12 @@ export const containerCommands: readonly CommandSpec[] = [
   },
   {
     ...attachCommand,
-    ...{ summary: 'Attach to the first process of a container', args: '<container>' },
+    ...{ summary: "Attach to a container's main process", args: '<container>' },
     examples: ['tsswarm attach shell'],
   },
   {
     ...copyCommand,
-    summary: 'Copy files between here and a container',
+    summary: 'Copy files between this machine and a container',
     examples: ['tsswarm cp web:/etc/nginx/nginx.conf .', 'tsswarm cp --node h2 ./site web:/srv'],
   },
   {
@@ -242,7 +242,7 @@ export const containerCommands: readonly CommandSpec[] = [
   },
   {
     ...killCommand,
-    ...{ summary: 'Send a signal to the first process of containers', args: '<container...>' },
+    ...{ summary: "Send a signal to each container's main process", args: '<container...>' },
     examples: ['tsswarm kill web', 'tsswarm kill -s HUP proxy'],
   },
 ]

@@ -20,7 +20,7 @@ const PARTS = 2
 
 export const doctorCommand: CommandSpec = {
   name: 'doctor',
-  summary: 'Examine all nodes of the swarm and suggest remedies',
+  summary: 'Check all nodes for problems and suggest fixes',
   args: '',
   flags: [],
   examples: ['tsswarm doctor', 'tsswarm doctor --json'],

@@ -1,9 +1,9 @@
 /**
  * `tsswarm events` prints events in the format of `docker events`. If the connection to a manager
  * is lost, the stream resumes after the last event, on the same manager or another one. If no
- * manager still has the missed events, the command reports a gap. By default it shows the events of
- * tasks instead of containers, because task events also explain why a container is missing. A
- * filter by type selects other events.
+ * manager still has the missed events, the command reports a gap. By default it shows task events
+ * instead of container events, because they also explain why a container is missing. Use `--filter
+ * type=…` to select other events.
  */
 import { defined } from '../../lib/assert.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -26,13 +26,13 @@ const UNAVAILABLE_MAX_MS = 30_000
 
 export const eventsCommand: CommandSpec = {
   name: 'events',
-  summary: 'Show the events of the swarm',
+  summary: 'Stream events from the swarm',
   args: '',
   flags: [
-    filterFlag('type, event, service, node, config, secret, container, label'),
-    { flags: '--since <TIME>', help: 'From a time, a duration ago (10m) or behind an EventID on' },
-    { flags: '--until <TIME>', help: 'Up to a time, and end then' },
-    { flags: '--format <FORMAT>', help: 'json or a Go template' },
+    filterFlag('type, event, service, node, config, secret, container or label'),
+    { flags: '--since <TIME>', help: 'Show events since a timestamp, a relative time (10m) or an EventID' },
+    { flags: '--until <TIME>', help: 'Show events until this time, then exit' },
+    { flags: '--format <FORMAT>', help: 'Output format: json or a Go template' },
   ],
   examples: [
     'tsswarm events --since 10m --filter service=web',

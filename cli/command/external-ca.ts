@@ -13,7 +13,7 @@ const NAME = 'external-ca'
 
 export const EXTERNAL_CA_FLAG: FlagSpec = {
   flags: `--${NAME} <FIELDS>`,
-  help: 'A CFSSL server that signs certificates of nodes: protocol=cfssl,url=https://…[,cacert=FILE]',
+  help: 'CFSSL server that signs node certificates: protocol=cfssl,url=https://…[,cacert=FILE]',
   isList: true,
 }
 

@@ -37,14 +37,14 @@ const ID_LENGTH = 12
 const lsCommand: CommandSpec = {
   name: 'ls',
   aliases: ['list'],
-  summary: 'List the images of all nodes',
+  summary: 'List images on all nodes',
   args: '[repository]',
   flags: [
     { flags: '--digests', help: 'Show digests' },
-    filterFlag('before, dangling, label, reference, since, until'),
+    filterFlag('before, dangling, label, reference, since or until'),
     FORMAT_FLAG,
-    { flags: '--no-trunc', help: 'Print whole IDs' },
-    { flags: '-q, --quiet', help: 'Print IDs alone' },
+    { flags: '--no-trunc', help: 'Do not truncate IDs' },
+    { flags: '-q, --quiet', help: 'Only display IDs' },
   ],
   refused: { all: 'the images of build steps are left out', tree: 'an image has one platform' },
   examples: ['tsswarm image ls', 'tsswarm --node h2 image ls --filter dangling=true'],
@@ -110,11 +110,11 @@ function toRows(
 
 const pullCommand: CommandSpec = {
   name: 'pull',
-  summary: 'Pull an image from its registry to this node',
+  summary: 'Pull an image from a registry to this node',
   args: '<name>',
   flags: [
-    { flags: '-a, --all-tags', help: 'Pull all tags of the repository' },
-    { flags: '-q, --quiet', help: 'Print the name alone' },
+    { flags: '-a, --all-tags', help: 'Pull all tags in the repository' },
+    { flags: '-q, --quiet', help: 'Only display the image name' },
   ],
   refused: {
     'disable-content-trust': 'signatures are not checked',
@@ -134,11 +134,11 @@ const pullCommand: CommandSpec = {
 
 const pushCommand: CommandSpec = {
   name: 'push',
-  summary: 'Push an image that any node has to its registry',
+  summary: 'Push an image from any node to a registry',
   args: '<name>',
   flags: [
-    { flags: '-a, --all-tags', help: 'Push all tags of the repository' },
-    { flags: '-q, --quiet', help: 'Print the name alone' },
+    { flags: '-a, --all-tags', help: 'Push all tags in the repository' },
+    { flags: '-q, --quiet', help: 'Only display the image name' },
   ],
   refused: {
     'disable-content-trust': 'images are not signed',
@@ -165,7 +165,7 @@ const rmCommand: CommandSpec = {
   aliases: ['remove'],
   summary: 'Remove images from all nodes',
   args: '<image...>',
-  flags: [{ flags: '-f, --force', help: 'Also remove images of ended containers' }],
+  flags: [{ flags: '-f, --force', help: 'Remove images even if stopped containers use them' }],
   refused: {
     'no-prune': 'the images of build steps are removed too',
     platform: 'a node has images of its own platform',
@@ -179,11 +179,11 @@ const rmCommand: CommandSpec = {
 
 const loadCommand: CommandSpec = {
   name: 'load',
-  summary: 'Load images from an archive into this node, for services on all nodes',
+  summary: 'Load images from an archive onto this node, for use by services on any node',
   args: '',
   flags: [
-    { flags: '-i, --input <FILE>', help: 'The archive, instead of standard input' },
-    { flags: '-q, --quiet', help: 'Print nothing' },
+    { flags: '-i, --input <FILE>', help: 'Read the archive from a file instead of standard input' },
+    { flags: '-q, --quiet', help: 'Suppress output' },
   ],
   refused: { platform: 'a node has images of its own platform' },
   examples: ['tsswarm image load -i shop.tar', 'docker save shop:7 | tsswarm image load'],
@@ -205,9 +205,9 @@ const loadCommand: CommandSpec = {
 
 const saveCommand: CommandSpec = {
   name: 'save',
-  summary: 'Write images of this node to an archive',
+  summary: 'Save images from this node to an archive',
   args: '<image...>',
-  flags: [{ flags: '-o, --output <FILE>', help: 'The archive, instead of standard output' }],
+  flags: [{ flags: '-o, --output <FILE>', help: 'Write the archive to a file instead of standard output' }],
   refused: { platform: 'a node has images of its own platform' },
   examples: [
     'tsswarm image save -o shop.tar shop:7',
@@ -239,7 +239,7 @@ async function writeWhole(path: string, data: AsyncIterable<Uint8Array>): Promis
 
 const inspectCommand: CommandSpec = {
   name: 'inspect',
-  summary: 'Show the details of images of this node',
+  summary: 'Show details of images on this node',
   args: '<image...>',
   flags: [INSPECT_FORMAT_FLAG],
   examples: ["tsswarm image inspect -f '{{.Config.Cmd}}' shop:7"],
@@ -252,12 +252,12 @@ const inspectCommand: CommandSpec = {
 
 const pruneCommand: CommandSpec = {
   name: 'prune',
-  summary: 'Remove images of this node that have no tag and no container',
+  summary: 'Remove unused, untagged images from this node',
   args: '',
   flags: [
-    { flags: '-a, --all', help: 'Also pulled images that have a tag' },
-    { flags: '--filter <KEY=VALUE>', help: 'Only those that match: label, until', isList: true },
-    { flags: '-f, --force', help: 'Do not ask' },
+    { flags: '-a, --all', help: 'Also remove unused pulled images that have a tag' },
+    { flags: '--filter <KEY=VALUE>', help: 'Filter the images to remove by label or until', isList: true },
+    { flags: '-f, --force', help: 'Do not ask for confirmation' },
   ],
   examples: ['tsswarm image prune --all --filter until=24h'],
   run: async ({ flags, world, client }) => {
@@ -274,7 +274,7 @@ const pruneCommand: CommandSpec = {
 
 const tagCommand: CommandSpec = {
   name: 'tag',
-  summary: 'Give an image of this node another name',
+  summary: 'Add a name to an image on this node',
   args: '<image> <name>',
   flags: [],
   examples: ['tsswarm image tag shop:7 registry.example.org/shop:7'],

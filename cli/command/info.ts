@@ -11,9 +11,9 @@ import { compileTemplate } from '../text/template.ts'
 
 export const infoCommand: CommandSpec = {
   name: 'info',
-  summary: 'Show this node and its swarm',
+  summary: 'Show information about this node and its swarm',
   args: '',
-  flags: [{ flags: '-f, --format <TEMPLATE>', help: 'Print by a Go template, or json' }],
+  flags: [{ flags: '-f, --format <TEMPLATE>', help: 'Output format: json or a Go template' }],
   examples: ['tsswarm info', "tsswarm info --format '{{.Swarm.LocalNodeState}}'"],
   run: async ({ flags, world, client }) => {
     const info = await client.get('/info')

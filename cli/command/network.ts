@@ -33,41 +33,41 @@ const HEADINGS = {
 
 const createCommand: CommandSpec = {
   name: 'create',
-  summary: "Create a network of the swarm, or a node's config-only one",
+  summary: 'Create a swarm network, or a config-only network on this node',
   args: '<network>',
   flags: [
-    { flags: '-d, --driver <DRIVER>', help: 'overlay, which is the default, or macvlan' },
-    { flags: '--scope <SCOPE>', help: 'swarm, which is the default' },
+    { flags: '-d, --driver <DRIVER>', help: 'Network driver: overlay or macvlan (default overlay)' },
+    { flags: '--scope <SCOPE>', help: 'Network scope (default swarm)' },
     {
       flags: '--config-only',
-      help: 'What this node knows of a network of its site, for macvlan networks to be made from',
+      help: "Only store this node's local network settings, for use by macvlan networks",
     },
     {
       flags: '--config-from <NETWORK>',
-      help: 'For macvlan: the config-only network that each node has for it',
+      help: "Config-only network that holds each node's macvlan settings",
     },
     {
       flags: '--subnet <SUBNET>',
-      help: 'Subnet such as 10.1.0.0/24; one of each family',
+      help: 'Subnet, such as 10.1.0.0/24 (one per IP version)',
       isList: true,
     },
-    { flags: '--gateway <ADDRESS>', help: 'Address kept free as the gateway', isList: true },
-    { flags: '--ip-range <SUBNET>', help: 'Assign only addresses in this range', isList: true },
+    { flags: '--gateway <ADDRESS>', help: 'Address to reserve for the gateway', isList: true },
+    { flags: '--ip-range <SUBNET>', help: 'Only assign addresses from this range', isList: true },
     {
       flags: '--aux-address <NAME=ADDRESS>',
-      help: 'Address that is never assigned',
+      help: 'Reserve an address so that it is never assigned',
       isList: true,
     },
-    { flags: '--ipv6', help: 'Give tasks an IPv6 address too' },
-    { flags: '--internal', help: 'Permit only connections between its tasks' },
-    { flags: '--ingress', help: 'The network over which published ports come in' },
-    { flags: '--attachable', help: 'Stored only, because all containers belong to services' },
+    { flags: '--ipv6', help: 'Also assign IPv6 addresses' },
+    { flags: '--internal', help: 'Only allow connections within the network' },
+    { flags: '--ingress', help: 'Create the routing mesh network for published ports' },
+    { flags: '--attachable', help: 'Allow standalone containers to join the network' },
     {
       flags: '-o, --opt <KEY=VALUE>',
-      help: 'Option: encrypted, com.docker.network.driver.mtu=1400; of a config-only network parent=eth0',
+      help: 'Driver option, such as encrypted, com.docker.network.driver.mtu=1400 or (with --config-only) parent=eth0',
       isList: true,
     },
-    { flags: '--label <KEY=VALUE>', help: 'Label of the network', isList: true },
+    { flags: '--label <KEY=VALUE>', help: 'Set a label on the network', isList: true },
   ],
   refused: {
     'ipam-driver': 'managers give out all addresses themselves',
@@ -118,10 +118,10 @@ const lsCommand: CommandSpec = {
   summary: 'List networks',
   args: '',
   flags: [
-    filterFlag('dangling, driver, id, label, name, scope, type'),
+    filterFlag('dangling, driver, id, label, name, scope or type'),
     FORMAT_FLAG,
-    { flags: '--no-trunc', help: 'Show ids and names in full' },
-    { flags: '-q, --quiet', help: 'Print ids alone' },
+    { flags: '--no-trunc', help: 'Do not truncate IDs and names' },
+    { flags: '-q, --quiet', help: 'Only display IDs' },
   ],
   examples: ['tsswarm network ls --filter scope=swarm'],
   run: async ({ flags, world, client }) => {
@@ -163,11 +163,11 @@ const lsCommand: CommandSpec = {
 
 const inspectCommand: CommandSpec = {
   name: 'inspect',
-  summary: 'Show networks in full',
+  summary: 'Show details of networks',
   args: '<network...>',
   flags: [
     ...INSPECT_FLAGS,
-    { flags: '-v, --verbose', help: 'Also who is on them and where, and what each node has of it' },
+    { flags: '-v, --verbose', help: "Also show services, tasks and each node's view of the network" },
   ],
   examples: ['tsswarm network inspect --verbose front'],
   run: async ({ args, flags, world, client }) => {
@@ -207,10 +207,10 @@ const pruneCommand: CommandSpec = {
   flags: [
     {
       flags: '--filter <KEY=VALUE>',
-      help: 'Only those that match: label, label!, until',
+      help: 'Filter the networks to remove by label, label! or until',
       isList: true,
     },
-    { flags: '-f, --force', help: 'Do not ask' },
+    { flags: '-f, --force', help: 'Do not ask for confirmation' },
   ],
   examples: ['tsswarm network prune --filter until=24h'],
   run: async ({ flags, world, client }) => {
@@ -226,7 +226,7 @@ const pruneCommand: CommandSpec = {
 
 const rotateKeysCommand: CommandSpec = {
   name: 'rotate-keys',
-  summary: 'Give encrypted networks new keys now, as every twelve hours',
+  summary: 'Rotate the keys of encrypted networks now (automatic every 12 hours)',
   args: '',
   flags: [],
   examples: ['tsswarm network rotate-keys'],

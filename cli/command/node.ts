@@ -43,10 +43,10 @@ const lsCommand: CommandSpec = {
   summary: 'List nodes',
   args: '',
   flags: [
-    filterFlag('id, label, node.label, membership, name, role'),
+    filterFlag('id, label, node.label, membership, name or role'),
     FORMAT_FLAG,
     NO_TRUNC_FLAG,
-    { flags: '-q, --quiet', help: 'Print ids alone' },
+    { flags: '-q, --quiet', help: 'Only display IDs' },
   ],
   examples: [
     'tsswarm node ls',
@@ -125,7 +125,7 @@ function hostname(node: Json): string {
 
 const inspectCommand: CommandSpec = {
   name: 'inspect',
-  summary: 'Show nodes in full',
+  summary: 'Show details of nodes',
   args: '<node...>',
   flags: INSPECT_FLAGS,
   examples: [
@@ -144,9 +144,9 @@ const inspectCommand: CommandSpec = {
 
 const psCommand: CommandSpec = {
   name: 'ps',
-  summary: 'List tasks on nodes (this one by default)',
+  summary: 'List tasks on nodes (default: this node)',
   args: '[node...]',
-  flags: [filterFlag('id, name, label, desired-state'), ...TASK_LIST_FLAGS],
+  flags: [filterFlag('id, name, label or desired-state'), ...TASK_LIST_FLAGS],
   examples: ['tsswarm node ps', 'tsswarm node ps worker1 --filter desired-state=running'],
   run: async ({ args, flags, world, client }) => {
     const filters = readFilters(flags)
@@ -167,15 +167,15 @@ const psCommand: CommandSpec = {
 
 const updateCommand: CommandSpec = {
   name: 'update',
-  summary: 'Change a node',
+  summary: 'Update a node',
   args: '<node>',
   flags: [
-    { flags: '--availability <STATE>', help: 'active, pause or drain' },
+    { flags: '--availability <STATE>', help: 'Node availability: active, pause or drain' },
     {
       flags: '--drain-deadline <DURATION>',
-      help: 'How long a drain waits for services that ask for it (default 1h)',
+      help: 'Time until a drain stops all remaining tasks (default 1h)',
     },
-    { flags: '--role <ROLE>', help: 'worker or manager' },
+    { flags: '--role <ROLE>', help: 'Node role: worker or manager' },
     { flags: '--label-add <KEY=VALUE>', help: 'Add or change a label', isList: true },
     { flags: '--label-rm <KEY>', help: 'Remove a label', isList: true },
   ],
@@ -237,7 +237,7 @@ const rmCommand: CommandSpec = {
   aliases: ['remove'],
   summary: 'Remove nodes from the swarm',
   args: '<node...>',
-  flags: [{ flags: '-f, --force', help: 'Also a node that is not down; its tasks move first' }],
+  flags: [{ flags: '-f, --force', help: 'Remove a node even if it is not down, moving its tasks first' }],
   examples: ['tsswarm node rm worker1', 'tsswarm node rm --force worker1'],
   run: ({ args, flags, world, client }) =>
     forEachArgument(args, async (ref) => {
@@ -256,13 +256,13 @@ export const nodeCommands: readonly CommandSpec[] = [
   roleCommand({
     name: 'promote',
     role: 'manager',
-    summary: 'Make nodes managers',
+    summary: 'Promote nodes to managers',
     done: (ref) => `Node ${ref} promoted to a manager in the swarm.`,
   }),
   roleCommand({
     name: 'demote',
     role: 'worker',
-    summary: 'Make managers workers',
+    summary: 'Demote managers to workers',
     done: (ref) => `Manager ${ref} demoted in the swarm.`,
   }),
   rmCommand,

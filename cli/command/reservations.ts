@@ -27,12 +27,12 @@ const SERVICE_COLUMN: ListColumn = {
 
 export const reservationsCommand: CommandSpec = {
   name: 'reservations',
-  summary: 'Show the reserved resources of nodes, or of the services on given nodes',
+  summary: 'Show reserved resources per node, or per service on the given nodes',
   args: '[node...]',
   flags: [
     FORMAT_FLAG,
     NO_TRUNC_FLAG,
-    { flags: '-q, --quiet', help: 'Print names of nodes or services alone' },
+    { flags: '-q, --quiet', help: 'Only display node or service names' },
   ],
   examples: ['tsswarm node reservations', 'tsswarm node reservations worker1'],
   run: async ({ args, flags, world, client }) => {

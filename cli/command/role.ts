@@ -17,7 +17,7 @@ const ALLOW_FLAG: FlagSpec = {
 export const roleCommands: readonly CommandSpec[] = [
   {
     name: 'create',
-    summary: 'Define a role',
+    summary: 'Create a role',
     args: '<name>',
     flags: [ALLOW_FLAG],
     examples: ['tsswarm role create support --allow service:read,logs --allow node:read'],
@@ -30,7 +30,7 @@ export const roleCommands: readonly CommandSpec[] = [
   },
   {
     name: 'update',
-    summary: 'Replace the permissions of a role, also for its existing tokens',
+    summary: "Replace a role's permissions, including for existing tokens",
     args: '<role>',
     flags: [ALLOW_FLAG],
     examples: ['tsswarm role update support --allow service:read,logs,update --allow node:read'],
@@ -46,14 +46,14 @@ export const roleCommands: readonly CommandSpec[] = [
     aliases: ['list'],
     summary: 'List roles with their permissions',
     args: '',
-    flags: [FORMAT_FLAG, NO_TRUNC_FLAG, { flags: '-q, --quiet', help: 'Print only the names' }],
+    flags: [FORMAT_FLAG, NO_TRUNC_FLAG, { flags: '-q, --quiet', help: 'Only display names' }],
     examples: ['tsswarm role ls --no-trunc'],
     run: listRoles,
   },
   {
     name: 'rm',
     aliases: ['remove'],
-    summary: 'Remove roles that no token has',
+    summary: 'Remove roles that no token uses',
     args: '<role...>',
     flags: [],
     examples: ['tsswarm role rm support'],

@@ -49,8 +49,8 @@ function createCommand(kind: Kind): CommandSpec {
     summary: `Create a ${kind} from a file or standard input`,
     args: kind === 'secret' ? '<name> [file]' : '<name> <file>',
     flags: [
-      { flags: '-l, --label <KEY=VALUE>', help: `Label of the ${kind}`, isList: true },
-      { flags: '--template-driver <KIND>', help: 'golang: a Go template, filled in for each task' },
+      { flags: '-l, --label <KEY=VALUE>', help: `Set a label on the ${kind}`, isList: true },
+      { flags: '--template-driver <KIND>', help: 'Template driver: golang renders the data as a Go template for each task' },
     ],
     refused: kind === 'secret' ? { driver: NO_DRIVERS, '-d': NO_DRIVERS } : {},
     examples: [
@@ -81,14 +81,14 @@ function createCommand(kind: Kind): CommandSpec {
 function updateCommand(kind: Kind): CommandSpec {
   return {
     name: 'update',
-    summary: `Change a ${kind}, and update the services that use it`,
+    summary: `Update a ${kind} and the services that use it`,
     args: `<${kind}> [file]`,
     flags: [
       { flags: '--label-add <KEY=VALUE>', help: 'Add or change a label', isList: true },
       { flags: '--label-rm <KEY>', help: 'Remove a label', isList: true },
       {
         flags: '--template-driver <KIND>',
-        help: 'golang: the file is a Go template; "": it is none; else as before',
+        help: 'Template driver: golang for a Go template, or "" for none (default: unchanged)',
       },
     ],
     examples: [
@@ -135,10 +135,10 @@ function lsCommand(kind: Kind): CommandSpec {
     summary: `List ${kind}s`,
     args: '',
     flags: [
-      filterFlag('id, label, name, replaced'),
+      filterFlag('id, label, name or replaced'),
       FORMAT_FLAG,
       NO_TRUNC_FLAG,
-      { flags: '-q, --quiet', help: 'Print ids alone' },
+      { flags: '-q, --quiet', help: 'Only display IDs' },
     ],
     examples: [`tsswarm ${kind} ls`, `tsswarm ${kind} ls --filter label=app=web -q`],
     run: async ({ flags, world, client }) => {
@@ -181,7 +181,7 @@ function lsCommand(kind: Kind): CommandSpec {
 function inspectCommand(kind: Kind): CommandSpec {
   return {
     name: 'inspect',
-    summary: `Show ${kind}s in full`,
+    summary: `Show details of ${kind}s`,
     args: `<${kind}...>`,
     flags: INSPECT_FLAGS,
     examples: [`tsswarm ${kind} inspect --pretty app.conf`],

@@ -1,10 +1,10 @@
 /** `tsswarm service pause` and `resume`, which suspend and resume an update or rollback. */
 import { type CommandSpec, forEachArgument } from '../command.ts'
 
-export const pauseCommand: CommandSpec = newCommand('pause', 'Pause the update of services')
+export const pauseCommand: CommandSpec = newCommand('pause', 'Pause service updates')
 export const resumeCommand: CommandSpec = newCommand(
   'resume',
-  'Continue the paused update of services',
+  'Resume paused service updates',
 )
 
 function newCommand(name: 'pause' | 'resume', summary: string): CommandSpec {

@@ -67,7 +67,7 @@ const createCommand: CommandSpec = {
 
 const updateCommand: CommandSpec = {
   name: 'update',
-  summary: 'Change a service',
+  summary: 'Update a service',
   args: '<service>',
   flags: UPDATE_FLAGS,
   refused: REFUSED,
@@ -113,7 +113,7 @@ const updateCommand: CommandSpec = {
 
 const rollbackCommand: CommandSpec = {
   name: 'rollback',
-  summary: 'Restore the settings that a service had before its last update',
+  summary: "Restore a service's settings from before its last update",
   args: '<service>',
   flags: WAIT_FLAGS,
   examples: ['tsswarm service rollback web'],
@@ -122,10 +122,10 @@ const rollbackCommand: CommandSpec = {
 
 const scaleCommand: CommandSpec = {
   name: 'scale',
-  summary: 'Change the number of tasks of services',
+  summary: 'Set the number of replicas for services',
   args: '<service=replicas...>',
   flags: [
-    { flags: '-d, --detach', help: 'Exit at once instead of waiting for the services to converge' },
+    { flags: '-d, --detach', help: 'Exit without waiting for the services to converge' },
   ],
   examples: ['tsswarm service scale web=5', 'tsswarm service scale web=5 worker=10'],
   run: async ({ args, flags, world, client }) => {
@@ -182,10 +182,10 @@ const lsCommand: CommandSpec = {
   summary: 'List services',
   args: '',
   flags: [
-    filterFlag('id, label, mode, name'),
+    filterFlag('id, label, mode or name'),
     FORMAT_FLAG,
     NO_TRUNC_FLAG,
-    { flags: '-q, --quiet', help: 'Print ids alone' },
+    { flags: '-q, --quiet', help: 'Only display IDs' },
   ],
   examples: [
     'tsswarm service ls',
@@ -286,7 +286,7 @@ const psCommand: CommandSpec = {
   name: 'ps',
   summary: 'List the tasks of services',
   args: '<service...>',
-  flags: [filterFlag('id, name, node, desired-state'), ...TASK_LIST_FLAGS],
+  flags: [filterFlag('id, name, node or desired-state'), ...TASK_LIST_FLAGS],
   examples: [
     'tsswarm service ps web',
     'tsswarm service ps --filter desired-state=running --no-trunc web',
@@ -326,7 +326,7 @@ async function withSelf(
 
 const inspectCommand: CommandSpec = {
   name: 'inspect',
-  summary: 'Show services in full',
+  summary: 'Show details of services',
   args: '<service...>',
   flags: INSPECT_FLAGS,
   examples: [
@@ -362,22 +362,22 @@ const rmCommand: CommandSpec = {
 
 const logsCommand: CommandSpec = {
   name: 'logs',
-  summary: 'Show the log of a service or a task',
+  summary: 'Show the logs of a service or task',
   args: '<service|task>',
   flags: [
     { flags: '-f, --follow', help: 'Show new lines as they are written' },
-    { flags: '-n, --tail <N>', help: 'Lines from the end of each task (default all)' },
+    { flags: '-n, --tail <N>', help: 'Only show the last N lines of each task (default all)' },
     {
       flags: '--since <TIME>',
-      help: 'Lines since a time (2026-01-02T13:23:37Z), or of the last 1h30m',
+      help: 'Show logs since a timestamp (2026-01-02T13:23:37Z) or a relative time (1h30m)',
     },
-    { flags: '--until <TIME>', help: 'Lines before a time, or older than 10m; not with --follow' },
-    { flags: '-t, --timestamps', help: 'Show the time of each line' },
-    { flags: '--details', help: 'Show further details of the log driver' },
-    { flags: '--no-resolve', help: 'Show ids instead of names' },
-    { flags: '--no-task-ids', help: 'Leave task ids out' },
-    { flags: '--no-trunc', help: 'Show task ids in full' },
-    { flags: '--raw', help: 'Show lines as they were written' },
+    { flags: '--until <TIME>', help: 'Show logs before a timestamp or a relative time (10m); cannot be used with --follow' },
+    { flags: '-t, --timestamps', help: 'Show a timestamp on each line' },
+    { flags: '--details', help: 'Show extra details from the log driver' },
+    { flags: '--no-resolve', help: 'Show IDs instead of names' },
+    { flags: '--no-task-ids', help: 'Do not show task IDs' },
+    { flags: '--no-trunc', help: 'Do not truncate task IDs' },
+    { flags: '--raw', help: 'Show log lines without formatting' },
   ],
   examples: ['tsswarm service logs -f web', 'tsswarm service logs --tail 20 --since 10m web'],
   run: async (invocation) => {

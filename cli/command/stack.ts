@@ -15,35 +15,35 @@ import { usageError } from '../usage-error.ts'
 const LABEL = 'com.docker.stack.namespace'
 
 const WAIT_FLAGS: readonly FlagSpec[] = [
-  { flags: '-d, --detach', help: 'Exit at once instead of waiting for the services to converge' },
-  { flags: '--timeout <DURATION>', help: 'Longest time to wait, such as 10m' },
+  { flags: '-d, --detach', help: 'Exit without waiting for the services to converge' },
+  { flags: '--timeout <DURATION>', help: 'Maximum time to wait, such as 10m' },
   { flags: '-q, --quiet', help: 'Do not show progress' },
 ]
 
 const DEPLOY_FLAGS: readonly FlagSpec[] = [
   { flags: '--rebuild', help: 'Build images even if their files have not changed' },
-  { flags: '--no-build', help: 'Build nothing, and use the images that exist' },
-  { flags: '--prune', help: 'Remove services of the stack that the files no longer have' },
+  { flags: '--no-build', help: 'Use existing images instead of building' },
+  { flags: '--prune', help: 'Remove services that are no longer in the Compose files' },
   {
     flags: '--expect <REVISION>',
-    help: 'Refuse if the stack has another revision; 0 for a new stack',
+    help: 'Fail unless the stack is at this revision (0: a new stack)',
   },
   {
     flags: '--resolve-image <WHEN>',
-    help: 'Look up the digests of images: always, changed or never',
+    help: 'When to look up image digests: always, changed or never',
   },
-  { flags: '--with-registry-auth', help: 'Send the credentials of docker login to the nodes' },
+  { flags: '--with-registry-auth', help: 'Send registry credentials from docker login to the nodes' },
 ]
 
 const configCommand: CommandSpec = {
   name: 'config',
-  summary: 'Check Compose files and print the result of merging them',
+  summary: 'Validate Compose files and print the merged result',
   args: '',
   flags: [
     ...PROJECT_FLAGS,
-    { flags: '-p, --project-name <NAME>', help: 'Name of the project' },
-    { flags: '--format <FORMAT>', help: 'yaml or json (default yaml)' },
-    { flags: '-q, --quiet', help: 'Only check the files' },
+    { flags: '-p, --project-name <NAME>', help: 'Project name' },
+    { flags: '--format <FORMAT>', help: 'Output format: yaml or json (default yaml)' },
+    { flags: '-q, --quiet', help: 'Only validate the files' },
   ],
   refused: { 'skip-interpolation': 'the model contains the values of variables' },
   examples: [
@@ -65,13 +65,13 @@ const configCommand: CommandSpec = {
 const deployCommand: CommandSpec = {
   name: 'deploy',
   aliases: ['up'],
-  summary: 'Create or change a stack from Compose files',
+  summary: 'Create or update a stack from Compose files',
   args: '[STACK]',
   flags: [
     ...PROJECT_FLAGS,
     ...DEPLOY_FLAGS,
     { flags: '--plan', help: 'Only show what would change, like tsswarm stack plan' },
-    { flags: '--atomic', help: 'If a service fails, return the whole stack to its former state' },
+    { flags: '--atomic', help: 'Roll back the whole stack if a service fails' },
     ...WAIT_FLAGS,
   ],
   examples: [
@@ -88,7 +88,7 @@ const deployCommand: CommandSpec = {
 
 const planCommand: CommandSpec = {
   name: 'plan',
-  summary: 'Show what a deployment would change. The exit code is 2 if there are changes',
+  summary: 'Show what a deployment would change (exit code 2 if there are changes)',
   args: '[STACK]',
   flags: [...PROJECT_FLAGS, ...DEPLOY_FLAGS],
   examples: ['tsswarm stack plan', 'tsswarm stack plan -f compose.yaml --prune shop'],
@@ -100,10 +100,10 @@ const planCommand: CommandSpec = {
 
 const rollbackCommand: CommandSpec = {
   name: 'rollback',
-  summary: 'Deploy an earlier revision of a stack again',
+  summary: 'Redeploy an earlier revision of a stack',
   args: '<stack>',
   flags: [
-    { flags: '--revision <REVISION>', help: 'The revision (default: the previous one)' },
+    { flags: '--revision <REVISION>', help: 'Revision to roll back to (default: the previous one)' },
     ...WAIT_FLAGS,
   ],
   examples: ['tsswarm stack rollback shop', 'tsswarm stack rollback --revision 3 shop'],
@@ -131,17 +131,17 @@ const exportCommand: CommandSpec = {
 
 const logsCommand: CommandSpec = {
   name: 'logs',
-  summary: 'Show the logs of all services of a stack, or of the named ones',
+  summary: 'Show logs from all or selected services in a stack',
   args: '<stack> [service...]',
   flags: [
     { flags: '-f, --follow', help: 'Show new lines as they are written' },
-    { flags: '-n, --tail <N>', help: 'Lines from the end of each task (default all)' },
+    { flags: '-n, --tail <N>', help: 'Only show the last N lines of each task (default all)' },
     {
       flags: '--since <TIME>',
-      help: 'Lines since a time (2026-01-02T13:23:37Z), or of the last 1h30m',
+      help: 'Show logs since a timestamp (2026-01-02T13:23:37Z) or a relative time (1h30m)',
     },
-    { flags: '--until <TIME>', help: 'Lines before a time, or older than 10m; not with --follow' },
-    { flags: '-t, --timestamps', help: 'Show the time of each line' },
+    { flags: '--until <TIME>', help: 'Show logs before a timestamp or a relative time (10m); cannot be used with --follow' },
+    { flags: '-t, --timestamps', help: 'Show a timestamp on each line' },
   ],
   examples: ['tsswarm stack logs -f shop', 'tsswarm stack logs --tail 20 --since 10m shop web db'],
   run: async (invocation) => {
@@ -155,7 +155,7 @@ const lsCommand: CommandSpec = {
   aliases: ['list'],
   summary: 'List stacks',
   args: '',
-  flags: [FORMAT_FLAG, NO_TRUNC_FLAG, { flags: '-q, --quiet', help: 'Print names alone' }],
+  flags: [FORMAT_FLAG, NO_TRUNC_FLAG, { flags: '-q, --quiet', help: 'Only display names' }],
   examples: ['tsswarm stack ls', "tsswarm stack ls --format '{{.Name}}: {{.Services}}'"],
   run: async ({ flags, world, client }) => {
     const stacks = [...listAt(await client.get('/tsswarm/v1/stacks'))].sort((a, b) =>
@@ -183,9 +183,9 @@ const lsCommand: CommandSpec = {
 
 const psCommand: CommandSpec = {
   name: 'ps',
-  summary: 'List the tasks of a stack',
+  summary: 'List the tasks in a stack',
   args: '<stack>',
-  flags: [filterFlag('id, name, node, desired-state'), ...TASK_LIST_FLAGS],
+  flags: [filterFlag('id, name, node or desired-state'), ...TASK_LIST_FLAGS],
   examples: ['tsswarm stack ps shop', 'tsswarm stack ps --filter desired-state=running shop'],
   run: async ({ args, flags, world, client }) => {
     const filters = { ...readFilters(flags), label: [`${LABEL}=${args[0] ?? ''}`] }
@@ -199,13 +199,13 @@ const psCommand: CommandSpec = {
 
 const servicesCommand: CommandSpec = {
   name: 'services',
-  summary: 'List the services of a stack',
+  summary: 'List the services in a stack',
   args: '<stack>',
   flags: [
-    filterFlag('id, label, name'),
+    filterFlag('id, label or name'),
     FORMAT_FLAG,
     NO_TRUNC_FLAG,
-    { flags: '-q, --quiet', help: 'Print ids alone' },
+    { flags: '-q, --quiet', help: 'Only display IDs' },
   ],
   examples: ['tsswarm stack services shop'],
   run: async ({ args, flags, world, client }) => {
@@ -224,7 +224,7 @@ const servicesCommand: CommandSpec = {
 const rmCommand: CommandSpec = {
   name: 'rm',
   aliases: ['remove', 'down'],
-  summary: 'Remove stacks with their networks, secrets and configs',
+  summary: 'Remove stacks and their networks, secrets and configs',
   args: '<stack...>',
   flags: [],
   refused: { detach: 'networks can only be removed after the tasks have stopped' },

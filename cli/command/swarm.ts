@@ -32,23 +32,23 @@ const CTRL_C = '\x03'
 
 const AVAILABILITY_FLAG: FlagSpec = {
   flags: '--availability <STATE>',
-  help: 'active, pause or drain (default active)',
+  help: 'Node availability: active, pause or drain (default active)',
 }
 
 const LISTEN_FLAG: FlagSpec = {
   flags: '--listen-addr <ADDR>',
-  help: 'Where to listen: IP[:PORT] (default: as the daemon was started)',
+  help: "Listen address: IP[:PORT] (default: the daemon's --listen address)",
 }
 
 const ADDRESS_FLAGS: readonly FlagSpec[] = [
   {
     flags: '--advertise-addr <ADDR>',
-    help: 'Address of this node for other nodes: IP[:PORT] or interface',
+    help: 'Address that other nodes use to reach this node: IP[:PORT] or interface',
   },
   LISTEN_FLAG,
   {
     flags: '--data-path-addr <ADDR>',
-    help: 'IP or interface for overlay networks (default: as other nodes see this one)',
+    help: 'IP or interface for overlay traffic (default: the address other nodes see)',
   },
   AVAILABILITY_FLAG,
 ]
@@ -56,21 +56,21 @@ const ADDRESS_FLAGS: readonly FlagSpec[] = [
 const SETTING_FLAGS: readonly FlagSpec[] = [
   {
     flags: '--autolock',
-    help: 'Managers that start ask for the unlock key first (--autolock=false turns it off)',
+    help: 'Require the unlock key when a manager starts (--autolock=false turns this off)',
   },
-  { flags: '--cert-expiry <DURATION>', help: 'Life of node certificates' },
+  { flags: '--cert-expiry <DURATION>', help: 'Validity period of node certificates' },
   EXTERNAL_CA_FLAG,
-  { flags: '--dispatcher-heartbeat <DURATION>', help: 'Period of the heartbeats of agents' },
-  { flags: '--max-snapshots <N>', help: 'Old snapshots that managers keep beside the newest' },
-  { flags: '--snapshot-interval <N>', help: 'Log entries between snapshots' },
-  { flags: '--task-history-limit <N>', help: 'Ended tasks kept for each slot' },
+  { flags: '--dispatcher-heartbeat <DURATION>', help: 'Time between agent heartbeats' },
+  { flags: '--max-snapshots <N>', help: 'Number of old Raft snapshots to keep besides the newest' },
+  { flags: '--snapshot-interval <N>', help: 'Number of log entries between Raft snapshots' },
+  { flags: '--task-history-limit <N>', help: 'Number of finished tasks to keep per slot' },
   {
     flags: '--log-driver <DRIVER>',
-    help: 'Of new tasks whose service has none: json-file, local, syslog, gelf, fluentd, journald or none',
+    help: 'Default log driver for new tasks: json-file, local, syslog, gelf, fluentd, journald or none',
   },
   {
     flags: '--log-opt <KEY=VALUE>',
-    help: 'Option of that log driver, such as max-size=10m',
+    help: 'Option for the default log driver, such as max-size=10m',
     isList: true,
   },
 ]
@@ -79,19 +79,19 @@ const SETTING_FLAGS: readonly FlagSpec[] = [
 const NETWORK_FLAGS: readonly FlagSpec[] = [
   {
     flags: '--default-addr-pool <SUBNET>',
-    help: 'Where networks get their subnets from (default 10.0.0.0/8)',
+    help: 'Address pool for network subnets (default 10.0.0.0/8)',
     isList: true,
   },
   {
     flags: '--default-addr-pool-mask-length <N>',
-    help: 'Prefix length of one subnet (default 24)',
+    help: 'Prefix length of each subnet from the pool (default 24)',
   },
-  { flags: '--data-path-port <PORT>', help: 'UDP port of overlay networks (default 4789)' },
+  { flags: '--data-path-port <PORT>', help: 'UDP port for overlay traffic (default 4789)' },
 ]
 
 export const initCommand: CommandSpec = {
   name: 'init',
-  summary: 'Start a swarm with this node as its manager',
+  summary: 'Create a swarm with this node as its manager',
   args: '',
   flags: [
     ...ADDRESS_FLAGS,
@@ -99,7 +99,7 @@ export const initCommand: CommandSpec = {
     ...NETWORK_FLAGS,
     {
       flags: '--force-new-cluster',
-      help: 'After a permanent loss of the quorum: continue with this manager alone',
+      help: 'Recover from a permanent loss of quorum, with this node as the only manager',
     },
   ],
   examples: ['tsswarm init', 'tsswarm init --advertise-addr 192.168.1.10'],
@@ -180,7 +180,7 @@ export const joinCommand: CommandSpec = {
   args: '<HOST:PORT>',
   flags: [
     ...ADDRESS_FLAGS,
-    { flags: '--token <TOKEN>', help: 'Token of the swarm; it determines the role' },
+    { flags: '--token <TOKEN>', help: "Join token, which determines the node's role" },
   ],
   examples: ['tsswarm join --token SWMTKN-1-… 192.168.1.10:2377'],
   run: async ({ args, flags, world, client }) => {
@@ -204,7 +204,7 @@ export const leaveCommand: CommandSpec = {
   summary: 'Leave the swarm',
   args: '',
   flags: [
-    { flags: '-f, --force', help: 'Leave also as a manager, whatever that does to the swarm' },
+    { flags: '-f, --force', help: 'Leave even if this node is a manager, which may break the swarm' },
     YES_FLAG,
   ],
   examples: ['tsswarm leave', 'tsswarm leave --force'],
@@ -227,11 +227,11 @@ async function isLastManager(client: Client): Promise<boolean> {
 
 export const joinTokenCommand: CommandSpec = {
   name: 'join-token',
-  summary: 'Show or rotate the token that nodes join with',
+  summary: 'Show or rotate a token for joining the swarm',
   args: '<worker|manager>',
   flags: [
-    { flags: '-q, --quiet', help: 'Print the token alone' },
-    { flags: '--rotate', help: 'Make a new token; the old one is refused from then on' },
+    { flags: '-q, --quiet', help: 'Only display the token' },
+    { flags: '--rotate', help: 'Create a new token and invalidate the old one' },
   ],
   examples: ['tsswarm join-token worker', 'tsswarm join-token --rotate -q manager'],
   run: async ({ args, flags, world, client }) => {
@@ -253,7 +253,7 @@ export const joinTokenCommand: CommandSpec = {
 
 const updateCommand: CommandSpec = {
   name: 'update',
-  summary: 'Change the settings of the swarm',
+  summary: "Update the swarm's settings",
   args: '',
   flags: SETTING_FLAGS,
   examples: [
@@ -274,13 +274,13 @@ const updateCommand: CommandSpec = {
 
 const unlockKeyCommand: CommandSpec = {
   name: 'unlock-key',
-  summary: 'Show the key that locked managers are unlocked with',
+  summary: 'Show or rotate the key that unlocks managers',
   args: '',
   flags: [
-    { flags: '-q, --quiet', help: 'Print the key alone' },
+    { flags: '-q, --quiet', help: 'Only display the key' },
     {
       flags: '--rotate',
-      help: 'Make a new key; managers that are away now still ask for the old one',
+      help: 'Create a new key (managers that are offline now still need the old one)',
     },
   ],
   examples: ['tsswarm swarm unlock-key -q', 'tsswarm swarm unlock-key --rotate'],
@@ -301,7 +301,7 @@ const unlockKeyCommand: CommandSpec = {
 
 const unlockCommand: CommandSpec = {
   name: 'unlock',
-  summary: 'Unlock this manager, with the key on standard input',
+  summary: 'Unlock this manager with a key read from standard input',
   args: '',
   flags: [],
   examples: ['tsswarm swarm unlock', 'tsswarm swarm unlock < key'],

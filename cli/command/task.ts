@@ -17,21 +17,21 @@ import { exitWith, usageError } from '../usage-error.ts'
 
 export const execCommand: CommandSpec = {
   name: 'exec',
-  summary: 'Run a command in the container of a task',
+  summary: "Run a command in a task's container",
   args: '<task> <command...>',
   isPassThrough: true,
   flags: [
-    { flags: '-i, --interactive', help: 'Give it what is typed or piped in' },
-    { flags: '-t, --tty', help: 'Give it a terminal' },
-    { flags: '-d, --detach', help: 'Leave it running, without its output' },
-    { flags: '-e, --env <KEY=VALUE>', help: 'Set a variable', isList: true },
-    { flags: '--env-file <FILE>', help: 'File of variables', isList: true },
-    { flags: '-u, --user <USER>', help: 'User of the image, or its number; with :GROUP' },
-    { flags: '-w, --workdir <PATH>', help: 'Where it starts' },
-    { flags: '--privileged', help: 'All capabilities' },
+    { flags: '-i, --interactive', help: 'Send standard input to the command' },
+    { flags: '-t, --tty', help: 'Allocate a terminal' },
+    { flags: '-d, --detach', help: 'Run the command in the background' },
+    { flags: '-e, --env <KEY=VALUE>', help: 'Set an environment variable', isList: true },
+    { flags: '--env-file <FILE>', help: 'Read environment variables from a file', isList: true },
+    { flags: '-u, --user <USER>', help: 'User to run as: NAME|UID[:GROUP|GID]' },
+    { flags: '-w, --workdir <PATH>', help: 'Working directory in the container' },
+    { flags: '--privileged', help: 'Grant the command all capabilities' },
     {
       flags: '--detach-keys <KEYS>',
-      help: 'Keys to detach (default "ctrl-p,ctrl-q")',
+      help: 'Key sequence for detaching (default "ctrl-p,ctrl-q")',
     },
   ],
   examples: [
@@ -93,17 +93,17 @@ async function exec({ args, flags, world, client }: Invocation): Promise<void> {
 
 export const attachCommand: CommandSpec = {
   name: 'attach',
-  summary: 'Attach to the first process of a task',
+  summary: "Attach to a task's main process",
   args: '<task>',
   flags: [
     { flags: '--no-stdin', help: 'Do not send standard input' },
     {
       flags: '--sig-proxy',
-      help: 'Pass Ctrl-C and other signals on to it where it has no terminal (default true)',
+      help: 'Forward Ctrl-C and other signals if the process has no terminal (default true)',
     },
     {
       flags: '--detach-keys <KEYS>',
-      help: 'Keys to detach (default "ctrl-p,ctrl-q")',
+      help: 'Key sequence for detaching (default "ctrl-p,ctrl-q")',
     },
   ],
   examples: [
@@ -118,22 +118,22 @@ const SIGNAL_FLAG = { flags: '-s, --signal <SIGNAL>' }
 
 export const killCommand: CommandSpec = {
   name: 'kill',
-  summary: 'Send a signal to the first process of tasks',
+  summary: "Send a signal to each task's main process",
   args: '<task...>',
-  flags: [{ ...SIGNAL_FLAG, help: 'By name or number (default SIGKILL)' }],
+  flags: [{ ...SIGNAL_FLAG, help: 'Signal name or number (default SIGKILL)' }],
   examples: ['tsswarm task kill web.1', 'tsswarm task kill -s HUP proxy.1 proxy.2'],
   run: (invocation) => signal(invocation, 'kill', {}),
 }
 
 export const stopCommand: CommandSpec = {
   name: 'stop',
-  summary: 'Stop the containers of tasks; their services may replace them',
+  summary: 'Stop task containers (their services may replace them)',
   args: '<task...>',
   flags: [
-    { ...SIGNAL_FLAG, help: 'By name or number (default: the container’s own)' },
+    { ...SIGNAL_FLAG, help: "Signal name or number (default: the container's stop signal)" },
     {
       flags: '-t, --timeout <SECONDS>',
-      help: 'Until SIGKILL, -1 for never (default: the container’s own)',
+      help: "Seconds to wait before SIGKILL (-1: no limit; default: the container's setting)",
     },
   ],
   examples: ['tsswarm task stop web.1', 'tsswarm task stop -t 60 db.1'],
@@ -146,10 +146,10 @@ function signal(invocation: Invocation, verb: 'kill' | 'stop', query: Query): Pr
 
 export const copyCommand: CommandSpec = {
   name: 'cp',
-  summary: 'Copy files between here and the container of a task',
+  summary: "Copy files between this machine and a task's container",
   args: '<from> <to>',
   flags: [
-    { flags: '-a, --archive', help: 'Keep the owners (default: root there, whoever copies here)' },
+    { flags: '-a, --archive', help: 'Preserve file ownership (default: root in the container, your user locally)' },
   ],
   refused: {
     'follow-link': 'links are copied as links',
@@ -167,7 +167,7 @@ const statsCommand: CommandSpec = {
   name: 'stats',
   summary: 'Show the resource usage of containers',
   args: '<task...>',
-  flags: [{ flags: '--no-stream', help: 'Print only once' }, NO_TRUNC_FLAG],
+  flags: [{ flags: '--no-stream', help: 'Print the statistics once and exit' }, NO_TRUNC_FLAG],
   refused: {
     all: 'tasks are named',
     format: '--json prints the numbers for programs',
@@ -178,7 +178,7 @@ const statsCommand: CommandSpec = {
 
 const topCommand: CommandSpec = {
   name: 'top',
-  summary: 'List the processes of a task',
+  summary: 'List the processes in a task',
   args: '<task> [ps-args...]',
   isPassThrough: true,
   flags: [NO_TRUNC_FLAG],

@@ -19,10 +19,10 @@ const CA = '/tsswarm/v1/api-ca'
 export const tokenCommands: readonly CommandSpec[] = [
   {
     name: 'create',
-    summary: 'Create a token, and print it once',
+    summary: 'Create a token and print it (shown only once)',
     args: '<name>',
     flags: [
-      { flags: '--role <ROLE>', help: 'admin, operator, deploy, view or your own role (required)' },
+      { flags: '--role <ROLE>', help: 'Token role: admin, operator, deploy, view or a custom role (required)' },
       { flags: '--stack <STACK>', help: 'Limit the token to this stack', isList: true },
       {
         flags: '-l, --label <KEY=VALUE>',
@@ -31,17 +31,17 @@ export const tokenCommands: readonly CommandSpec[] = [
       },
       {
         flags: '--grant <GRANT>',
-        help: 'Let services use more, such as host-path=/srv/data or network=proxy',
+        help: 'Grant an extra right for services, such as host-path=/srv/data or network=proxy',
         isList: true,
       },
-      { flags: '--expires <DURATION>', help: 'Lifetime, such as 12h or 90d (default: unlimited)' },
+      { flags: '--expires <DURATION>', help: 'Token lifetime, such as 12h or 90d (default: unlimited)' },
       {
         flags: '--docker-context <NAME>',
-        help: 'Also write a Docker context with the same rights',
+        help: 'Also create a Docker context with the same permissions',
       },
       {
         flags: '--docker-host <ADDRESS>',
-        help: 'Address in the Docker context, as tcp://HOST:PORT (default: that of this manager)',
+        help: "Address for the Docker context: tcp://HOST:PORT (default: this manager's address)",
       },
     ],
     examples: [
@@ -55,14 +55,14 @@ export const tokenCommands: readonly CommandSpec[] = [
     aliases: ['list'],
     summary: 'List tokens',
     args: '',
-    flags: [FORMAT_FLAG, NO_TRUNC_FLAG, { flags: '-q, --quiet', help: 'Print only the names' }],
+    flags: [FORMAT_FLAG, NO_TRUNC_FLAG, { flags: '-q, --quiet', help: 'Only display names' }],
     examples: ['tsswarm token ls'],
     run: listTokens,
   },
   {
     name: 'rm',
     aliases: ['remove'],
-    summary: 'Remove tokens, and end their open requests',
+    summary: 'Remove tokens and end their open requests',
     args: '<token...>',
     flags: [],
     examples: ['tsswarm token rm ci'],
@@ -74,7 +74,7 @@ export const tokenCommands: readonly CommandSpec[] = [
   },
   {
     name: 'whoami',
-    summary: 'Show what the token in TSSWARM_TOKEN may do',
+    summary: 'Show the permissions of the token in TSSWARM_TOKEN',
     args: '',
     flags: [],
     examples: ['tsswarm token whoami'],
@@ -82,11 +82,11 @@ export const tokenCommands: readonly CommandSpec[] = [
   },
   {
     name: 'ca',
-    summary: 'Print or replace the certificate authority of the API',
+    summary: "Show or rotate the API's certificate authority",
     args: '',
     flags: [
-      { flags: '--rotate', help: 'Replace the authority. This removes all tokens' },
-      { flags: '-f, --force', help: 'Do not ask' },
+      { flags: '--rotate', help: 'Replace the certificate authority and remove all tokens' },
+      { flags: '-f, --force', help: 'Do not ask for confirmation' },
     ],
     examples: ['tsswarm token ca > ca.pem', 'tsswarm token ca --rotate'],
     run: showCa,

@@ -19,10 +19,10 @@ export const uiCommand: CommandSpec = {
   args: '',
   flags: [
     { flags: '--role <role>', help: 'Limit the session to a built-in role, such as view' },
-    { flags: '--port <number>', help: 'Local port of the dashboard (default: any free port)' },
+    { flags: '--port <number>', help: 'Local port for the dashboard (default: any free port)' },
     { flags: '--no-open', help: 'Print the link without opening a browser' },
     { flags: '--ssh <destination>', help: 'Reach the manager through SSH, such as admin@host' },
-    { flags: '--url <url>', help: 'Only print a link for this HTTPS address of the manager' },
+    { flags: '--url <url>', help: 'Only print a link, using this HTTPS address for the manager' },
   ],
   examples: [
     'tsswarm ui',

@@ -10,9 +10,9 @@ import { compileTemplate } from '../text/template.ts'
 
 export const versionCommand: CommandSpec = {
   name: 'version',
-  summary: 'Show the versions of command line and daemon',
+  summary: 'Show the client and daemon versions',
   args: '',
-  flags: [{ flags: '-f, --format <TEMPLATE>', help: 'Print by a Go template, or json' }],
+  flags: [{ flags: '-f, --format <TEMPLATE>', help: 'Output format: json or a Go template' }],
   examples: ['tsswarm version', "tsswarm version --format '{{.Server.Version}}'"],
   run: async ({ flags, world, client }) => {
     const own = {

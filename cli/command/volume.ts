@@ -39,11 +39,11 @@ const createCommand: CommandSpec = {
   summary: 'Create a volume on this node',
   args: '[volume]',
   flags: [
-    { flags: '-d, --driver <DRIVER>', help: 'local, which is the default' },
-    { flags: '--label <KEY=VALUE>', help: 'Label of the volume', isList: true },
+    { flags: '-d, --driver <DRIVER>', help: 'Volume driver (default local)' },
+    { flags: '--label <KEY=VALUE>', help: 'Set a label on the volume', isList: true },
     {
       flags: '-o, --opt <KEY=VALUE>',
-      help: 'Option of the volume: type, device, o',
+      help: 'Driver option: type, device or o',
       isList: true,
     },
   ],
@@ -68,13 +68,13 @@ const createCommand: CommandSpec = {
 const lsCommand: CommandSpec = {
   name: 'ls',
   aliases: ['list'],
-  summary: 'List the volumes of this node',
+  summary: 'List volumes on this node',
   args: '',
   flags: [
-    filterFlag('dangling, driver, label, name'),
+    filterFlag('dangling, driver, label or name'),
     FORMAT_FLAG,
     NO_TRUNC_FLAG,
-    { flags: '-q, --quiet', help: 'Print names alone' },
+    { flags: '-q, --quiet', help: 'Only display names' },
   ],
   refused: { cluster: NO_CLUSTER_VOLUMES },
   examples: ['tsswarm volume ls --filter dangling=true'],
@@ -113,7 +113,7 @@ const lsCommand: CommandSpec = {
 
 const inspectCommand: CommandSpec = {
   name: 'inspect',
-  summary: 'Show volumes of this node in full',
+  summary: 'Show details of volumes on this node',
   args: '<volume...>',
   flags: INSPECT_FLAGS,
   examples: ["tsswarm volume inspect -f '{{.Mountpoint}}' data"],
@@ -130,7 +130,7 @@ const inspectCommand: CommandSpec = {
 const rmCommand: CommandSpec = {
   name: 'rm',
   aliases: ['remove'],
-  summary: 'Remove volumes of this node with their contents',
+  summary: 'Remove volumes and their data from this node',
   args: '<volume...>',
   flags: [{ flags: '-f, --force', help: 'Ignore missing volumes' }, YES_FLAG],
   examples: ['tsswarm volume rm data'],
@@ -150,12 +150,12 @@ const rmCommand: CommandSpec = {
 
 const pruneCommand: CommandSpec = {
   name: 'prune',
-  summary: 'Remove volumes of this node that no container uses',
+  summary: 'Remove unused anonymous volumes from this node',
   args: '',
   flags: [
-    { flags: '-a, --all', help: 'Also those that have a name of their own' },
-    { flags: '--filter <KEY=VALUE>', help: 'Only those that match: label, label!', isList: true },
-    { flags: '-f, --force', help: 'Do not ask' },
+    { flags: '-a, --all', help: 'Also remove unused named volumes' },
+    { flags: '--filter <KEY=VALUE>', help: 'Filter the volumes to remove by label or label!', isList: true },
+    { flags: '-f, --force', help: 'Do not ask for confirmation' },
   ],
   examples: ['tsswarm volume prune --all --filter label!=keep'],
   run: async ({ flags, world, client }) => {

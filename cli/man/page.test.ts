@@ -22,7 +22,7 @@ test('a page has usage, flags and examples, with escaped characters', () => {
   const page = pages.get('tsswarm-service-ls.1') ?? ''
 
   expect(page).toMatch(/^\.TH TSSWARM\\-SERVICE\\-LS 1 "" "tsswarm 1\.2\.3" "tsswarm"\n/)
-  expect(page).toContain('.TP\n.B \\-q, \\-\\-quiet\nPrint ids alone\n')
+  expect(page).toContain('.TP\n.B \\-q, \\-\\-quiet\nOnly display IDs\n')
   expect(page).toContain('\\-\\-format \\(aq{{.Name}}: {{.Replicas}}\\(aq\n')
   for (const text of pages.values()) {
     expect(text).toMatch(/^[\n\x20-\x7e]+$/)

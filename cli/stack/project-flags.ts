@@ -8,14 +8,14 @@ import { newFileReader } from './read-files.ts'
 export const PROJECT_FLAGS: readonly FlagSpec[] = [
   {
     flags: '-f, --file <FILE>',
-    help: 'Compose file, or - for stdin; later ones change earlier ones (default compose.yaml)',
+    help: 'Compose file, or - for stdin; later files override earlier ones (default compose.yaml)',
     isList: true,
   },
-  { flags: '-c, --compose-file <FILE>', help: 'The same, as in Docker', isList: true },
-  { flags: '--profile <NAME>', help: 'Include services of this profile', isList: true },
+  { flags: '-c, --compose-file <FILE>', help: 'Same as --file, for compatibility with Docker', isList: true },
+  { flags: '--profile <NAME>', help: 'Include the services in this profile', isList: true },
   {
     flags: '--env-file <FILE>',
-    help: 'Variables for the Compose files (default .env beside them)',
+    help: 'File of variables for the Compose files (default: .env next to them)',
     isList: true,
   },
 ]

@@ -17,13 +17,13 @@ import { compileTemplate, type TemplateObject, type TemplateValue } from './temp
 
 export const FORMAT_FLAG: FlagSpec = {
   flags: '--format <FORMAT>',
-  help: "table, 'table TEMPLATE', json, raw or a Go template",
+  help: "Output format: table, 'table TEMPLATE', json, raw or a Go template",
 }
 
 /** The `--no-trunc` flag for lists that are truncated only to fit a narrow terminal. */
 export const NO_TRUNC_FLAG: FlagSpec = {
   flags: '--no-trunc',
-  help: 'Show all columns in full, also on a narrow terminal',
+  help: 'Do not truncate output, even on a narrow terminal',
 }
 
 export type ListColumn = TableColumn & {
