@@ -19,9 +19,9 @@ export type Loop = {
    */
   readonly knowsOwn?: boolean
   /**
-   * Whether the control loop fills in objects that other loops have just created, as the scheduler
-   * does when it assigns a node to a new task. Such a loop runs an extra time before the new
-   * objects are written to the log.
+   * Whether the control loop completes objects that other loops have just created. For example, the
+   * scheduler assigns a node to each new task. Such a loop gets an extra run before the new objects
+   * are written to the log.
    */
   readonly completes?: boolean
   /**
@@ -102,9 +102,10 @@ export class ControlLoops {
 
   /**
    * Runs the first control loop that has something to do. Returns undefined if there is none.
+   *
    * Before the next call, the caller must apply the resulting changes to the working view
-   * (`working.ts`) and report them with `noteChanges`. Later loops then see the changes, and
-   * earlier loops can run again because of them.
+   * (`working.ts`) and report them with `noteChanges`. This makes the changes visible to later
+   * loops, and may trigger earlier loops again.
    */
   runNext(options: RunOptions): LoopRun | undefined {
     const state = this.#loops.find((candidate) => hasReason(candidate, options.now))
@@ -112,10 +113,9 @@ export class ControlLoops {
   }
 
   /**
-   * Runs the control loops that fill in objects which other loops have just created, such as the
-   * scheduler, which assigns nodes to new tasks. Each loop runs once, and the caller must apply its
-   * result before the next one runs. A loop that is due for a full scan is skipped, because the
-   * scan is slow and can be done later.
+   * Runs each control loop that has the `completes` flag, such as the scheduler, at most once. The
+   * caller must apply each result before the next loop runs. A loop that is due for a full scan is
+   * skipped, because the scan is slow and can be done later.
    */
   *complete(options: RunOptions): Generator<LoopRun, void, undefined> {
     for (const state of this.#loops)

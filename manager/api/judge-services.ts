@@ -1,7 +1,9 @@
 /**
  * Checks the swarm's services for `tsswarm doctor`. Reports services with missing tasks, tasks with
- * no suitable node, and paused updates. Tasks that are missing only because a node is down produce
- * just a warning, because the node itself is already reported as a problem.
+ * no suitable node, and paused updates.
+ *
+ * If tasks are missing only because a node is down, the service gets just a warning. The down node
+ * is already reported as a problem.
  */
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { isWanted } from '../../proto/task-state.ts'

@@ -1,7 +1,7 @@
 /**
- * Checks the subnets of swarm networks for `tsswarm doctor`. A subnet must not overlap a node's
- * routes, because tasks would be unable to reach their destinations. Networks that overlap the same
- * routes are reported together.
+ * Checks the subnets of swarm networks for `tsswarm doctor`. A subnet must not overlap a route on
+ * any node. Otherwise, tasks on that network could not reach the hosts behind the route. Networks
+ * that overlap the same routes are reported together.
  */
 import { findSiteOverlaps, formatSiteOverlaps } from '../model/site-overlaps.ts'
 import type { View } from '../store/view.ts'

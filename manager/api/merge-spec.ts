@@ -1,7 +1,7 @@
 /**
- * Performs a three-way merge of a service update with the changes that other users made after the
- * client read the service. The update is rejected only if both changed the same value. In that
- * case, the error message is the one that Docker clients recognise as a conflict.
+ * Merges a client's service update with changes that other clients made after it read the service.
+ * This is a three-way merge, which fails only if both sides changed the same value. The error is
+ * then "update out of sequence", which Docker clients recognize as a conflict.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { type KeyOf, merge } from '../../lib/merge.ts'
@@ -48,8 +48,9 @@ export function mergeSpecs(specs: {
 }
 
 /**
- * Adds the service's current registry credentials if the request has none. Replies never contain
- * the credentials, so an update without them is not meant to remove them.
+ * If the request has no registry credentials, copies them from the spec that the client read.
+ * Clients never see stored credentials and cannot send them back. Leaving them out is therefore not
+ * a request to remove them.
  */
 function withAuthOf(asked: ServiceSpec, read: ServiceSpec): ServiceSpec {
   const registryAuth = read.task?.container?.registryAuth ?? ''

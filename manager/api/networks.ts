@@ -1,7 +1,7 @@
 /**
  * Handles requests to create and remove networks. Networks are immutable (docs/overlay.md). All
- * settings are validated here, so subnet allocation can fail later only if no subnet is free. Error
- * messages match Docker Swarm's where it has an equivalent.
+ * settings are validated here, before a subnet is allocated. The allocation can then fail only for
+ * lack of a free subnet. Error messages match Docker Swarm's where it has an equivalent.
  */
 import { findAddress, findSubnet, isInSubnet, overlaps, type Subnet } from '../../lib/cidr.ts'
 import { type Code, SwarmError } from '../../lib/errors.ts'
@@ -181,8 +181,9 @@ function checkOptions({ options, ipv6 }: NetworkSpec): void {
 }
 
 /**
- * Checks the subnets of a network. At most one IPv4 subnet and one IPv6 subnet are allowed, because
- * a task's two addresses have the same offset in both subnets.
+ * Validates the subnets of a network. It may have at most one IPv4 and one IPv6 subnet. The two
+ * must form a pair, because a task's IPv4 and IPv6 addresses have the same offset within their
+ * subnets.
  */
 function checkIpam(view: View, { ipam, ipv6 }: NetworkSpec): void {
   const subnets = ipam.map((config) => ({ config, subnet: checkIpamConfig(config) }))

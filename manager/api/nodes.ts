@@ -48,8 +48,8 @@ export const handleNodeUpdate: Handle<NodeUpdate> = (view, request, context) => 
 }
 
 /**
- * Returns a node's drain deadline in cluster time. If the node is already draining, the deadline
- * changes only if the request specifies a different one.
+ * Returns the cluster time at which a node's drain must end, or 0 if the node is not being drained.
+ * A drain in progress keeps its end time, unless the request changes the drain's time limit.
  */
 function getDrainUntilMs(node: Node, spec: NodeSpec, now: number): number {
   if (spec.availability !== 'drain') return 0

@@ -1,8 +1,12 @@
 /**
  * Explains to users why a pending task cannot be scheduled. The scheduler stores only the kind of
- * reason, such as missing memory. This file adds the details: requested and free resources, the
- * service with the largest reservation, constraints that no node meets, or the service that uses a
- * port. These details change often, so they are computed only when a client reads the task.
+ * reason, such as insufficient memory. This file adds the details:
+ * - the requested and free resources
+ * - the service with the largest reservation
+ * - the constraints that no node meets
+ * - the service that occupies a port
+ *
+ * These details change often, so they are computed only when a client reads the task.
  */
 import { formatBytes } from '../../lib/amount.ts'
 import type { Node, Task } from '../../proto/gen/objects.ts'

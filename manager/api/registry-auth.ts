@@ -14,9 +14,11 @@ import type { View } from '../store/view.ts'
 export type Copy = RegistryAuthCopy & { readonly image: string }
 
 /**
- * Replaces outdated registry credentials in services. This does not count as an update: running
- * tasks, updates and jobs continue, and the service can still be rolled back to its previous spec.
- * Credentials that changed after the request was created are left alone.
+ * Replaces outdated registry credentials in services. Credentials that changed after the request
+ * was created are left alone.
+ *
+ * This does not count as a service update. Running tasks, updates and jobs continue, and the
+ * service can still be rolled back to its previous spec.
  */
 export const handleRegistryAuthRenew: Handle<RegistryAuthRenew> = (
   view,

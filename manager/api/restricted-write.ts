@@ -179,17 +179,18 @@ function checkService(write: Write, was: Service | undefined, is: Service | unde
   if (was?.spec !== undefined && is?.spec !== undefined && isDependentRestart(was.spec, is.spec))
     return
   checkObject(write, 'service', was?.spec, is?.spec)
-  // Scaling or restarting a service needs no grants, even if the service uses privileges that the
-  // caller lacks. Changing what its containers run does need grants, because the caller's code
-  // would run with those privileges.
+  // Grants are required only if the change affects what the service's containers run. The caller's
+  // code would then run with the service's privileges. Scaling or restarting needs no grants, even
+  // if the service has privileges that the caller lacks.
   if (is?.spec === undefined || (was?.spec !== undefined && runsTheSame(was.spec, is.spec))) return
   const needed = listNeededGrants(write.after, write.caller, is.spec.task)
   checkGrants(write.caller, needed, `deploy service ${nameOf(is.spec)}`)
 }
 
 /**
- * Returns whether the change is just an automatic restart triggered by a changed dependency. The
- * service's owner opted in to these restarts, so they are allowed even outside the caller's scope.
+ * Returns whether the change only restarts the service because one of its dependencies changed.
+ * Such a restart is allowed even if the service is outside the caller's scope, because the
+ * service's owner opted in.
  */
 function isDependentRestart(was: ServiceSpec, is: ServiceSpec): boolean {
   const task = is.task && { ...is.task, forceUpdate: was.task?.forceUpdate ?? 0 }
@@ -205,9 +206,9 @@ function runsTheSame(...specs: readonly [ServiceSpec, ServiceSpec]): boolean {
 }
 
 /**
- * Prevents theft of registry credentials. A service keeps its credentials if an update omits them,
- * so without this check a caller could capture them by pointing the service's image at a registry
- * that the caller controls.
+ * Refuses an update that would send a service's stored credentials to a different registry. A
+ * service keeps its credentials if an update omits them. A caller could therefore steal them by
+ * switching the service to an image on the caller's own registry.
  */
 function checkCredentials({ caller, before }: Write, body: Body, changes: readonly Change[]): void {
   for (const { id, spec } of listChanged(changes)) {
@@ -254,8 +255,9 @@ function checkObject(
 }
 
 /**
- * Refuses to create an object under a name that another stack may use. Otherwise, that stack could
- * later store its secret in the caller's object, or connect to the caller's network.
+ * Refuses to create an object under a name that another stack may use. That stack's next deployment
+ * would adopt the caller's object. It could then store its secret data where the caller can read
+ * it, or connect to the caller's network.
  */
 function checkName({ caller, before }: Write, kind: ScopedKind, spec: Annotated | undefined): void {
   const name = nameOf(spec)
@@ -270,8 +272,9 @@ function checkName({ caller, before }: Write, kind: ScopedKind, spec: Annotated 
 }
 
 function checkRevision(caller: ApiCaller, stack: Stack | undefined): void {
-  // Skip revisions without services. Such a revision only records the last revision number of a
-  // removed stack, and the removal of any other stack may clean it up.
+  // Skip revisions without services. Such a revision is a placeholder that remembers the last
+  // revision number of a removed stack. Removing any stack may clean up these placeholders, even
+  // those outside the caller's scope.
   if (stack === undefined || stack.services.length === 0 || isStackInScope(caller, stack)) return
   throw newDenial(caller, `may not change stack ${stack.name}`)
 }
@@ -292,8 +295,9 @@ function checkCluster(caller: ApiCaller, was: Cluster | undefined, is: Cluster |
 }
 
 /**
- * Refuses a deployment that includes an out-of-scope object, even an unchanged one. Otherwise the
- * caller could use deployments to verify guesses at a secret's data.
+ * Refuses a deployment that includes a secret or config outside the caller's scope, even if its
+ * data is unchanged. Otherwise, the caller could test guesses at a secret's data, because only a
+ * correct guess would be accepted.
  */
 function checkUnchanged(write: Write, { kind, id, action }: ObjectChange): void {
   if (action !== 'none' || (kind !== 'secret' && kind !== 'config')) return

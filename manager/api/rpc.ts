@@ -237,10 +237,10 @@ export async function renewCertificateOf(
 }
 
 /**
- * Rejects another manager's periodic connection check if its certificate has expired according to
- * the local clock. The certificate was valid when the connection opened, so the local clock is
- * probably wrong, and new connections would fail. A leader that rejects these checks transfers
- * leadership.
+ * Rejects another manager's periodic connection check if that manager's certificate has expired
+ * according to the local clock. The certificate was valid when the connection opened, so the local
+ * clock is probably wrong. This manager would then fail to accept new connections too. If it is the
+ * leader, the rejected checks make it transfer leadership.
  */
 function refuseExpired(host: RpcHost, { certificate }: CallContext): void {
   if (certificate === undefined) return

@@ -127,9 +127,9 @@ export function putVersion(
 }
 
 /**
- * Stores new data as the newest version of a secret or config, and switches all of its services
- * over to that version. They are switched even if the data is unchanged, because some may have been
- * rolled back to an older version.
+ * Stores new data as the newest version of a secret or config, and switches all services that use
+ * it to that version. This happens even if the data is unchanged, because some services may have
+ * been rolled back to an older version.
  */
 function replace(
   view: View,
@@ -150,8 +150,8 @@ function replace(
 
 /**
  * Returns the newest version of a secret or config, and the change that stores it. If an older
- * version has the same data, it becomes the newest again, so services that were rolled back to it
- * do not have to restart.
+ * version has the same data, that version is reused as the newest one. Services that were rolled
+ * back to it then do not have to restart.
  */
 function newVersion(
   kind: Kind,

@@ -1,8 +1,10 @@
 /**
  * Handles requests to create, update and remove services. Only the stored service changes here, and
  * the orchestrator then reconciles its tasks. The spec is stored as the user sent it, with two
- * exceptions: an unnamed service gets a random name, and missing registry credentials are copied
- * from the previous spec, because clients cannot read them back.
+ * exceptions:
+ * - An unnamed service gets a random name.
+ * - Missing registry credentials are copied from the previous spec, because clients cannot read
+ *   them in order to resend them.
  */
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -153,10 +155,12 @@ export function changeSpec(
 }
 
 /**
- * Returns whether an update with an unchanged spec can be ignored. `docker stack deploy` resends
- * all of a stack's services, even unchanged ones. Storing them again would overwrite the previous
- * spec, which a rollback needs, and disrupt an update in progress. The exceptions are updates that
- * resume a paused update or rerun a job.
+ * Returns whether an update with an unchanged spec can be ignored. It cannot be ignored if it
+ * resumes a paused update or reruns a job.
+ *
+ * Such updates are common, because `docker stack deploy` resends all services of a stack. Storing
+ * one would overwrite the previous spec, which a rollback needs. It would also disrupt an update in
+ * progress.
  */
 function isSettled({ updateStatus, jobStatus }: Service, keepsJob: boolean): boolean {
   const isPaused = updateStatus?.state === 'paused' || updateStatus?.state === 'rollback-paused'
@@ -183,9 +187,11 @@ export type NewestVersion = {
 }
 
 /**
- * Switches all services that use older versions of these secrets or configs to the newest ones.
- * This works like a user update, except that jobs do not rerun. A service that uses several of them
- * is updated only once, so that a rollback restores a spec that its tasks actually ran.
+ * Switches services from older versions of the given secrets and configs to the newest versions.
+ * This works like an update by a user, except that jobs do not rerun.
+ *
+ * Each service is updated only once, even if it uses several of them. Otherwise, a rollback would
+ * restore an intermediate spec that no task ever ran.
  */
 export function referToVersions(
   view: View,
@@ -213,8 +219,9 @@ export function referToVersions(
 }
 
 /**
- * Returns the service with a new spec. The most recent spec whose tasks were allowed to start is
- * kept as the rollback target.
+ * Returns the service with a new spec. The old spec normally becomes the rollback target. If an
+ * update to the old spec was still waiting for other services, the existing rollback target stays
+ * instead.
  */
 function withSpec(service: Service, spec: ServiceSpec): Service {
   const updated: Service = {
@@ -276,9 +283,10 @@ function nextJobStatus(
 }
 
 /**
- * Removes a service. Its tasks are removed later, once their containers have stopped. Removing a
- * stack's last service also deletes the stack's revisions, because Docker clients remove a stack by
- * removing its services one by one.
+ * Removes a service. Its tasks are removed later, once their containers have stopped.
+ *
+ * If it is the last service of a stack, the stack's revisions are deleted too. This is necessary
+ * because Docker clients remove a stack only by removing its services one by one.
  */
 export const handleServiceRemove: Handle<ServiceRemove> = (view, { id }) => {
   const stack = findStackName(getService(view, id))

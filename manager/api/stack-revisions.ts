@@ -60,10 +60,13 @@ export function addRevision(draft: Draft, name: string, random: Random): void {
 }
 
 /**
- * Returns a revision's service specs for a rollback. Existing services keep their current registry
- * credentials, which may have been renewed. Removed services get the revision's credentials. Two
- * kinds of jobs are omitted because the rollback would start them: removed jobs, and changed jobs
- * that are still waiting for other services.
+ * Returns the service specs that a rollback to this revision deploys. Existing services keep their
+ * current registry credentials, which may have been renewed. Services that were removed in the
+ * meantime get the revision's credentials.
+ *
+ * A rollback must not start jobs, so these are omitted:
+ * - jobs that were removed in the meantime
+ * - jobs that have changed since the revision and are still waiting for other services
  */
 export function listFormerSpecs(view: View, { services }: Stack): readonly ServiceSpec[] {
   return services.flatMap((spec) => {
@@ -75,9 +78,11 @@ export function listFormerSpecs(view: View, { services }: Stack): readonly Servi
 }
 
 /**
- * Completes a stack rollback. Services do not wait for their dependencies, because the restored
- * revision already ran with them. Jobs get their old settings but do not rerun, because a database
- * migration must not be repeated by an older program. `before` is the state before the rollback.
+ * Completes a stack rollback. `before` is the state before the rollback.
+ *
+ * Services start without waiting for their dependencies, because this combination of services has
+ * run before. Jobs get their old settings but do not rerun. A job may be a database migration,
+ * which an older program must not repeat.
  */
 export function finishRollback(before: View, draft: Draft, name: string): void {
   for (const service of listStackServices(draft.view, name)) {

@@ -77,10 +77,10 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
 }
 
 /**
- * Completes the deployment of a stack with service dependencies. Restarts the dependents of changed
- * services if they are configured to restart, and throws on a dependency cycle. `view` is the state
- * before the deployment. Returns the outcome for each object in the stack, including these
- * restarts.
+ * Applies the dependencies between services at the end of a deployment. If a changed service has
+ * dependents that are configured to restart with it, restarts them. Throws on a dependency cycle.
+ *
+ * `view` is the state before the deployment. Returns `outcomes` with the restarts added.
  */
 function finishOrder(
   view: View,
@@ -291,7 +291,7 @@ function deployFile(
   const [known] = listVersions(draft.view, kind, nameOf(spec)).slice(-1)
   const labels = known?.spec?.annotations?.labels
   // True if the secret or config already exists outside this stack. If so, it gets the new data but
-  // keeps its own labels. With this stack's label, it would later be removed along with the stack.
+  // keeps its own labels. If it got this stack's label, removing the stack would remove it too.
   const isForeign =
     labels !== undefined && labels.get(STACK_LABEL) !== spec.annotations?.labels.get(STACK_LABEL)
   const owned = isForeign ? { ...spec, annotations: { name: nameOf(spec), labels } } : spec
@@ -302,9 +302,11 @@ function deployFile(
 }
 
 /**
- * Updates the services outside the request that use a secret or config replaced by this deployment.
- * Returns the services that restart as a result. Unchanged secrets and configs are ignored, because
- * a service may have been deliberately rolled back to an older version.
+ * A deployment can replace a secret or config that is also used by services it does not list.
+ * Switches those services to the new version, and returns the ones that restart as a result.
+ *
+ * Secrets and configs that were not replaced are ignored, because a service may have been
+ * deliberately rolled back to an older version.
  */
 function updateOtherUsers(draft: Draft, files: readonly DeployedFile[]): readonly ObjectChange[] {
   const changes = referToVersions(
@@ -340,9 +342,9 @@ function withReferences({ view }: Draft, spec: ServiceSpec): ServiceSpec {
 type StackServices = { readonly name: string; readonly services: readonly ServiceSpec[] }
 
 /**
- * Creates or updates a stack's services. A deployment may move a published port from one service to
- * another, so the port conflict check ignores these services' old ports. It considers only the new
- * ports of the services updated so far.
+ * Creates or updates a stack's services, one after another. A deployment may move a published port
+ * from one of these services to another. The check for port conflicts therefore ignores their old
+ * ports. A service's new ports count once that service has been processed.
  */
 function deployServices(
   draft: Draft,
@@ -422,9 +424,11 @@ function hasFailed(view: View, service: Service): boolean {
 }
 
 /**
- * Keeps the digest of a service's image if the request has the same tag without a digest. The
- * client probably could not reach the registry, and dropping the digest would restart all tasks. An
- * unchanged image also keeps its platforms if the request names none.
+ * Keeps the digest of a service's image if the request has the same tag but no digest. The client
+ * probably could not reach the registry, and dropping the digest would restart all tasks.
+ *
+ * If the image is unchanged and the request lists no platforms, the service also keeps its
+ * platforms.
  */
 function keepDigest({ spec: before }: Service, spec: ServiceSpec): ServiceSpec {
   const image = before?.task?.container?.image ?? ''

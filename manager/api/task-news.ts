@@ -1,8 +1,9 @@
 /**
- * TaskNews is the compact form that a manager uses to store a task event. Each started task
- * produces about three events, and most are never read. Their full text would take three times as
- * much memory, so an event only references strings that the task already holds. Its text is built
- * when a client reads it.
+ * TaskNews is the compact form in which a manager stores a task event. It only references strings
+ * that the task already holds. The event's full text is built when a client reads it.
+ *
+ * Storing the full text would take three times as much memory. That matters because each started
+ * task produces about three events, and most are never read.
  */
 import { type HealthState, HealthStateNumber, type Task } from '../../proto/gen/objects.ts'
 import { type TaskState, TaskStateNumber } from '../../proto/gen/types.ts'
@@ -189,8 +190,8 @@ function inWords({ state, isWanted, health }: Facts): Attributes {
 
 /**
  * Returns the events for the task's container. Agents report a container only after it has started,
- * so `create` and `start` are emitted together. If the node was removed, there is no exit event,
- * because the exit time is unknown.
+ * so `create` and `start` are emitted together. A container whose node was removed gets no `die`
+ * event, because its exit time is unknown.
  */
 function findContainerNews(was: Task | undefined, is: Task | undefined): ContainerNews | undefined {
   const container = (is ?? was)?.status?.container

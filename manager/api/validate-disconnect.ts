@@ -1,8 +1,10 @@
 /**
- * Validates a service's settings for tasks on unreachable nodes (docs/disconnect.md). Users can
- * require that two tasks of the same replica never run at once. Timeouts too short to guarantee
- * this are rejected, as are contradictory settings. `manager/model/disconnect.ts` computes when a
- * task is guaranteed to have stopped.
+ * Validates a service's settings for tasks on unreachable nodes (docs/disconnect.md). Contradictory
+ * settings are rejected.
+ *
+ * Users can require that two tasks of the same replica never run at once. The timeouts must then be
+ * long enough for the old task to stop before its replacement starts. `manager/model/disconnect.ts`
+ * computes when a task is guaranteed to have stopped.
  */
 import { formatMilliseconds as format } from '../../lib/amount.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -67,8 +69,9 @@ export function checkStopAfter(view: View, spec: ServiceSpec): void {
 }
 
 /**
- * Throws SwarmError `invalid-argument` if the cluster's new heartbeat period is too long for an
- * existing service, so that a healthy node would stop the service's tasks between two heartbeats.
+ * Throws SwarmError `invalid-argument` if the cluster's new heartbeat period is too long for the
+ * `StopAfter` setting of an existing service. With such a period, even a healthy node would stop
+ * the service's tasks between heartbeats.
  */
 export function checkHeartbeatPeriod(view: View, periodMs: number): void {
   for (const { spec } of view.services.list()) {

@@ -1,8 +1,10 @@
 /**
- * Validates a container's access to its host: privileges, devices, disk space, and sharing
- * processes and memory with the host. Docker offers these options only for standalone containers,
- * but tsswarm allows them for services too. The rules and error messages follow `docker run`.
- * Combinations where Docker would ignore one of the options are rejected.
+ * Validates a container's access to its host: privileges, devices, disk space, and the host's PID
+ * and IPC namespaces. Docker offers these options only for standalone containers, but tsswarm
+ * allows them for services too.
+ *
+ * The rules and error messages follow `docker run`. One difference is that conflicting options are
+ * rejected, where Docker would ignore one of them.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { ContainerSpec, Device } from '../../proto/gen/specs.ts'

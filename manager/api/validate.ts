@@ -56,8 +56,8 @@ const CPU_NANO_MIN = 1_000_000
 const MEMORY_BYTES_MIN = 4 * 2 ** 20
 const SWAPPINESS_MAX = 100
 /**
- * The dummy task and node ID for trial expansion of a spec's templates. It has the maximum ID
- * length, so that overlong results are caught too.
+ * A dummy task and node ID, used to check that a spec's templates can be expanded. It is as long as
+ * the longest real ID, so the check also catches results that would be too long.
  */
 const TRIED_ID = 'x'.repeat(25)
 const TRIED = { id: TRIED_ID, nodeId: TRIED_ID, serviceId: TRIED_ID, slot: 1 }

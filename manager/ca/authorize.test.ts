@@ -56,7 +56,7 @@ test.each([
   ['gone', Number.MAX_SAFE_INTEGER],
   ['worker', NOW_MS],
   // This node is being demoted but still belongs to the Raft group. Its manager certificate stays
-  // valid, because the group may need the node's vote to commit the node's own removal.
+  // valid, because the group may need its vote to commit its removal.
   ['demoted', 0],
   ['manager', 0],
   ['promoted', 0],

@@ -24,9 +24,9 @@ export function isRemovalRefusal(error: unknown): boolean {
  * which TLS has already verified. Throws SwarmError 'permission-denied' if the node may not call
  * the method.
  *
- * The certificate's validity period is not checked here, because the connection is closed when the
- * certificate expires (`node/manager/listener.ts`). This lets nodes keep using a manager whose
- * clock has jumped.
+ * The certificate's validity period is deliberately not checked here, so connected nodes can keep
+ * using a manager whose clock has jumped. Expiry is enforced by closing the connection instead
+ * (`node/manager/listener.ts`).
  */
 export function authorize(
   view: View,
@@ -56,21 +56,21 @@ export function findRole(
   const [cluster] = view.clusters.list()
   if (cluster?.revoked.has(claims.nodeId) === true) return undefined
   const node = view.nodes.get(claims.nodeId)
-  // If this manager's copy of the state does not contain the node yet, only the role in the
-  // certificate counts. This is safe: the revocation list has already ruled out removed nodes, and
-  // each node can read only the data that its own tasks need.
+  // This manager's copy of the state may not contain a new node yet. In that case, trust the role
+  // in the certificate. This is safe because removed nodes were already rejected above. Also, each
+  // node can read only the data that its own tasks need.
   const stored =
     node === undefined ? claims.role : storedRole(node.spec?.role, node.member !== undefined)
   return claims.role === 'manager' && stored === 'manager' ? 'manager' : 'worker'
 }
 
 /**
- * Returns the cutoff for the manager certificates of a demoted or removed node, as wall-clock time
- * in milliseconds. Certificates that expire at or before the cutoff are refused. Returns 0 if the
- * node is still a manager or is unknown.
+ * Returns the cutoff time for a demoted or removed node, in wall-clock milliseconds. The node's
+ * manager certificates are refused if they expire at or before that time. Returns 0 if the node is
+ * still a manager or is unknown.
  *
- * A certificate that expires later is accepted, because it must have been issued after the state in
- * `view`, which may be outdated.
+ * A certificate that expires later must be newer than `view`. It is accepted, because `view` may be
+ * outdated and the node may have been promoted again.
  */
 export function barredUntilMs(view: View, nodeId: string): number {
   const [cluster] = view.clusters.list()

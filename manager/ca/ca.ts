@@ -205,17 +205,20 @@ export const handleCertificateIssue: Handle<CertificateIssue> = (view, request, 
     ...node,
     certificateRole: role,
     certificatePem,
-    // Store the latest expiry among the node's certificates, because the managers do not know which
-    // one it uses. If the node is removed, it stays revoked at least until then.
+    // Keep the latest expiry time of all certificates issued to the node, because the managers do
+    // not know which one it uses. If the node is removed, it must stay on the revocation list at
+    // least until that time.
     certificateExpiresMs: Math.max(node.certificateExpiresMs, expiresMs),
   }
   return { changes: [{ kind: 'update', table: 'nodes', object: renewed }], reply: { id: nodeId } }
 }
 
 /**
- * Returns whether the root with this digest may sign the certificate. During a rotation, a lagging
- * manager still signs with the old root. A joining node can use such a certificate, and is then
- * asked to renew it. A renewal must be refused, because the node would not be asked a second time
+ * Returns whether a certificate signed by the root with this digest is acceptable. During a root
+ * rotation, a lagging manager may still sign with the old root.
+ *
+ * That is acceptable for a join, because the new node is then asked to renew its certificate. It is
+ * not acceptable for a renewal. A node is asked to renew only once, so it would keep the old root
  * and the rotation would never finish.
  */
 function maySign(root: RootCa, digest: string, isJoin: boolean): boolean {

@@ -77,9 +77,9 @@ test.each([
 
 describe('Offers', () => {
   /**
-   * Offers a node a series of certificates, as if from different managers. Returns whether the node
-   * accepts each one immediately, and the best offer overall, which is undefined if none beats the
-   * node's current certificate.
+   * Offers a node a series of certificates, as if from different managers. Returns a pair:
+   * - for each certificate, whether the node accepts it immediately
+   * - the best offer, or undefined if the node's current certificate is better
    */
   function offered(
     held: CertificateClaims,

@@ -1,9 +1,11 @@
 /**
- * Determines how long node certificates are valid, when nodes renew them, and which one a node
- * picks if several managers sign one (see "Wrong clocks" in docs/certificates.md). A manager signs
- * using its own clock, and the node verifies using its own. If the clocks disagree, neither side
- * knows which is wrong. So certificates are backdated, and a node asks another manager if a new
- * certificate expires too soon. `ca.ts` determines the roles in certificates.
+ * Determines how long node certificates are valid and when nodes renew them. Also picks the best
+ * certificate if several managers sign one. `ca.ts` determines the roles in certificates.
+ *
+ * A manager signs a certificate by its own clock, but the node verifies it by the node's clock. If
+ * the clocks disagree, neither side knows which is wrong. To tolerate this, certificates are
+ * backdated, and a node asks another manager if a new certificate expires too soon. See "Wrong
+ * clocks" in docs/certificates.md.
  */
 import { DAY_MS } from '../../lib/clock.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -13,8 +15,8 @@ import type { CertificateClaims } from './signer.ts'
 export const NODE_CERT_EXPIRY_MS: number = 90 * DAY_MS
 /**
  * Certificates are backdated by ten years, so that they are valid immediately even if the signing
- * manager's clock is ahead. Joining nodes rely on this, because they have no other certificate to
- * use for requesting a better one.
+ * manager's clock is ahead. This matters most for a joining node. If its first certificate were not
+ * valid yet, it could not connect to request a better one.
  */
 export const BACKDATE_MS: number = 3_650 * DAY_MS
 
@@ -39,8 +41,9 @@ export function renewalMs(life: Life, fraction: number): number {
 /** Returns the time from a certificate's signing to its expiry. */
 export function getLifetimeMs({ notBeforeMs, notAfterMs }: Life): number {
   const datedBackMs = notBeforeMs + BACKDATE_MS
-  // Exclude the usual ten years of backdating from the lifetime. An external CA might not backdate,
-  // in which case the validity period starts at signing.
+  // The validity period usually starts ten years before signing, so subtract those years. An
+  // external CA might not backdate its certificates. If the validity period is ten years or less,
+  // assume that it starts at signing.
   return notAfterMs - (datedBackMs < notAfterMs ? datedBackMs : notBeforeMs)
 }
 
@@ -79,7 +82,7 @@ export class Offers<T> {
 
   /**
    * The offered certificate with the latest expiry. Undefined if the node should keep its current
-   * certificate, because every offer has the same role and expires no later.
+   * certificate, because no offer changes its role or lasts longer.
    */
   get best(): T | undefined {
     return this.#best?.offer

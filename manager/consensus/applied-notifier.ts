@@ -1,8 +1,10 @@
 /**
- * AppliedNotifier batches the main thread's applied-index reports to the consensus thread, which
- * uses them to free log entries. The reports are not urgent, and each one would wake the consensus
- * thread. So only the newest is kept, and it is sent with the next message of another kind or after
- * 40 ms. All other messages are sent in order once the main thread finishes its current work.
+ * AppliedNotifier batches the messages from the main thread to the consensus thread. Most are sent
+ * in order as soon as the main thread finishes its current work.
+ *
+ * Reports of the applied index are delayed. They only let the consensus thread free log entries,
+ * which is not worth waking it. Only the newest report is kept. It is sent with the next message of
+ * another kind, or after 40 ms.
  */
 import type { ConsensusInput } from './consensus-interface.ts'
 

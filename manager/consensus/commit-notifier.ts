@@ -1,12 +1,11 @@
 /**
- * CommitNotifier decides when the main thread receives committed log entries. On the leader,
- * clients wait for these entries, so they are delivered immediately. On a follower, entries are
+ * CommitNotifier decides when the main thread receives committed log entries. On the leader, they
+ * are delivered immediately, because clients are waiting for them. On a follower, they are
  * delivered at most every 10 ms, because waking the main thread costs more CPU time than applying a
- * few entries.
+ * few entries. The first entry after a quiet period is not delayed.
  *
- * An entry that arrives after a quiet period is not delayed. Delayed entries are delivered before
- * any other event, so the main thread receives all events in Raft's order, and reads do not have to
- * wait for entries.
+ * Any other event flushes the delayed entries first. The main thread therefore receives all events
+ * in Raft's order, and the delay never holds up a read.
  */
 import type { MainEvent } from './consensus-interface.ts'
 

@@ -79,7 +79,7 @@ export type Persist = {
   readonly snapshot: Snapshot | undefined
   /**
    * A snapshot of this member's own state. Once it is written, the log can be truncated up to
-   * `compactIndex`, and only the `oldSnapshots` most recent earlier snapshots need to be kept.
+   * `compactIndex`. `oldSnapshots` is the number of earlier snapshots to keep.
    */
   readonly compaction:
     | {

@@ -296,8 +296,8 @@ test('a leader that the others cannot call hands over to one that they can call'
   const soon = group.peers.filter((peer) => !peer.isCut).map(roleOf)
   group.tick(200)
 
-  // Both remaining managers have unreachable control ports, so both hold off at first. One must
-  // eventually become leader anyway, because there is no better candidate.
+  // The control ports of both remaining managers are unreachable, so at first neither starts an
+  // election. Eventually one must become leader anyway, because there is no better candidate.
   expect(soon).toEqual(['follower', 'follower'])
   expect([leader, next]).toContain(group.leader())
 })

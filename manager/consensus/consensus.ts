@@ -63,8 +63,8 @@ const ELECTION_TICKS_AFTER_CLOSE = 3
 /** A learner forgets its leader after this many ticks without a message from the leader. */
 const LEARNER_PATIENCE_TICKS = 5 * ELECTION_TICKS
 /**
- * A manager that the other managers cannot reach starts an election only after this many ticks
- * without a leader (5 s).
+ * How long the group must be leaderless, in ticks (5 s), before a manager with an unreachable
+ * control port may start an election.
  */
 const LEADERLESS_TICKS = 100
 /**
@@ -107,9 +107,9 @@ export class Consensus {
   /** Whether this leader has proposed a membership change that has not been applied yet. */
   #isChanging = false
   /**
-   * The log index of the empty entry that the leader proposes after a membership change, so that
-   * all members persist that the change is committed. The value is 'due' if the entry has not been
-   * proposed yet, and 0 if none is needed.
+   * After a membership change, the leader proposes an empty entry (see `#announceChange`). This
+   * field holds that entry's log index. It is 'due' if the entry has not been proposed yet, and 0
+   * if none is needed.
    */
   #announcement: number | 'due' = 0
   /**
@@ -166,9 +166,9 @@ export class Consensus {
   }
 
   /**
-   * Whether all membership changes are complete: this leader knows of no pending change, and a
-   * quorum has persisted a commit index that covers the last one. From then on, the other members
-   * can elect a new leader without this one, as long as they form a quorum.
+   * Whether all membership changes are complete. This leader must have no pending change, and a
+   * quorum must have recorded on disk that the last change is committed. From then on, a quorum of
+   * the other members can elect a new leader without this one.
    */
   get isMembershipSettled(): boolean {
     if (this.#role !== 'leader' || !this.#changes.isEmpty || this.#isNewLeader()) return false
@@ -198,9 +198,13 @@ export class Consensus {
   }
 
   /**
-   * Returns whether this manager is fit to lead. It is unfit if it could not serve requests, for
-   * example because its disk is full. If the others cannot reach it, it may lead only after the
-   * group has been leaderless for a while, which suggests that no manager is reachable.
+   * Returns whether this manager is fit to lead. It is unfit in these cases:
+   * - Its main thread is stalled.
+   * - Its disk is full.
+   * - The other managers cannot reach its control port.
+   *
+   * The last case is ignored once the group has been leaderless for a while, because then probably
+   * no manager is reachable.
    */
   #isFit(): boolean {
     const isNeeded = this.#leaderlessTicks >= LEADERLESS_TICKS
@@ -274,9 +278,9 @@ export class Consensus {
   }
 
   /**
-   * Returns whether this member accepts messages from an authenticated sender with this Raft id.
-   * Unknown senders are accepted only while this member has no leader. In that case its log may
-   * lack the newest members, and one of them may be the current leader.
+   * Returns whether this member accepts messages from an authenticated sender with this Raft ID.
+   * Unknown senders are accepted only while this member has no leader. The current leader may have
+   * joined so recently that this member's log does not list it yet.
    */
   admits(raftId: number): boolean {
     if (this.#raft.knows(raftId)) return true
@@ -443,17 +447,18 @@ export class Consensus {
       this.#changes.applied(request)
       this.#out.events.push({ kind: 'members-changed', id: request })
     }
-    // Members persist the commit of a membership change only when a later entry arrives, so the
-    // leader must propose one.
+    // Schedule an empty entry. Members record on disk that a membership change is committed only
+    // when they write a later entry.
     if (this.#role === 'leader' && confState.votersOutgoing.length === 0) this.#announcement = 'due'
     this.#publishMembers()
   }
 
   /**
-   * Proposes an empty entry after a membership change, so that all members persist the change's
-   * commit. The log writes a new commit index to disk only together with the next entry. If all
-   * managers crashed before that entry, some would restart with the old membership and others with
-   * the new one, and they might be unable to elect a leader.
+   * Proposes an empty entry after a membership change. This makes all members record on disk that
+   * the change is committed, because a new commit index is written only with the next entry.
+   *
+   * Without that record, a crash of all managers could leave some with the old membership and
+   * others with the new one. They might then be unable to elect a leader.
    */
   #announceChange(): void {
     if (this.#announcement !== 'due' || this.#role !== 'leader') return
@@ -477,8 +482,8 @@ export class Consensus {
 
   /**
    * Proposes data from the main thread. Data from an earlier term is dropped, because the main
-   * thread has already been notified that the term ended. Proposals from the current term are never
-   * dropped individually, because later proposals depend on them.
+   * thread has already been notified that the term ended. Data from the current term is queued if
+   * Raft cannot take it yet. It must not be dropped, because later proposals depend on it.
    */
   #propose(input: { readonly term: number; readonly data: Uint8Array }): void {
     if (this.#role !== 'leader' || this.#term !== input.term) return
@@ -487,12 +492,12 @@ export class Consensus {
   }
 
   /**
-   * Proposes the queued entries in order. Entries are queued while a membership change is pending
-   * or the leadership is being transferred.
+   * Proposes the queued entries in order. Entries stay queued during a membership change or a
+   * leadership transfer.
    *
-   * If entries could follow a pending change, a member that is being removed could end up with a
-   * longer log than the remaining members. After a crash, they might need its vote, and it would
-   * refuse because their logs are shorter.
+   * No entry may follow a pending membership change. Otherwise, a member that is being removed
+   * could end up with the longest log. After a crash, the remaining members might need its vote,
+   * and it would refuse because their logs are shorter.
    */
   #proposeHeld(): void {
     if (this.#isChanging || this.#group.confState.votersOutgoing.length > 0) return
@@ -515,9 +520,9 @@ export class Consensus {
   }
 
   /**
-   * Returns whether this node is a leader that has not yet committed an entry in its term. Raft
-   * cannot answer reads until then, and would buffer every retry of a read request, so read
-   * requests are withheld from Raft until that commit.
+   * Returns whether this node is a leader that has not yet committed an entry in its term. Such a
+   * leader cannot confirm reads, so read requests are not passed to Raft yet. Raft would only
+   * buffer them, including every retry.
    */
   #isNewLeader(): boolean {
     if (this.#role !== 'leader') return false

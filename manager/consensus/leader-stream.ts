@@ -1,7 +1,8 @@
 /**
  * LeaderStream detects when the leader's connection to this follower has been closed for 100 ms.
- * That most likely means that the leader's process has died, so the follower does not wait for its
- * full election timeout. The timer resets if the connection reopens or the leader changes.
+ * The leader's process has then most likely died, so the follower can start an election without
+ * waiting for the full timeout. The 100 ms timer resets if the connection reopens or the leader
+ * changes.
  */
 
 /** How long the leader's connection must stay closed before it is reported as lost (100 ms). */

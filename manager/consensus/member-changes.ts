@@ -100,8 +100,8 @@ export class MemberChanges {
 
 /**
  * Breaks a membership change down into individual steps. Adding a member also removes any older
- * members on the same node. They are looked up here because the caller may not know all of them
- * yet.
+ * members on the same node. This function looks up those members itself, because the sender of the
+ * request may not know all of them.
  */
 function listSteps(change: MembershipChange, group: RaftGroup): readonly ConfChangeSingle[] {
   switch (change.kind) {

@@ -1,12 +1,11 @@
 /**
  * MessageCoalescer drops Raft messages that a later message makes redundant. After each commit,
  * Raft sends every follower an empty append message with the new commit index. Under continuous
- * writes, an append message with entries and the same commit index follows a moment later. So an
- * empty append message is delayed for up to 5 ms, and is dropped if another append message to the
- * same member follows.
+ * writes, the next append message follows a moment later and carries the same commit index.
  *
- * This is safe, because later append messages and heartbeats contain the commit index too. etcd's
- * raft does not delay these messages.
+ * Each empty append message is therefore delayed for up to 5 ms. If another append message for the
+ * same member arrives in that time, the empty one is dropped. This is safe, because later append
+ * messages and heartbeats contain the commit index too. etcd's raft does not delay these messages.
  */
 import type { Message } from '../raft/message.ts'
 
@@ -64,10 +63,11 @@ function isOnlyCommit(message: Message): boolean {
 }
 
 /**
- * Returns whether the later message makes the earlier one redundant. An empty append message can
- * also be a probe for the follower's match index. A probe can be replaced only by another probe for
- * the same index, because Raft sends no append message for a higher index until the follower has
- * answered.
+ * Returns whether the later message makes the earlier one redundant.
+ *
+ * This is also safe if the earlier message is a probe for the follower's match index. Raft sends no
+ * append message for a higher index until the follower has answered the probe. A probe can
+ * therefore be replaced only by another probe for the same index.
  */
 function isCovered(earlier: Message, later: Message): boolean {
   return (

@@ -103,8 +103,8 @@ export function persistAll(
       }
     }
     sequence = effect.sequence
-    // Report a snapshot as durable before writing the next requests. Otherwise, if the next write
-    // hit a full disk, all unreported requests would be retried and the snapshot would be written
+    // Report a snapshot as durable right away, before the next write. If that write fails on a full
+    // disk, all unreported requests are retried. An unreported snapshot would then be written
     // twice.
     const isAlone = effect.snapshot !== undefined || effect.compaction !== undefined
     if (isAlone) onDurable(sequence)

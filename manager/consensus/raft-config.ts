@@ -1,9 +1,10 @@
 /**
  * The settings of the Raft core and the initial state of a new cluster. PreVote, CheckQuorum and
- * ReadIndex are enabled. Followers do not forward proposals to the leader, because a change that
- * was computed from one leader's state must not be committed by another leader. A leader sends a
- * heartbeat every 100 ms. If a follower receives no heartbeat for 500 ms to 1 s, it starts an
- * election.
+ * ReadIndex are enabled. A leader sends a heartbeat every 100 ms. If a follower receives no
+ * heartbeat for 500 ms to 1 s, it starts an election.
+ *
+ * Proposal forwarding is disabled. Each proposal is computed from one leader's state, so it must
+ * not be passed on to a different leader.
  */
 import { encodeSnapshotPayload } from '../../proto/gen/consensus.ts'
 import type { Member } from '../../proto/gen/types.ts'

@@ -1,9 +1,11 @@
 /**
  * ReadRounds batches reads that must be confirmed by Raft's ReadIndex. One ReadIndex request,
- * called a round, covers all reads that are waiting when it begins. Later reads wait for the next
- * round, because an index that was confirmed before they began may be stale for them. A round that
- * gets no answer is retried. A read that is not confirmed in time is refused. `consensus.ts`
- * decides whether this member may send such requests at all.
+ * called a round, covers all reads that are waiting when it begins. Reads that arrive during a
+ * round wait for the next one. The current round's answer could miss writes that were committed
+ * just before they arrived.
+ *
+ * A round that gets no answer is retried. A read that is not confirmed in time is refused.
+ * `consensus.ts` decides whether this member may send such requests at all.
  */
 import { equalBytes } from '../../lib/crypto.ts'
 

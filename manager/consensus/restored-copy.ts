@@ -1,8 +1,10 @@
 /**
- * Detects that this member's log directory was restored from an older copy. Such a member has
- * forgotten votes and acknowledgements, although its disk looks valid (docs/log.md). The commit
- * index in a leader's heartbeat never exceeds the last entry that the member acknowledged. If the
- * member's log ends before that index, it has lost entries, and it stops before others rely on it.
+ * Detects that this member's log directory was restored from an older copy (docs/log.md). The disk
+ * then looks valid, but the member has forgotten votes and acknowledgements.
+ *
+ * The commit index in a leader's heartbeat never exceeds the last entry that this member
+ * acknowledged. A log that ends before that index has therefore lost entries, and the member stops
+ * before others rely on it.
  *
  * The check can miss a restored copy, because a new leader does not know what the member
  * acknowledged earlier. So restoring a log directory remains unsafe.

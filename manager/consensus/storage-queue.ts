@@ -1,9 +1,9 @@
 /**
  * StorageQueue holds the Raft core's output until it is written to disk or applied by the main
- * thread. As in etcd's asynchronous storage writes, each item carries responses that may be sent
- * only once the item completes. So a member acknowledges entries only when they are on its disk,
- * and the Raft core considers an entry applied only when the main thread has applied it. Items are
- * processed in order, and `consensus.ts` delivers the responses.
+ * thread. Items are processed in order. As in etcd's asynchronous storage writes, each item carries
+ * responses, which `consensus.ts` delivers only when the item is done. This guarantees two things:
+ * - A member acknowledges entries only when they are on its disk.
+ * - The Raft core considers an entry applied only when the main thread has applied it.
  */
 
 import type { Message } from '../raft/message.ts'

@@ -1,12 +1,12 @@
 /**
- * ApplyLag detects when this manager's store lags behind the leader. The leader's heartbeat replies
- * contain its applied index, and the local store must reach that index in time. Agents cannot
- * detect this lag: their heartbeats are answered, but they receive no new tasks. So `dispatcher.ts`
- * ends their sessions, and they connect to other managers.
+ * ApplyLag detects when this manager's store lags behind the leader. Each heartbeat reply from the
+ * leader contains its applied index, which the local store must reach in time. If it does not,
+ * `dispatcher.ts` ends the sessions, and the agents connect to other managers. Agents would not
+ * notice the lag themselves, because their heartbeats are still answered.
  *
- * Only one index is tracked at a time. A manager that is always slightly behind, for example under
- * load or while installing a snapshot, therefore reaches each tracked index in time and keeps its
- * sessions.
+ * Only one index is tracked at a time, and newer ones are ignored until it is reached. This
+ * tolerates a manager that is always slightly behind, for example under load or while installing a
+ * snapshot.
  */
 
 export class ApplyLag {

@@ -1,12 +1,11 @@
 /**
- * AssignmentSet computes the assignment messages that tell one agent its tasks. A session's first
- * message contains all of the node's tasks, and later ones contain only the differences. A task is
- * included from the `assigned` state until it is deleted from the store. Changes are not sent if
- * they affect only the task's status, which the agent itself reports, or manager-only fields. Each
- * message carries a mark (epoch and log index) that lets the agent recognise outdated messages (see
- * docs/sessions.md).
+ * AssignmentSet computes the messages that tell one agent its tasks (docs/sessions.md). A session's
+ * first message contains all of the node's tasks, and later ones contain only the differences. Each
+ * message carries a mark (epoch and log index), so the agent can recognize outdated ones.
  *
- * Registry credentials remain in the task, because only the task's own node receives them.
+ * A task is included from the `assigned` state until it is deleted from the store. Changes to its
+ * status are not sent, because the agent reported them. Changes to manager-only fields are not sent
+ * either. Registry credentials stay in the task, because only its own node receives them.
  * `dependencies.ts` selects secrets and configs, and `session-networks.ts` selects network data.
  */
 import { assert } from '../../lib/assert.ts'

@@ -1,22 +1,23 @@
 /**
  * Detects two hosts with the same node identity, for example after a disk was cloned. Each agent
  * process has its own instance ID. After a restart, a new instance appears and the old one goes
- * silent. If two instances keep alternating heartbeats, there are two hosts, and the newer instance
- * is refused while the older one is alive.
+ * silent. If both instances keep sending heartbeats, there are two hosts. The newer instance is
+ * then refused for as long as the older one is alive.
  *
- * A delayed heartbeat from a dead process must not look like a clone. So the newer instance is
- * refused only after two heartbeats from the older one, both arriving more than one heartbeat
+ * A delayed heartbeat from a dead process must not look like a clone. So the older instance must
+ * send two heartbeats before the newer one is refused. Both must arrive more than one heartbeat
  * period after the newer instance appeared.
  */
 
 /**
- * If a node's older agent process stays silent for this many heartbeat periods after a newer one
- * appears, the node is assumed to have restarted, and the newer process takes over.
+ * When a second agent process appears for a node, the node may simply have restarted. This is
+ * assumed once the first process has stayed silent for this many heartbeat periods. The second
+ * process then takes over.
  */
 const SETTLED_PERIODS = 10
 /**
- * The number of heartbeats that a node's older agent process must send after a newer process has
- * appeared, before the newer one is refused as a clone.
+ * When a second agent process appears for a node, it is refused as a clone once the first process
+ * has sent this many more heartbeats.
  */
 const ALTERNATIONS = 2
 /**
@@ -105,8 +106,9 @@ export function noteHeartbeat(heard: CloneDetection, heartbeat: Heartbeat): stri
  * Returns the reason for refusing this agent process, or undefined if it is accepted. If two hosts
  * share a node identity, only one of their agent processes is accepted.
  *
- * If the accepted process is dead, the refused one takes over with its next message. Any message
- * counts, because a process cannot send heartbeats until it has registered.
+ * If the accepted process has gone silent, the refused one takes over with its next message. That
+ * message need not be a heartbeat, because a process cannot send heartbeats until it has
+ * registered.
  */
 export function refusalOf(heard: CloneDetection, speaker: Speaker): string | undefined {
   dropRefusal(heard, speaker)
@@ -136,8 +138,9 @@ function hearInUse(heard: CloneDetection, { instance, nowMs, periodMs }: Heartbe
 function hearNewer(heard: CloneDetection, { instance, nowMs, periodMs }: Heartbeat): void {
   const { rival } = heard
   if (rival === undefined || rival.instance !== instance) {
-    // A third agent process with the same node identity suggests that the node restarted twice, and
-    // that the second process was not a clone. So accept the second process in place of the first.
+    // If there already is a rival, this is a third agent process with the same node identity. The
+    // node probably restarted twice, so the second process was not a clone. Accept the second
+    // process in place of the first.
     if (rival !== undefined) heard.instance = rival.instance
     heard.rival = { instance, sinceMs: nowMs, alternations: 0 }
   } else if (rival.alternations === 0 && nowMs - rival.sinceMs > SETTLED_PERIODS * periodMs) {

@@ -1,11 +1,14 @@
 /**
- * Dispatcher is the state machine for the agent sessions on one manager. It runs on every manager,
- * not just the leader. Before a session starts, the local store must catch up with the latest
- * committed state, and the leader must register the node. The dispatcher then sends the agent its
- * assignments, changes to its node object, and the managers' addresses. It relays the agents'
- * heartbeats to the leader and returns the replies. The leader decides which nodes are alive
- * (`node-status.ts`) and evaluates the agents' writes (`handlers.ts`). See docs/sessions.md for the
- * full protocol.
+ * Dispatcher is the state machine for the agent sessions on one manager (docs/sessions.md). It runs
+ * on every manager, not just the leader.
+ *
+ * Before a session starts, the local store must catch up with the latest committed state, and the
+ * leader must register the node. The dispatcher then sends the agent its assignments, changes to
+ * its node object, and the managers' addresses. It also relays the agent's heartbeats to the leader
+ * and returns the replies.
+ *
+ * The leader decides which nodes are alive (`node-status.ts`) and evaluates the agents' writes
+ * (`handlers.ts`).
  */
 import { type Code, SwarmError } from '../../lib/errors.ts'
 import { LivedTime } from '../../lib/lived-time.ts'
@@ -54,9 +57,9 @@ const SILENT_PERIODS = 5
  */
 const LEADERLESS_MS = 1_000
 /**
- * If no leader responds for this long, the manager ends its sessions, because the agents may be
- * able to reach the leader through another manager. The timeout is longer than an election, because
- * reconnecting all agents at once is expensive.
+ * If no leader responds for this long, this manager ends its sessions. The agents may then reach
+ * the leader through another manager. The timeout is long enough to outlast an ordinary election,
+ * because reconnecting all agents at once is expensive.
  */
 const LEADER_SILENT_MS = 4_000
 const EXPIRE_INTERVAL_MS = 1_000
@@ -378,9 +381,10 @@ export class Dispatcher {
   }
 
   /**
-   * Registers the node once the local store has caught up. The store must reach both the commit
-   * index as of the session's start and the newest state that the agent has ever received, so that
-   * the agent never regresses to an older state.
+   * Registers the node once the local store has caught up, so that the agent never goes back to an
+   * older state. The store must have reached both of these:
+   * - the commit index at the start of the session
+   * - the newest state that the agent has ever received
    */
   #catchUp(session: Session): void {
     const epoch = findEpoch(this.#updates.view)
@@ -474,9 +478,11 @@ export class Dispatcher {
 
   /**
    * Ends running sessions while this manager lags behind the leader, because their nodes would not
-   * receive new tasks. If a node reconnects to this manager, its new session waits for the store to
-   * catch up. Its heartbeats are relayed in the meantime, so it is not marked as down even if every
-   * manager it can reach is lagging.
+   * receive new tasks.
+   *
+   * If a node reconnects to this manager, its new session waits for the store to catch up. Its
+   * heartbeats are relayed in the meantime. The node is therefore not marked as down, even if it
+   * can reach only lagging managers.
    */
   #sendElsewhere(limitMs: number): void {
     const missing = this.#lag.findMissing(limitMs, this.#nowMs)

@@ -1,9 +1,11 @@
 /**
  * Handles writes from agents: node registrations, task status reports, and announcements that a
- * node is leaving. The handlers run on the leader and are idempotent. A task's status can only
- * advance, and only the task's own node can report it (see docs/task-model.md). A node becomes
- * ready only when its agent registers. Before these handlers run, `NodeStatus.findRefusal` rejects
- * agents with a cloned identity.
+ * node is leaving. The handlers run on the leader and are idempotent. They enforce these rules:
+ * - A task's status can only advance (docs/task-model.md).
+ * - Only a task's own node can report its status.
+ * - A node becomes ready only when its agent registers.
+ *
+ * Before these handlers run, `NodeStatus.findRefusal` rejects agents with a cloned identity.
  */
 
 import { findHostAddress, findSubnet } from '../../lib/cidr.ts'
@@ -45,8 +47,9 @@ const WARNINGS_MAX = 100
 const CLOSED_PORTS_MAX = 64
 const LOADED_IMAGES_MAX = 64
 /**
- * Empty values for the node description fields that were added in cluster version 3. Older managers
- * do not know these fields, so the empty values are stored until the cluster reaches version 3.
+ * Empty values for the node description fields that cluster version 3 added. Until the cluster
+ * reaches version 3, they are stored in place of the reported values, because older managers do not
+ * know these fields.
  */
 const BEFORE_VERSION_3: Partial<NodeDescription> = {
   ...{ diskFull: false, routes: [], closedPorts: [], attachments: [] },
@@ -88,8 +91,8 @@ export const handleNodeRegister: Handle<NodeRegister> = (view, request, context)
 }
 
 /**
- * When a standalone container moves to this node, its previous node may still report it. Returns
- * those previous nodes, with the container removed from their descriptions.
+ * Finds other nodes whose descriptions still list a standalone container that has moved to this
+ * node. Returns those nodes with the container removed from their descriptions.
  */
 function listRobbed(view: View, { id, description }: Node): readonly Node[] {
   const ids = new Set(description?.attachments.map(({ containerId }) => containerId))
@@ -125,10 +128,10 @@ export const handleStatusReport: Handle<StatusReport> = (view, request, context)
 }
 
 /**
- * Handles a node's announcement that it is leaving. If the node says when it will be back, it is
- * marked as disconnected until then. Otherwise it is marked as down, and the addresses of its
- * standalone containers are released. A node that never had a session failed to join, so it is
- * deleted and its certificate is revoked.
+ * Handles a node's announcement that it is leaving. There are three cases:
+ * - If the node plans to return, it is marked as disconnected until the announced time.
+ * - If it never had a session, its join failed. It is deleted and its certificate is revoked.
+ * - Otherwise, it is marked as down, and the addresses of its standalone containers are released.
  */
 export const handleNodeLeave: Handle<NodeLeave> = (view, request, context) => {
   const node = getCallersNode(view, request.nodeId, context)
@@ -218,14 +221,14 @@ const NOT_OBSERVED: ReadonlySet<TaskState> = new Set([
 function isNews(task: Task, reported: TaskStatus): boolean {
   const state = getState(task)
   if (NOT_OBSERVED.has(reported.state) || isTerminal(state)) return false
-  // Ignores a report for an unassigned task. This happens if the log entry that assigned the task
-  // was lost along with the quorum. The agent will stop the task when its next assignments omit it,
-  // and the scheduler may assign the task again.
+  // Ignore reports for an unassigned task. They occur if the cluster lost its quorum and was
+  // recovered without the log entry that assigned the task. The agent stops the task once it is
+  // missing from its assignments, and the scheduler may assign it again.
   if (compareTaskState(state, 'assigned') < 0) return false
   if (!canAdvance(task, reported.state)) return false
   if (reported.state !== state) return true
-  // If two statuses have the same state but only one includes container details, such as ports,
-  // that one is newer and must be kept.
+  // Of two statuses with the same state, the one with container details, such as ports, is newer.
+  // Do not overwrite it with one that lacks them.
   const isOlder = task.status?.container !== undefined && reported.container === undefined
   return !isOlder && !isEqual(task.status, shorten(reported))
 }

@@ -4,8 +4,10 @@
  * of each session is queued. Unanswered heartbeats are resent with the next batch.
  *
  * An agent gets its reply only after the leader replies. If the leader is slow, the agent is
- * notified that this manager is still waiting. When a session breaks, its last heartbeat is still
- * forwarded once, so that an agent that keeps switching managers does not look dead to the leader.
+ * notified that this manager is still waiting.
+ *
+ * When a session breaks, its last heartbeat is still forwarded once. Otherwise, an agent that keeps
+ * switching managers would look dead to the leader.
  */
 import type { RelayReply, RelayRequest } from '../../proto/gen/control.ts'
 import type { Session } from './session.ts'
@@ -119,10 +121,11 @@ export class HeartbeatRelay {
   }
 
   /**
-   * Returns the next batch of heartbeats for the leader, or undefined if none is due. The batch
-   * also contains `settledIndex`, the log index up to which all nodes connected to this manager
-   * have applied their network changes. If `isUrgent` is true, a batch is sent even if there are no
-   * heartbeats.
+   * Returns the next batch of heartbeats for the leader, or undefined if none is due. If `isUrgent`
+   * is true, a batch is sent even if there are no heartbeats.
+   *
+   * The batch also carries the log index `settledIndex`. All nodes connected to this manager have
+   * applied the network changes up to that index.
    */
   take(
     nowMs: number,

@@ -1,13 +1,14 @@
 /**
  * Logs decides which nodes must send log lines for a client's subscription, and detects when all
- * lines have arrived. A subscription selects services, nodes or tasks. Each node that runs a
- * selected task receives a command through the manager that holds its session, and then opens a
- * stream to this manager.
+ * lines have arrived. A subscription selects services, nodes or tasks. Each node with a selected
+ * task gets a command, sent through the manager that holds the node's session. The node then opens
+ * a stream to this manager.
  *
  * In follow mode, this class also requests the logs of new tasks as soon as their containers start.
- * If a stream breaks, it resumes after the last line received. The log lines themselves do not pass
- * through this class: the caller handles the streams and their flow control. User-facing messages
- * match Docker Swarm's.
+ * A broken stream resumes after the last line received.
+ *
+ * The log lines themselves do not pass through this class. The caller handles the streams and their
+ * flow control. User-facing messages match Docker Swarm's.
  */
 import { Outbox } from '../../lib/outbox.ts'
 import type { AgentCommand } from '../../proto/gen/dispatcher.ts'

@@ -1,9 +1,11 @@
 /**
- * NetworkBook holds the data that nodes need about each network (see docs/overlay.md): its
- * endpoints, their hosts, whether they accept new connections, and the virtual IPs of services. An
- * endpoint is a task, a standalone container or a node on the network. All of a manager's sessions
- * share one NetworkBook. It receives every change to the store and reports which networks are
- * affected. `session-networks.ts` selects the data for each node.
+ * NetworkBook holds the data that nodes need about each network (docs/overlay.md). This data
+ * consists of the virtual IPs of services and the network's endpoints. An endpoint is a task, a
+ * standalone container or a node on the network. Its entry names its host and says whether it
+ * accepts new connections.
+ *
+ * All of a manager's sessions share one NetworkBook. It receives every change to the store and
+ * reports which networks are affected. `session-networks.ts` selects the data for each node.
  */
 import { isEqual } from '../../lib/equal.ts'
 import { isEncrypted } from '../../proto/encryption.ts'
@@ -127,8 +129,8 @@ export class NetworkBook {
 
   #note(view: View, change: Change): void {
     const id = changedId(change)
-    // Most changes are to tasks, so the task is read from the change itself. A store lookup would
-    // cost more than all the remaining work.
+    // Take the task from the change instead of looking it up in the store. Most changes are to
+    // tasks, and the lookup would cost more than all the remaining work.
     if (change.table === 'tasks')
       this.#noteTask(view, id, change.kind === 'remove' ? undefined : change.object)
     else if (change.table === 'services') this.#noteService(view, id)
@@ -187,8 +189,8 @@ export class NetworkBook {
     if (attached.length + before.size === 0) return
     const containerIds = new Set(attached.map(({ containerId }) => containerId))
     const networkIds = new Set(attached.flatMap(({ address }) => address?.networkId ?? []))
-    // A container that this node no longer lists may have moved to another node. If so, its
-    // endpoint must stay in the network tables.
+    // Find the containers that this node no longer lists. Skip those that moved to another node,
+    // because their endpoints must stay in the network tables.
     const gone = [...before].filter((id) => !containerIds.has(id) && !this.#isElsewhere(id, nodeId))
     for (const id of [...gone, ...containerIds]) {
       const places = attached
@@ -298,8 +300,8 @@ function endpointOf(
     serviceId: task.serviceId,
     name: formatTaskName(task),
     serving: isMeantToRun && getState(task) === 'running',
-    // Only tasks with a health check are marked as starting. Other tasks are running a moment
-    // later, so the flag is not worth an extra message to all nodes.
+    // Only tasks with a health check are marked as starting. Other tasks leave that state almost
+    // immediately, so announcing it is not worth an extra message to all nodes.
     starting: isMeantToRun && getState(task) === 'starting' && isChecked(task),
     path: pathOf(node, network),
   }

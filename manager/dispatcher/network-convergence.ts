@@ -1,9 +1,10 @@
 /**
- * NetworkConvergence tracks how far the nodes have gotten in applying network changes, as a log
- * index. Before a task stops, it is removed from every node's network tables, and it keeps running
- * until no node can open new connections to it (docs/overlay.md). Each manager tracks the nodes
- * connected to it and sends their progress to the leader along with the heartbeats. The leader
- * computes the index that every node in the cluster has reached.
+ * NetworkConvergence tracks the log index up to which the nodes have applied network changes. This
+ * decides when a task may stop: it must keep running until every node has removed it from its
+ * network tables. Until then, a node could still open new connections to it (docs/overlay.md).
+ *
+ * Each manager tracks the nodes connected to it and sends their progress to the leader along with
+ * the heartbeats. The leader computes the index that every node in the cluster has reached.
  */
 import type { Session } from './session.ts'
 
@@ -27,9 +28,11 @@ export class NetworkConvergence {
   #reportedIndex = 0
 
   /**
-   * Returns whether this manager must contact the leader immediately: either its nodes have applied
-   * network changes that it has not reported yet, or a task cannot stop until the leader confirms
-   * that all nodes have applied a change. `index` is the local store's last applied log index.
+   * Returns whether this manager must contact the leader immediately. `index` is the local store's
+   * last applied log index. There are two reasons:
+   * - Its nodes have applied network changes that it has not reported yet.
+   * - A task is waiting to stop, and needs the leader's confirmation that all nodes have applied a
+   *   change.
    */
   isUrgent(index: number): boolean {
     const news = Math.min(this.findSettled(index), this.#changedIndex)

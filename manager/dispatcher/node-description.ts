@@ -1,8 +1,9 @@
 /**
- * Validates the description that a node sends about itself. Other nodes build firewall rules and
- * tunnels from the address and keys in it, network MTUs depend on it, and people and scripts read
- * the names in it. An invalid description is refused with a reason, and the stored one stays
- * unchanged.
+ * Validates the description that a node sends about itself. An invalid description is refused with
+ * a reason, and the stored one stays unchanged. A bad description would affect more than this node:
+ * - Other nodes build firewall rules and tunnels from its address and keys.
+ * - Network MTUs depend on it.
+ * - People and scripts read the names in it.
  */
 import { findAddress, findHostAddress, findSubnet, formatSubnet } from '../../lib/cidr.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -143,10 +144,11 @@ function checkKeys(nodeId: string, { pathKeys }: NodeDescription, others: Iterab
 }
 
 /**
- * Refuses a standalone container whose id is already reported by another node, because the
- * container on that node would lose its connections. Nodes that are down are ignored, since one of
- * them may be this same host under its previous node id. Duplicate names are allowed: as in Docker,
- * containers with the same name share its traffic.
+ * Refuses a standalone container if another node already reports the same container ID. Accepting
+ * it would cut off the other node's container. Nodes that are down are ignored, because one of them
+ * may be this same host under its previous node ID.
+ *
+ * Duplicate names are allowed. As in Docker, traffic to that name is shared among the containers.
  */
 function checkAttachments(
   nodeId: string,

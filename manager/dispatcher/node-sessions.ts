@@ -1,10 +1,12 @@
 /**
- * NodeSessions indexes this manager's sessions by node. Normally a node has one session. A new
- * session from the same agent process replaces the old one immediately, because the old connection
- * must have broken. A session from a different process may come from a restarted node or from a
- * clone. It replaces the old session only after the leader accepts its registration, so a refused
- * clone does not interrupt the original node. `dispatcher.ts` closes replaced sessions, and
- * `clone-detection.ts` detects clones.
+ * NodeSessions indexes this manager's sessions by node. Normally a node has one session, and a new
+ * one replaces it as follows:
+ * - A session from the same agent process replaces it immediately, because the old connection must
+ *   have broken.
+ * - A session from a different process replaces it only after the leader accepts the registration.
+ *   That process may be a clone, and a refused clone must not interrupt the original node.
+ *
+ * `dispatcher.ts` closes replaced sessions, and `clone-detection.ts` detects clones.
  */
 import type { Session } from './session.ts'
 

@@ -116,8 +116,8 @@ test('all nodes are checked at intervals, even if the next one is due very soon'
   const firstMs = leader.round(ELECTED_MS) ?? 0
   const clusterMs = 1_000_000_000
 
-  // The time until the next check is below the precision of cluster time. This must not send the
-  // leader into an endless loop of node checks.
+  // The next check is due so soon that adding the delay to the cluster time would not change it.
+  // The leader must still schedule the check for later, or it would loop forever.
   const nextMs = leader.round(firstMs - 1e-11, [], clusterMs)
 
   expect(nextMs).toBe(clusterMs + 250)

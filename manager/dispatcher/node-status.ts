@@ -1,10 +1,12 @@
 /**
- * NodeStatus runs on the leader and determines which nodes are alive. It uses the leader's
- * monotonic clock, and its state is not replicated. A new leader therefore starts from scratch, as
- * if every node's last heartbeat arrived one period after the election. NodeStatus answers the
- * heartbeats that managers relay, tracks which manager holds each node's session, detects cloned
- * identities, and marks silent nodes as down. A node becomes ready only when it registers
+ * NodeStatus runs on the leader and determines which nodes are alive. It answers the heartbeats
+ * that managers relay, and marks silent nodes as down. It also tracks which manager holds each
+ * node's session, and detects cloned identities. A node becomes ready only when it registers
  * (`handlers.ts`).
+ *
+ * This state uses the leader's monotonic clock and is not replicated, so a new leader starts from
+ * scratch. It gives every node a grace period, by counting the node's silence from one heartbeat
+ * period after the election.
  */
 import { LivedTime } from '../../lib/lived-time.ts'
 import type { Log } from '../../lib/log.ts'
@@ -25,15 +27,15 @@ import {
 /** A ready node is marked as down after this many heartbeat periods without a heartbeat. */
 const MISSED_PERIODS_MAX = 5
 /**
- * Extra grace period before a node is marked as down, in milliseconds per currently silent node.
- * When many nodes go silent together, they have probably lost their manager and need time to
- * reconnect one by one.
+ * Each additional silent node extends the grace period by this many milliseconds before nodes are
+ * marked as down. When many nodes go silent together, they have probably lost their manager and
+ * need time to reconnect one by one.
  */
 const RETURN_MS_EACH = 5
 
 /**
- * How long a manager's report of the network changes applied by its nodes stays valid, in heartbeat
- * periods.
+ * Managers report which network changes their nodes have applied. Such a report stays valid for
+ * this many heartbeat periods.
  */
 const SETTLED_PERIODS = 2
 /**
@@ -54,7 +56,7 @@ export type NodeStatusOptions = {
 
 /**
  * The minimum time between scans of all nodes, in milliseconds. Thousands of silent nodes can each
- * time out at a different moment, and without this limit the leader would be too busy scanning to
+ * time out at a different moment. If each timeout caused a scan, the leader would be too busy to
  * receive heartbeats. Changed nodes are always checked immediately.
  */
 const LOOK_MS_MIN = 250
@@ -171,7 +173,7 @@ export class NodeStatus {
 
   /**
    * Marks nodes as down if they have sent no heartbeat for too long. If two hosts share a node
-   * identity, this is also recorded in the node's status, with both agent processes.
+   * identity, adds a message to the node's status that names both agent processes.
    */
   reconcile(round: Round): Outcome {
     const periodMs = heartbeatPeriodOf(round.view)
@@ -286,9 +288,9 @@ export class NodeStatus {
   }
 
   /**
-   * Returns a node's heartbeat record. Becoming ready counts as a heartbeat. For a node with no
-   * record yet, the last heartbeat is assumed to arrive one heartbeat period after this leader's
-   * election.
+   * Returns a node's heartbeat record, and creates it if necessary. Becoming ready counts as a
+   * heartbeat. In a new record, the node's silence starts no earlier than one heartbeat period
+   * after this leader's election.
    */
   #heardOf(node: Node, periodMs: number): CloneDetection {
     const known = this.#heard.get(node.id)

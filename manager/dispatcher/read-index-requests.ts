@@ -1,8 +1,10 @@
 /**
- * ReadIndexRequests uses Raft's ReadIndex to find the log index that the local store must reach
- * before a new session can start, so that the agent receives the newest state. One request covers
- * all sessions that were waiting when it was sent. Later sessions wait for the next request,
- * because the earlier answer may be stale for them. At most one request is in flight.
+ * ReadIndexRequests sends Raft ReadIndex requests for new sessions. The answer is the log index
+ * that the local store must reach before a session can start. This ensures that the agent receives
+ * the newest state.
+ *
+ * At most one request is in flight. It covers all sessions that were waiting when it was sent.
+ * Later sessions wait for the next request, because the earlier answer could miss recent commits.
  */
 
 /** The delay before retrying a ReadIndex request that failed or timed out, in milliseconds. */

@@ -1,8 +1,9 @@
 /**
  * SessionNetworks selects the network data for one node and records what was sent. A node receives
- * data for the ingress network and for every network that its tasks and standalone containers are
- * attached to. Each node also has its own address on the ingress network. These addresses are sent
- * only to nodes with a task on that network, because only those tasks send reply packets to them
+ * data for the ingress network and for every network that its tasks and standalone containers use.
+ *
+ * Each node also has its own address on the ingress network. Only tasks on that network need these
+ * addresses, to send their reply packets. Nodes without such a task therefore do not receive them
  * (docs/overlay.md).
  */
 import {

@@ -1,8 +1,9 @@
 /**
  * SessionUpdates sends store changes to the connected agents: their assignments, their own node
- * object, and the managers' addresses. Changes for a node are batched and sent at intervals. For a
- * slow connection, only the difference between the last state sent and the newest state is kept, so
- * memory use depends only on how many tasks the node has.
+ * object, and the managers' addresses. Changes for a node are batched and sent at intervals.
+ *
+ * Messages do not pile up on a slow connection. Only the difference between the last state sent and
+ * the newest state is kept. Memory use therefore depends only on how many tasks the node has.
  */
 import type { Code } from '../../lib/errors.ts'
 import type { Assignments, ManagerAddress, SessionMessage } from '../../proto/gen/dispatcher.ts'
@@ -60,8 +61,8 @@ export class SessionUpdates {
 
   /**
    * Sends all managers' addresses to an agent as soon as it connects, even if its session is later
-   * refused. This manager may have left the cluster, and an agent that knows no other manager needs
-   * the addresses to find one.
+   * refused. This manager may have left the cluster, and it may be the only one that the agent
+   * knows. The agent then needs the addresses to find another manager.
    */
   sendManagers(session: Pick<Session, 'id'>): void {
     if (this.#managers.length > 0)
@@ -146,8 +147,8 @@ export class SessionUpdates {
   }
 
   /**
-   * Sends a session's pending assignments. They are held back if the send buffer is full, or if the
-   * last message was less than `INTERVAL_MS` ago and fewer than `CHANGES_MAX` changes are pending.
+   * Sends a session's pending assignments, unless the send buffer is full. Messages are at least
+   * `INTERVAL_MS` apart, but one is sent early once `CHANGES_MAX` changes are pending.
    */
   sendAssignments(session: Session, nowMs: number): void {
     const { assignments } = session

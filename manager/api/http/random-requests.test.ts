@@ -18,8 +18,9 @@ import { type ApiServer, newApi } from './server/server.ts'
 
 const REQUESTS = 20_000
 /**
- * The number of warm-up requests before the baseline memory is measured. By then, the code is
- * compiled and all permanent data is in memory, so any later growth is a leak.
+ * The number of warm-up requests that run before the test measures the baseline memory. After the
+ * warm-up, the code is compiled and all permanent data is in memory. Any later growth is therefore
+ * a leak.
  */
 const WARM_REQUESTS = 2_000
 /**

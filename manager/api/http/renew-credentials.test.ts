@@ -1,6 +1,7 @@
 /**
- * Tests that sending new registry credentials for one service also renews the outdated credentials
- * of other services. A fake registry decides which credentials are outdated.
+ * Tests credential renewal. When a client sends new registry credentials for one service, other
+ * services with outdated credentials must get them too. A fake registry decides which credentials
+ * are outdated.
  */
 import { expect, test } from 'vitest'
 import { ApiClient, member } from '../../../test/api-client.ts'

@@ -29,9 +29,9 @@ const VERSION = 3
 const WAIT_MS = 5_000
 
 /**
- * Propagates new registry credentials from a just-saved service to other services with outdated
- * credentials for that registry. Returns a warning if some services keep their old credentials.
- * Errors also become warnings, because the client's own change is already saved.
+ * Copies a service's new registry credentials to other services whose credentials for that registry
+ * are outdated. Returns a warning if some services keep their old credentials. Renewal errors are
+ * also returned as warnings, because the client's own service is already saved.
  */
 export async function renewCredentials(
   api: Api,

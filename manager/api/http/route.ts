@@ -1,7 +1,9 @@
 /**
  * A Route handles the requests for one HTTP method and path. It gets the request as an `Ask` and
- * returns the reply as an `Answer`, so it does not depend on the HTTP library. The paths are those
- * of the Docker Engine API, without a version. The server also accepts them with a version.
+ * returns the reply as an `Answer`, so it does not depend on the HTTP library.
+ *
+ * Routes declare the paths of the Docker Engine API without a version prefix such as `/v1.41`. The
+ * server accepts each path with or without that prefix.
  */
 import type { Duplex } from 'node:stream'
 import { SwarmError } from '../../../lib/errors.ts'

@@ -31,8 +31,8 @@ export function countTasks(
     if (state === 'running' && !isReplaced(view, task)) running++
     if (isOfOldIteration(task, service)) continue
     if (replicas === undefined && isDesired(service, task, state)) desired.add(task.nodeId)
-    // Count each job slot (or each node, for a global job) as completed only once. If a node was
-    // lost, its task may have run again on another node.
+    // Count completed slots (or nodes, for a global job) rather than completed tasks. A slot can
+    // complete twice if its node was lost and its task ran again elsewhere.
     if (state === 'complete') done.add(task.slot === 0 ? task.nodeId : task.slot)
   }
   return {
@@ -52,8 +52,8 @@ function isReplaced(view: View, { lostClusterMs, desiredState, nodeId }: Task): 
 }
 
 /**
- * Returns whether a task counts as desired. Tasks waiting out their restart delay do count, so that
- * a crash loop shows up as a missing replica.
+ * Returns whether a task counts toward the desired number of tasks. A task that is waiting for its
+ * restart delay counts too. This makes a crash loop show up as a missing replica.
  */
 function isDesired({ spec }: Service, { desiredState }: Task, state: TaskState): boolean {
   if (spec?.mode?.kind === 'globalJob') return isWanted(desiredState) && state !== 'complete'

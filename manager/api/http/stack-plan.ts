@@ -57,9 +57,9 @@ function toJson({ spec = emptyServiceSpec }: Service): unknown {
 const PASSWORD = /(pass|passwd|password|secret|token)=[^,\s]+/gi
 
 /**
- * Redacts environment variable values from the plan, keeping only the names. The values are often
- * passwords, and plans may be widely shared, for example in a code review. In other settings, only
- * patterns such as `password=…` are redacted.
+ * Redacts likely passwords from a plan, because plans may be shared widely, for example in a code
+ * review. Environment variables lose their values and keep only their names. In other settings,
+ * only patterns such as `password=…` are redacted.
  */
 function withoutValues({ Path, Before, After }: Difference): Difference {
   const isEnvironment = Path === 'TaskTemplate.ContainerSpec.Env'
@@ -90,8 +90,8 @@ function countRestarts(view: View, service: Service, changed: Service | undefine
 }
 
 /**
- * Returns the values that differ between two specs. For a list, returns only the differing items,
- * or the whole list if just the order changed.
+ * Returns the values that differ between two specs. For a list, returns the items that were added
+ * or removed. If only the order of the items changed, returns the whole list.
  */
 export function listDifferences(
   before: unknown,

@@ -1,8 +1,9 @@
 /**
- * Tests every HTTP status that Docker's API definition lists for a supported operation. For
- * tsswarm's own operations, the statuses come from the server's OpenAPI document. This file must
- * contain a request for each status, or the test fails. Status 500 is triggered by making the
- * backend fail. ApiClient validates the reply bodies.
+ * Tests that each supported operation can return every HTTP status documented for it. The statuses
+ * come from Docker's API definition, or from the server's OpenAPI document for tsswarm's own
+ * operations. The test fails if this file lacks a request for any status.
+ *
+ * Status 500 is triggered by making the backend fail. ApiClient validates the reply bodies.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { request as httpRequest } from 'node:http'

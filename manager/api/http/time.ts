@@ -33,7 +33,7 @@ function readTime(text: string): number {
 
 /**
  * Returns a predicate that checks whether an object was created before the time in the `until`
- * filter. An invalid time throws immediately, so the client gets the error even if there are no
+ * filter. The time is parsed up front, so an invalid time causes an error even if there are no
  * objects to check.
  */
 export function newUntilTest(filters: Filters, nowMs: number): (createdMs: number) => boolean {

@@ -1,6 +1,6 @@
 /**
- * Drains a running node, with a short deadline, before it is forcibly removed. Without this step,
- * its services would be interrupted until their new tasks start on other nodes.
+ * Drains a running node before it is forcibly removed, waiting only a short time. Without the
+ * drain, the node's services would be interrupted until replacement tasks start on other nodes.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Node } from '../../../proto/gen/objects.ts'
@@ -43,9 +43,9 @@ export async function vacateNode(backend: Backend, id: string): Promise<void> {
 }
 
 /**
- * Returns the node if it needs draining before removal, meaning that it is running and has tasks of
- * replicated services. Other tasks cannot move. Returns undefined for a manager, because managers
- * cannot be removed.
+ * Returns the node if it must be drained before its removal, or undefined if not. It must be
+ * drained if it is up and has tasks of replicated services, the only tasks that can move. Managers
+ * are never drained, because they cannot be removed.
  */
 function findOccupied(view: View, id: string): Node | undefined {
   const node = view.nodes.get(id)

@@ -115,14 +115,14 @@ async function writeFiles(api: Api, ask: Ask): Promise<Answer> {
     const order = { kind: 'writeFiles', writeFiles: { taskId: task.id, folder } } as const
     await stream.send({ body: order })
     const sending = sendInput(stream, ask.body)
-    // Ignore errors from sending the archive. If the container's node rejects the archive, its
-    // reply explains the failure better.
+    // Ignore errors from sending the archive. Sending can fail because the container's node
+    // rejected the archive, and then the node's reply has the more useful error.
     sending.catch(() => undefined)
     const messages = stream[Symbol.asyncIterator]()
     const ended = awaitEnd(messages)
-    // Also stop waiting if the upload fails, for example because the client disconnected. Otherwise
-    // there would be a deadlock: this code would wait for the node's reply while the node waits for
-    // the rest of the archive.
+    // Wait for the node's reply, but stop if the upload fails, for example because the client
+    // disconnected. After a failed upload, the node would never reply, because it is still waiting
+    // for the rest of the archive.
     await Promise.race([ended, sending.then(() => ended)])
     tellContainer(api, task.id, 'extract-to-dir')
     return done()

@@ -260,8 +260,8 @@ function waitForStandalone(api: Api, id: string, given: string): Answer {
 }
 
 /**
- * Returns the exit code of a process that exited before the client could attach. Waits for the exit
- * code to appear in the cluster state, and throws `error` on timeout.
+ * Returns the exit code of a process that exited before the client could attach. Polls the cluster
+ * state until it records the exit. If that takes too long, throws the given `error`.
  */
 async function findExitCode(
   api: Api,

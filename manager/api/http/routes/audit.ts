@@ -55,8 +55,8 @@ export const auditRoute: Route = {
 
 type Line = { readonly timeMs: number; readonly text: string }
 /**
- * A cursor in one node's audit log. It holds the newest timestamp received, and the entries with
- * exactly that timestamp so that they are not sent twice.
+ * A cursor in one node's audit log. `timeMs` is the newest timestamp received so far. `seen` lists
+ * the entries already received with that timestamp, so that they are not sent twice.
  */
 type Position = { timeMs: number; seen: string[] }
 

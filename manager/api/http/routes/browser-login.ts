@@ -108,9 +108,9 @@ async function signIn({ sessions }: Api, { body }: Ask): Promise<Answer> {
 }
 
 /**
- * Serves the browser requests that `tsswarm ui` tunnels over its own connection. Any local user can
- * connect to that command's port, so tunnelled requests do not inherit its permissions and must
- * carry their own credentials.
+ * Serves the browser requests that `tsswarm ui` tunnels to this server. Each request must carry its
+ * own credentials. It does not inherit the permissions of `tsswarm ui`, because any local user can
+ * connect to the port that the command opens.
  */
 async function takeRelayed({ serveUntrusted }: Api): Promise<Takeover> {
   return { contentType: 'application/http', run: serveUntrusted }

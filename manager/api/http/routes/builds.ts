@@ -89,8 +89,8 @@ async function build(api: Api, ask: Ask): Promise<Answer> {
     held.push(text)
     heldChars += text.length
     while (heldChars > HELD_CHARS_MAX) heldChars -= held.shift()?.length ?? 0
-    // A quiet build holds back its output, so start the reply explicitly. The server cannot detect
-    // a client disconnect until the reply has started.
+    // Start the reply now, because the server cannot detect a client disconnect until the reply has
+    // started. A quiet build holds back its output, so nothing else would start the reply.
     lines.begin()
   }
   const work = async (): Promise<void> => {
@@ -147,9 +147,9 @@ async function prune({ backend, wallMs }: Api, { query }: Ask): Promise<Answer> 
 }
 
 /**
- * Prepares a build for libraries such as dockerode, which request BuildKit with `version=2`. They
- * upload the build context as an archive as usual, but provide credentials and secrets through a
- * BuildKit session.
+ * Adds the BuildKit options to a build request if the client asked for BuildKit with `version=2`.
+ * Libraries such as dockerode do this. They upload the build context as an ordinary archive, but
+ * provide credentials and secrets through a BuildKit session.
  */
 async function withBuildKit(
   api: Api,

@@ -79,8 +79,8 @@ function pickSettings(config: unknown): JsonObject {
 }
 
 /**
- * Whether a setting is empty. A map counts as set if it has any key, because the values in
- * `ExposedPorts` and `Volumes` are always empty objects.
+ * Returns whether a setting is empty. For maps such as `ExposedPorts` and `Volumes`, only the keys
+ * are checked, because their values are always empty objects.
  */
 function isUnset(name: string, value: unknown): boolean {
   return ADDED.includes(name) && isObject(value) ? Object.keys(value).length === 0 : isBlank(value)

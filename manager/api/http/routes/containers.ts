@@ -1,8 +1,10 @@
 /**
  * Lists and inspects containers. A task's container has the same ID and name as the task.
- * Standalone containers have no task (`standalone.ts`), but most requests treat them the same way.
- * Lists contain only this node's containers, as Docker clients expect. When looking up a specific
- * container, a manager searches the whole cluster, but a worker searches only its own containers
+ * Standalone containers have no task (`standalone.ts`), but most requests treat them like service
+ * containers.
+ *
+ * Lists contain only this node's containers, as Docker clients expect. To look up a specific
+ * container, a manager searches the whole cluster. A worker searches only its own containers
  * (docs/exec.md).
  */
 import { SwarmError } from '../../../../lib/errors.ts'

@@ -17,9 +17,9 @@ import { listShared } from './images.ts'
 
 const TYPES = ['image', 'container', 'volume', 'build-cache']
 /**
- * The first API version (1.42) that lets clients request the disk usage of a single object type.
- * Starting with this version, the reply also omits the total build cache size, which clients
- * compute themselves.
+ * API version 1.42, which made two changes:
+ * - Clients can request the disk usage of a single object type.
+ * - The reply omits the total build cache size, which clients compute themselves.
  */
 const API_VERSION_TYPES = 142
 

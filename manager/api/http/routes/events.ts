@@ -1,12 +1,13 @@
 /**
- * `GET /events` streams events as JSON lines. The stream starts at `since`, a time or an event ID,
- * if those events are still in memory. It ends at `until`, or when the client disconnects.
+ * `GET /events` streams Docker's swarm events and the container events of all nodes as JSON lines.
+ * The stream starts at `since`, provided that those events are still in memory. It ends at `until`,
+ * or when the client disconnects.
  *
- * The stream contains Docker's swarm events and the container events of all nodes. tsswarm's own
- * task events are sent only if a filter selects the `task` type, because Docker clients do not
- * recognise them. A client can resume on any manager by passing an `EventID` as `since`. If events
- * were lost in between, the first event reports the gap. Filters for object types that do not exist
- * in a swarm are accepted but match nothing.
+ * `since` is either a time or an `EventID`. With an `EventID`, a client can resume on any manager.
+ * If events were lost in between, the first event reports the gap.
+ *
+ * Docker clients do not recognize tsswarm's task events, so these are sent only if a filter selects
+ * the `task` type. Filters for object types that a swarm lacks are accepted but match nothing.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { type ApiCaller, isScoped, may } from '../../../model/access.ts'
@@ -63,8 +64,8 @@ type Wanted = {
   readonly next: number
   readonly sinceMs: number | undefined
   /**
-   * The sequence number of the first event after the request arrived. The `since` filter applies
-   * only to earlier events.
+   * The sequence number of the first event that occurs after the request arrives. Only events
+   * before this one are checked against the `since` time.
    */
   readonly oldEnd: number
   readonly untilMs: number | undefined
@@ -82,8 +83,8 @@ async function listEvents(api: Api, ask: Ask): Promise<Answer> {
       'invalid-argument',
       `\`since\` time (${Math.floor(sinceMs / 1_000)}) cannot be after \`until\` time (${Math.floor(untilMs / 1_000)})`,
     )
-  // This read is only there to throw an error if the node is not a manager. Other nodes get no
-  // swarm events, so the client would wait forever.
+  // Check that this node is a manager: the read throws an error on any other node. Only managers
+  // receive swarm events, so a client that resumed elsewhere would wait forever.
   if (after !== undefined) await api.backend.read('stale')
   const { begin, end, last } = api.events
   const next = after !== undefined ? api.events.find(after) : sinceMs !== undefined ? begin : end
@@ -218,8 +219,8 @@ function matches(filters: Filters, told: Told): boolean {
 }
 
 /**
- * Returns whether an event is about the object identified by `value`, a name or an ID prefix. A
- * task event also matches the task's service and node.
+ * Returns whether an event is about a given object. `value` is the object's name or a prefix of its
+ * ID. A task event also counts as being about the task's service and node.
  */
 function isAbout(
   { type, id, attributes }: Told,

@@ -48,8 +48,8 @@ const OPEN_MS = 3_000
 const TABLES_MS = 5_000
 const PROBE_MS = 30_000
 /**
- * The VXLAN ID (VNI) of the temporary test network. Managers and Docker allocate from the low end,
- * so the highest possible ID avoids collisions.
+ * The VXLAN ID (VNI) of the temporary test network. It is the highest possible ID, which avoids
+ * collisions because both tsswarm and Docker allocate low IDs first.
  */
 const PROBE_VNI = 2 ** 24 - 1
 /**
@@ -222,8 +222,8 @@ async function examineQuorum(
 
 /**
  * Returns the node to examine, along with the manager addresses that it must be able to reach.
- * Omits unresponsive managers (`silent`), so that their failure is not reported again for every
- * node.
+ * Managers that are down or did not respond (`silent`) are left out. Otherwise, every node would
+ * report the same failed manager.
  */
 function toExamined(view: View, node: Node, silent: ReadonlySet<string>): Examined {
   const ways = [...view.nodes.by('manager', 'manager')].flatMap((manager) => {
@@ -304,8 +304,9 @@ async function orFailure(
 }
 
 /**
- * A node on the temporary test network. `isOpen` resolves once the node has joined the network, and
- * `hasAsked` once it has probed the other nodes. Both also resolve if the node is unreachable.
+ * A node that takes part in the test of the overlay network. `isOpen` resolves once the node has
+ * joined the test network. `hasAsked` resolves once it has probed the other nodes. Both promises
+ * also resolve if the node is unreachable.
  */
 type End = {
   readonly node: Node

@@ -1,8 +1,9 @@
 /**
  * Runs commands in containers (`docker exec`, see docs/exec.md). A client creates a command, starts
- * it, exchanges data with it, and finally asks for its exit code. If a command fails to start, the
- * reason is sent as the command's output. Docker does the same, because that is all its clients
- * display.
+ * it, exchanges data with it, and finally asks for its exit code.
+ *
+ * If a command fails to start, the error message is sent as the command's output, as in Docker.
+ * Docker clients would not display it otherwise.
  */
 
 import { PassThrough } from 'node:stream'
@@ -154,8 +155,8 @@ async function resizeExec(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Sends a signal to an exec command. This is a tsswarm extension. With Docker's API alone, a
- * command without a terminal keeps running after the user presses Ctrl-C.
+ * Sends a signal to an exec command. This is a tsswarm extension, because Docker's API cannot
+ * signal an exec command. Without it, Ctrl-C would not stop a command that has no terminal.
  */
 async function signalExec(api: Api, ask: Ask): Promise<Answer> {
   const exec = api.execs.get(ask.params['id'] ?? '')

@@ -249,8 +249,8 @@ function streamed(leaving: AbortController, open: () => AsyncIterable<Uint8Array
 }
 
 /**
- * Converts a registry's "access denied" to the status 404, as in Docker, because registries do not
- * reveal whether an image is missing or private.
+ * Converts a registry's "access denied" error to status 404, as Docker does. The image may simply
+ * not exist, because registries answer the same way for missing and private images.
  */
 function refuseMissing(error: unknown): never {
   if (error instanceof SwarmError && error.code === 'permission-denied')

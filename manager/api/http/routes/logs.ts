@@ -175,9 +175,9 @@ function formatNanoTime(ms: number, ns: number): string {
 }
 
 /**
- * Returns the task's ID and the extra attributes for its log lines, which are the ones that
- * Docker's log drivers store in log files. `tag` is included only if the log driver's `tag` option
- * is set.
+ * Returns the task's ID and the extra attributes for its log lines. These are the attributes that
+ * Docker's log drivers store in log files. The `tag` attribute is included only if the log driver
+ * has a `tag` option.
  */
 function attributesOf(task: Task): readonly [string, readonly string[]] {
   const { id, nodeId, slot, spec, serviceAnnotations } = task
@@ -201,8 +201,8 @@ function attributesOf(task: Task): readonly [string, readonly string[]] {
 }
 
 /**
- * Parses the parameter `tail`: the number of log lines to send, or -1 for all. As in Docker, an
- * invalid value means all lines for a container, and is refused for a service or task.
+ * Parses the `tail` parameter into the number of log lines to send, or -1 for all lines. As in
+ * Docker, container logs treat an invalid value as "all". Service and task logs reject it.
  */
 function parseTail(text: string, isOfContainer: boolean): number {
   const lines = Number(text)

@@ -99,9 +99,9 @@ async function inspectNetwork(api: Api, ask: Ask): Promise<Answer> {
   const view = await findView(api, ask)
   const scope = ask.query.get('scope') ?? ''
   const network = findNetwork(api, view, ask.params['id'] ?? '')
-  // As in Docker, a lookup with `scope=swarm` also finds the networks `host` and `bridge`. Clients
-  // make this lookup before they create a service on one of them. A service on `bridge` is refused
-  // later, when it is created.
+  // As in Docker, a lookup with `scope=swarm` also finds the local networks `host` and `bridge`.
+  // Clients look up a network this way before they create a service on it. Services cannot use
+  // `bridge`, but that error comes later, when the service is created.
   if (scope === 'swarm' && [HOST_NETWORK, 'bridge'].includes(network.id))
     return json({ ...toJson(api, network), Scope: scope })
   if (scope !== '' && scope !== scopeOf(network))
@@ -257,9 +257,9 @@ async function findView(api: Api, ask: Ask): Promise<View | undefined> {
 }
 
 /**
- * Returns this manager's current copy of the cluster state, even without a leader, or undefined if
- * this node is not a manager. The copy may be slightly stale, which is fine for config-only
- * networks because they exist only on this node.
+ * Returns this manager's copy of the cluster state, or undefined if this node is not a manager.
+ * This works without a leader, but the copy may be slightly stale. That is good enough for
+ * config-only networks, which exist only on this node.
  */
 async function findStaleView({ backend }: Api): Promise<View | undefined> {
   return backend.local().isManager ? backend.read('stale') : undefined

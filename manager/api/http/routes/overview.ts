@@ -14,8 +14,8 @@ import { newTaskErrors } from './tasks.ts'
 const PAUSE_MS_MIN = 200
 const PAUSE_MS_MAX = 700
 /**
- * Caps the CPU usage of the dashboard stream. After each line, the stream pauses for this multiple
- * of the time spent computing the line.
+ * Caps the CPU usage of the dashboard stream. After each line, the stream pauses for the line's
+ * computation time multiplied by this factor, within the limits above.
  */
 const PAUSE_FACTOR = 40
 

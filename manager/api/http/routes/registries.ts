@@ -92,8 +92,8 @@ export async function withDigest({ backend }: Api, spec: ServiceSpec): Promise<P
     return { spec: { ...spec, task: { ...task, container } }, warnings: [] }
   } catch (error) {
     if (!(error instanceof SwarmError)) throw error
-    // `already-exists` means that the image was loaded directly onto this node and other nodes
-    // cannot fetch it by digest. In that case, the service uses the image without a digest.
+    // The error `already-exists` means that the image was loaded directly onto this node. Other
+    // nodes cannot fetch it by digest, so the service keeps the image name without a digest.
     if (error.code === 'already-exists') return { spec, warnings: [] }
     const warning = `image ${image} could not be accessed on a registry to record its digest`
     const outcome = `each node will access ${image} independently, possibly leading to different nodes running different versions of the image`
@@ -152,8 +152,8 @@ async function resolveName(backend: Backend, request: PullRequest): Promise<Reso
 
 /**
  * Waits until the cluster state lists the image on this node, so that other nodes can fetch it from
- * here. Throws SwarmError `already-exists` if nodes cannot share images because some managers run
- * an older version.
+ * here. Nodes cannot share images while any manager runs an older version. In that case, throws
+ * SwarmError `already-exists`.
  */
 async function untilOffered(backend: Backend, name: string, digest: string): Promise<void> {
   const view = await backend.read('stale').catch(() => undefined)

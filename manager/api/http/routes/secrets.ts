@@ -126,9 +126,8 @@ function isOther(present: SecretSpec | undefined, asked: SecretSpec): boolean {
 }
 
 /**
- * Returns the reply for a newly created secret or config. It contains the ID twice, because
- * Docker's API definition calls the field `Id`, but Docker actually sends `ID` and clients rely on
- * that.
+ * Returns the reply for a newly created secret or config. The reply has the ID under two names.
+ * Docker's API definition says `Id`, but Docker actually sends `ID`, and clients rely on that.
  */
 function createdId(id: string, status = 201): Answer {
   return json({ ID: id, Id: id }, status)

@@ -54,8 +54,8 @@ const STATUS_VERSION = 141
 const REGISTRY_AUTH_FROM: Readonly<Record<string, number>> = { '': 0, spec: 0, 'previous-spec': 1 }
 
 /**
- * The first cluster version whose managers can all preserve spec values exactly as the client wrote
- * them, such as durations with sub-millisecond precision.
+ * The minimum cluster version for storing spec values exactly as the client wrote them, such as
+ * sub-millisecond durations. Older managers cannot store these values.
  */
 const AS_GIVEN_VERSION = 3
 const OUT_OF_SEQUENCE = 'update out of sequence'
@@ -158,8 +158,9 @@ async function updateService(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Returns the request's spec, filling in the fields that the client is too old to know about. Their
- * values come from `read`, the spec that the update is based on.
+ * Returns the spec from the request, plus the fields that the client's API version does not know.
+ * The values of these fields are copied from `read`, the spec that the client read before making
+ * its update.
  */
 function withUnknown(ask: Ask, read: ServiceSpec): unknown {
   const body = ask.body ?? {}
@@ -167,9 +168,9 @@ function withUnknown(ask: Ask, read: ServiceSpec): unknown {
 }
 
 /**
- * Saves the client's changes to a service, merging them with concurrent changes by other clients.
- * Merging requires the spec that the client's update is based on. If the manager no longer has it,
- * any concurrent change causes the update to be rejected.
+ * Saves the client's changes to a service, and merges them with concurrent changes by other
+ * clients. The merge needs `read`, the spec that the client started from. If the manager no longer
+ * has that spec, the update is rejected on any concurrent change.
  */
 async function writeMerged(
   api: Api,
@@ -217,9 +218,9 @@ function listDoubts({ task }: ServiceSpec): readonly string[] {
 }
 
 /**
- * Returns a warning for each of the service's networks whose user-specified subnet overlaps a
- * node's route. The warnings are attached to the service because the Docker CLI does not print
- * warnings when it creates a network.
+ * Returns a warning for each of the service's networks that overlaps a route on some node. Only
+ * networks with a user-specified subnet are checked. The warnings belong in the service's reply
+ * because the Docker CLI prints no warnings when it creates a network.
  */
 function listOverlaps(view: View, { task }: ServiceSpec): readonly string[] {
   const targets = new Set(listAttachments(task).map(({ target }) => target))
@@ -244,9 +245,9 @@ async function removeService(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Parses the spec in the request. Some fields only preserve a value exactly as the client wrote it,
- * such as a precise duration. They are dropped until all managers run a version that can store
- * them.
+ * Parses the spec in the request. Some spec fields exist only to record exactly what the client
+ * wrote, such as a sub-millisecond duration. These fields are dropped if any manager is too old to
+ * store them.
  */
 async function readSpec(api: Api, ask: Ask): Promise<ServiceSpec> {
   const given = serviceSpec.read(ask.body ?? {}, '')

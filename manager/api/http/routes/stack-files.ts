@@ -1,8 +1,9 @@
 /**
- * Shows, plans and deploys a stack in Compose file format, for clients without a Compose library,
- * such as browsers. The file is converted to the deploy request that `stacks.ts` uses, and cannot
- * refer to the server's files or environment variables. The Compose library is loaded lazily to
- * save memory in an idle daemon.
+ * Shows, plans and deploys stacks in Compose file format. This is for clients that have no Compose
+ * library, such as browsers. The server converts the Compose file to the deploy request that
+ * `stacks.ts` uses. A Compose file cannot refer to the server's files or environment variables.
+ *
+ * The Compose library is loaded lazily to save memory in an idle daemon.
  */
 import { Budget } from '../../../../lib/compose/budget.ts'
 import { SwarmError } from '../../../../lib/errors.ts'

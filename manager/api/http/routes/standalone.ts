@@ -215,9 +215,11 @@ async function disconnectContainer(api: Api, { params, body }: Ask): Promise<Ans
 }
 
 /**
- * Finds a network that a standalone container can join: the default network, a user-created local
- * network, or an attachable swarm network. A worker does not know all swarm networks, so it accepts
- * unknown names and leaves the lookup to the managers.
+ * Finds the network that a standalone container wants to join. It must be the default network, a
+ * user-created local network, or an attachable swarm network.
+ *
+ * A worker does not know all swarm networks. It therefore assumes that an unknown name is a swarm
+ * network, and leaves the lookup to the managers.
  */
 function findNetwork(
   { backend }: Api,
@@ -273,9 +275,9 @@ function findByName({ backend }: Api, reference: string): StandaloneContainer {
 }
 
 /**
- * Runs `find`, which looks up a network or container that a new container depends on. A failed
- * lookup must not produce status 404, because Docker clients would assume that the image is missing
- * and pull it.
+ * Runs `find`, and converts a `not-found` error to `invalid-argument`. `find` looks up a network or
+ * container that a new container depends on. On status 404, Docker clients would assume that the
+ * image is missing and pull it.
  */
 function withoutPull<T>(find: () => T): T {
   try {

@@ -114,8 +114,9 @@ async function showInfo(api: Api): Promise<Answer> {
     IndexServerAddress: 'https://index.docker.io/v1/',
     Labels: [...local.engineLabels].map(([key, value]) => `${key}=${value}`),
     CgroupVersion: local.cgroupVersion,
-    // The kernel feature flags are always true, because older clients print their own warning for
-    // each false flag. tsswarm reports host problems as warnings in the `/info` reply instead.
+    // These kernel feature flags are always reported as true, because older clients print their own
+    // warning for each false flag. Real host problems appear in the warnings of the `/info` reply
+    // instead.
     MemoryLimit: true,
     SwapLimit: true,
     CpuCfsPeriod: true,

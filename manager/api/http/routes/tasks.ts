@@ -164,8 +164,8 @@ function attachmentsOf(view: View, task: Task): JsonObject {
 }
 
 /**
- * Returns the candidate tasks for the filters, sorted by ID. As an optimisation, a filter for a
- * single service or node narrows the candidates to its tasks.
+ * Returns the tasks to test against the filters, sorted by ID. If the filters name exactly one
+ * service or one node, only its tasks are returned, which saves time.
  */
 function candidates(
   view: View,

@@ -81,8 +81,8 @@ async function removeVolume(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Removes unused volumes. As in Docker, volumes with driver options are kept: their data may be
- * stored elsewhere, so removing them would not free space on this node.
+ * Removes unused volumes. As in Docker, volumes with driver options are kept. Their data may be
+ * stored elsewhere, so removing them might not free any space on this node.
  */
 async function pruneVolumes(api: Api, ask: Ask): Promise<Answer> {
   const { backend } = api

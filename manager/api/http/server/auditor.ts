@@ -105,8 +105,9 @@ export class Auditor {
   }
 
   /**
-   * Rate-limits the audit entries for a caller's denied requests. Returns undefined if this denial
-   * must not be recorded. Otherwise, returns how many earlier denials were not recorded.
+   * Counts a denied request against the caller's rate limit for audit entries. Returns undefined if
+   * the caller is over the limit, so the denial must not be recorded. Otherwise, returns the number
+   * of denials skipped since the last recorded one.
    */
   #countDenial({ tokenId }: ApiCaller): number | undefined {
     const nowMs = this.#api.wallMs()

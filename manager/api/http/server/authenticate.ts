@@ -42,8 +42,9 @@ export async function authenticate(gate: Gate, request: IncomingMessage): Promis
   if (session?.tokenId === '') return getLocalCaller(session.narrowedTo)
   if (session !== undefined) return getCaller(await readState(gate), session, gate.wallMs())
   const bearer = /^bearer +(\S+)$/i.exec(request.headers.authorization ?? '')?.[1]
-  // On the local socket and with mutual TLS, a bearer token that is not a tsswarm token is ignored,
-  // because a proxy may pass on its own credentials.
+  // Clients on the local socket or with mutual TLS need no token. If such a client sends a bearer
+  // token that is not a tsswarm token, ignore it. The client may be a proxy that passes on its own
+  // credentials.
   if (isTrusted(socket) && bearer?.startsWith(TOKEN_PREFIX) !== true)
     return findForwarded(request)?.caller ?? nameAdmin(socket)
   const certificateHash = bearer === undefined ? findCertificateHash(socket) : undefined

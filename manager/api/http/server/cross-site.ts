@@ -24,9 +24,9 @@ function isCrossOrigin({
   if (site === 'same-origin' || site === 'none') return false
   // Other sites may link to the dashboard's page, which contains no data.
   if (site !== undefined) return !(method === 'GET' && /^\/ui\/?(?:\?|$)/.test(url))
-  // Browsers omit Sec-Fetch-Site for WebSockets and non-TLS pages, so fall back to comparing Origin
-  // with Host. Do this only for dashboard sessions, because proxies such as Portainer forward
-  // Origin but rewrite Host.
+  // Browsers omit Sec-Fetch-Site for WebSockets and non-TLS pages, so compare Origin with Host
+  // instead. Apply this check only to dashboard sessions. Other requests may come through a proxy
+  // such as Portainer, which forwards Origin but rewrites Host.
   if (headers.origin === undefined || findSessionSecret(headers) === undefined) return false
   return URL.parse(headers.origin)?.host !== headers.host
 }

@@ -1,8 +1,11 @@
 /**
  * Propagates the caller's identity when a manager forwards a request to another node
- * (`node-forward.ts`). The request arrives on that node's local socket, which normally grants
- * administrator rights, and workers cannot look up tokens themselves. So the manager adds a header
- * with the caller's rights, and the node enforces them.
+ * (`node-forward.ts`). The manager adds a header with the caller's rights, and the target node
+ * enforces them.
+ *
+ * Without the header, every caller would be an administrator, because the request arrives on the
+ * target node's local socket. Forwarding the token would not help, because workers cannot look up
+ * tokens.
  */
 import type { IncomingMessage } from 'node:http'
 import { TLSSocket } from 'node:tls'

@@ -131,17 +131,19 @@ function rightsOf({ tokenId, isAdmin, allowed }: ApiCaller): readonly unknown[] 
 }
 
 /**
- * Authorises a request that reaches inside a container, such as `docker exec` or `docker cp`. The
- * caller must have access to everything that the container can use. Returns the request with the
- * container's full ID, so that the route acts on the same container that was checked.
+ * Authorizes a request that accesses the inside of a container, such as `docker exec` or `docker
+ * cp`. The caller must have access to everything that the container can use.
+ *
+ * The returned request names the container by its full ID. This ensures that the route acts on the
+ * container that was checked.
  */
 async function checkEntry(api: Api, route: Guarded, ask: Ask): Promise<Ask> {
   const { caller, params } = ask
   if (caller.isAdmin || findPermission(route) !== 'container:exec') return ask
   if (!route.path.includes('/containers/:id')) return ask
   const task = await findContainer(api, params['id'] ?? '')
-  // Require the `privileged` grant for standalone containers, and on workers, which cannot tell
-  // which stack owns a container's networks and secrets.
+  // The caller needs the `privileged` grant if the container is standalone or if this node is a
+  // worker. A worker cannot tell which stack owns a container's networks and secrets.
   const isKnown = findStandalone(api, task) === undefined && api.backend.local().isManager
   const needed = isKnown
     ? listNeededGrants(await api.backend.read('stale'), caller, task.spec)

@@ -1,9 +1,12 @@
 /**
  * Opens the HTTP API's listeners. Each is either a Unix socket restricted to one group, or a TCP
- * port with TLS. TCP clients need a token or a certificate from a separate CA. Node certificates
- * are rejected, because they would let the owner of a worker control the cluster. A stale socket
- * file from a crashed daemon is replaced. If another daemon is still using the socket, an error is
- * thrown.
+ * port with TLS.
+ *
+ * TCP clients need a token or a certificate from a CA other than the swarm's. Node certificates are
+ * rejected, because they would let the owner of a worker control the cluster.
+ *
+ * A stale socket file from a crashed daemon is replaced. If another daemon is still using the
+ * socket, an error is thrown.
  */
 import { chmodSync, chownSync, mkdirSync, readFileSync } from 'node:fs'
 import { rm, stat } from 'node:fs/promises'
@@ -60,8 +63,9 @@ const SOCKET_UMASK = 0o177
  */
 const FOLDER_MODE = 0o755
 /**
- * The idle timeout for connections, in milliseconds. It is longer than the clients' timeouts, so
- * that the server does not close a connection just as a client sends a request on it.
+ * The idle timeout for connections, in milliseconds. It is longer than the clients' idle timeouts,
+ * so clients close idle connections first. Otherwise, the server could close a connection just as a
+ * client reuses it.
  */
 const KEEP_ALIVE_MS = 120_000
 const HEADERS_MS = 60_000
@@ -70,8 +74,8 @@ const NODE_UNITS = ['swarm-manager', 'swarm-worker', 'swarm-ca']
 const CLOSE_GRACE_MS = 1_000
 
 /**
- * Records which sockets are trusted, meaning that their client is an administrator and needs no
- * token. A socket without an entry is trusted only if it does not use TLS.
+ * Records whether each socket is trusted. The client of a trusted socket is an administrator and
+ * needs no token. Sockets without an entry are untrusted if they use TLS, and trusted otherwise.
  */
 const trust = new WeakMap<object, boolean>()
 
@@ -121,8 +125,8 @@ export async function listen(
       return listenTls(server, listener)
     }
     case 'tokens': {
-      // A client certificate is optional. It authenticates the client only if its hash is stored
-      // with an API token.
+      // A client certificate is optional, and the handshake accepts any certificate. It
+      // authenticates the client only if an API token has that certificate's hash on record.
       const optional = { requestCert: true, rejectUnauthorized: false }
       const server = createTlsServer({ ...options, ...optional }, onRequest)
       const { close } = await listenTls(server, listener)
@@ -153,8 +157,9 @@ async function closeServer(server: Server, untilDone: () => Promise<void>): Prom
 }
 
 /**
- * Returns a function that waits for all connections to close. They are counted here because a
- * Node.js server counts only the connections that it accepted itself.
+ * Returns a function that waits for all connections to close. A Node.js server counts only the
+ * connections that it accepted itself, not those handed to it. This function therefore keeps its
+ * own list.
  */
 function watchConnections(server: TlsServer): () => Promise<void> {
   const connections = new Set<Socket>()

@@ -40,9 +40,9 @@ export function findForwarding({ headers }: Pick<IncomingMessage, 'headers'>): s
 }
 
 /**
- * Returns whether the client named a target node and sent `Expect: tsswarm-node`. That header
- * guarantees that the wrong node never answers, because servers that cannot forward must reject an
- * unknown expectation (RFC 9110).
+ * Returns whether the client named a target node and sent `Expect: tsswarm-node`. Clients send this
+ * header so that the wrong node never answers. A server without forwarding support does not know
+ * the expectation, so it rejects the request (RFC 9110).
  */
 export function isForwardingExpected({ headers }: Pick<IncomingMessage, 'headers'>): boolean {
   return headers.expect?.toLowerCase() === HEADER && findForwarding({ headers }) !== undefined
@@ -92,9 +92,10 @@ export async function forwardConnection(
   let headers: readonly string[]
   try {
     const admission = await guard.admit(request, undefined)
-    // Only administrators may forward an upgrade, because the client's raw bytes reach the target
-    // node's local socket. If that node refused the upgrade, the client could send a second request
-    // without the header that limits its rights.
+    // Only administrators may forward an upgrade, because the client's raw bytes go straight to the
+    // target node's local socket. If that node refused the upgrade, it would read the following
+    // bytes as a second request. That request would lack the header that limits the caller's
+    // rights.
     checkAdmin(admission.caller, 'open a two-way stream through another node')
     guard.hold(request, connection, admission.caller)
     headers = listSent(api, request, admission.caller)

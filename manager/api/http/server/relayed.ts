@@ -1,7 +1,7 @@
 /**
  * Serves a browser's HTTP requests through the tunnel that `tsswarm ui` opens to the API. The
- * tunnelled connection is a separate socket object, so it inherits neither the local socket's
- * administrator rights nor the tunnel's client certificate.
+ * browser's connection gets a socket object of its own. It therefore does not inherit the tunnel's
+ * rights, whether they come from the local socket or from a client certificate.
  */
 import type { Server } from 'node:http'
 import { Socket } from 'node:net'

@@ -72,8 +72,9 @@ export type ApiServer = {
 const VERSION_PATH = '/v:apiVersion(^\\d+\\.\\d+$)'
 const PARAM_LENGTH_MAX = 500
 /**
- * The timeout for a reply, in milliseconds. Without a leader, a write fails after 20 s with an
- * error that says so. This timeout is longer so that the client sees that error.
+ * The timeout for a reply, in milliseconds. If there is no leader, a write fails after 20 s with a
+ * "no leader" error. This timeout is longer, so the client gets that error instead of a generic
+ * timeout.
  */
 const ANSWER_MAX_MS = 22_000
 
@@ -291,8 +292,8 @@ function newAsk(request: FastifyRequest, caller: ApiCaller, versionMin: number):
 }
 
 /**
- * Sends JSON as bytes rather than as a string. For a string, the HTTP library would append a
- * charset to the content type, which makes the Docker CLI print the JSON without line breaks.
+ * Sends a route's reply. JSON is sent as bytes, because the HTTP library adds a charset to the
+ * content type of a string. With a charset, the Docker CLI prints the JSON without line breaks.
  */
 function send(api: Api, reply: FastifyReply, answer: Answer): FastifyReply {
   switch (answer.kind) {

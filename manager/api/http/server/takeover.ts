@@ -60,9 +60,9 @@ export async function takeOver(
 ): Promise<void> {
   const { connection } = upgrade
   connection.on('error', () => connection.destroy())
-  // Keep the connection open when the client closes its input, because it still reads the output.
-  // `allowHalfOpen` is not set server-wide, because connections with a failed TLS handshake would
-  // never be closed.
+  // Keep the connection open after the client has finished sending, because the client still reads
+  // the output. `allowHalfOpen` is set per connection. If it were set on the server, connections
+  // with a failed TLS handshake would never close.
   connection.allowHalfOpen = true
   let takeover: Takeover
   try {
@@ -173,8 +173,9 @@ async function readBody(
   let received = head
   const timer = setTimeout(() => connection.destroy(), BODY_MS)
   try {
-    // Exiting the `for await` loop closes the iterator and removes its event listener. If the
-    // listener remained, a later pipe from this socket would get no data.
+    // Leaving the `for await` loop closes the iterator, which removes its event listener from the
+    // socket. This is necessary because a leftover listener would keep a later pipe from receiving
+    // data.
     if (received.length < length)
       for await (const chunk of connection.iterator({ destroyOnReturn: false })) {
         received = Buffer.concat([received, chunk])

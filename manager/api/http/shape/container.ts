@@ -54,7 +54,7 @@ export type ContainerFacts = {
   readonly standalone?: StandaloneContainer | undefined
   readonly bridge?: StandaloneContainers['bridge']
   /**
-   * The container's address on its interface to the host, and the host paths of files such as its
+   * The container's address on its interface to the host, and the host paths of its files, such as
    * /etc/hosts. Undefined if the container is on another node.
    */
   readonly place?: ContainerPlace | undefined
@@ -212,8 +212,8 @@ export function containerToJson(
 }
 
 /**
- * Returns the paths of the container's files on its node. `LogPath` is empty, as with Docker's log
- * driver `local`, because other programs cannot read the log files.
+ * Returns the paths of the container's files on its node. `LogPath` is empty because other programs
+ * cannot read the log files. Docker does the same for its `local` log driver.
  */
 export function pathsToJson({ place }: Pick<ContainerFacts, 'place'>): JsonObject {
   const { resolvConf = '', hostname = '', hosts = '' } = place?.files ?? {}

@@ -1,8 +1,8 @@
 /**
- * Preserves the exact durations in a service spec. Clients send durations in nanoseconds, but the
- * cluster state stores milliseconds. Some clients compare the spec that they read back with the one
- * that they sent, so durations with sub-millisecond precision are also stored separately and
- * restored in replies.
+ * Preserves the exact durations in a service spec. Clients send nanoseconds, but the cluster state
+ * stores milliseconds. The rounding would confuse clients that read a spec back and compare it with
+ * the one they sent. Durations with sub-millisecond precision are therefore also stored separately,
+ * and restored in replies.
  */
 import { isObject } from '../../../../lib/json.ts'
 import { findMember } from './shape.ts'
@@ -16,15 +16,16 @@ const PATHS = [
   ),
 ] as const
 /**
- * The JSON path of the restart window, the only duration that replies include even when it is 0.
- * Docker distinguishes a zero window from a missing one, although both have the same effect.
+ * The JSON path of the restart window. If a client sets this duration to 0, replies must show the 0
+ * rather than omit the field. Docker distinguishes a zero window from a missing one, although both
+ * have the same effect.
  */
 const SHOWN_ZERO = 'TaskTemplate.RestartPolicy.Window'
 const MS_NANOSECONDS = 1e6
 
 /**
- * Returns the durations in the spec that are not whole milliseconds. The key is the path of the
- * field, and the value is in nanoseconds.
+ * Returns the durations in the spec that are not whole milliseconds, plus a restart window of 0.
+ * The key is the path of the field, and the value is in nanoseconds.
  */
 export function readExactDurations(json: unknown): ReadonlyMap<string, number> {
   const exact = new Map<string, number>()

@@ -125,8 +125,8 @@ export function taskToJson(task: Task): JsonObject {
 }
 
 /**
- * Returns the slot number that clients see. For jobs, Docker counts the slots from 0, and clients
- * need this to show the progress of a job.
+ * Returns the slot number that clients see. Slots are stored starting at 1, but Docker numbers the
+ * slots of a job from 0. Clients rely on that to show a job's progress.
  */
 function shownSlot(task: Task): number {
   return isJobTask(task) ? task.slot - 1 : task.slot
@@ -212,8 +212,8 @@ export function clusterToJson(cluster: Cluster): JsonObject {
   return {
     ...headOf(cluster),
     Spec: clusterSpec.write(cluster.spec ?? emptyClusterSpec),
-    // The root certificate that all nodes should trust now. Clients compare it with the root
-    // certificate that each node trusts, to find the nodes that still need a new certificate.
+    // The root certificate that all nodes should trust now. Clients compare it with each node's
+    // trusted root to find the nodes that still need a new certificate.
     TLSInfo: tlsInfo(
       cluster.rootCa === undefined ? '' : signingRoot(cluster.rootCa).certificatePem,
     ),

@@ -515,8 +515,8 @@ const budget: Shape<DisruptionBudget> = object(emptyDisruptionBudget, {
 
 /**
  * Older clients send a service's networks at the top level of the spec instead of in
- * `TaskTemplate`. They are used only if `TaskTemplate` has none, in which case replies show them at
- * the top level too.
+ * `TaskTemplate`. The top-level list is used only if `TaskTemplate` has no networks. In that case,
+ * replies show the networks in both places.
  */
 const outerNetworks: Field<ServiceSpec> = {
   read: (spec, json, path) => {

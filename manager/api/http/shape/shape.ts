@@ -2,16 +2,18 @@
  * A Shape is a codec that converts a value to and from Docker's JSON. One description serves both
  * directions, so they always agree. The `object` function builds an object's Shape from its fields.
  *
- * Unknown fields are ignored, as in Docker. Docker fields that tsswarm does not support are
- * rejected with a message such as `TaskTemplate.PluginSpec is not supported yet`, unless they are
- * empty, because Docker clients send many empty fields. A null value counts as a missing field.
+ * Parsing follows these rules:
+ * - Unknown fields are ignored, as in Docker.
+ * - A null value counts as a missing field.
+ * - Docker fields that tsswarm does not support are rejected with an error that names them.
+ * - Unsupported fields are accepted if they are empty, because Docker clients send many of those.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { isObject } from '../../../../lib/json.ts'
 
 /**
- * Restores the fields that a client omitted from an update because its API version does not know
- * them. Their values come from `before`, the object's JSON before the update. `version` is the
+ * Adds the fields that an old client left out of an update because its API version lacks them.
+ * Their values are copied from `before`, the object's JSON before the update. `version` is the
  * client's API version (141 means 1.41).
  */
 export type Keep = (json: unknown, before: unknown, version: number) => unknown
@@ -32,8 +34,8 @@ export type Shape<T> = {
   /** Returns whether a field with this value can be omitted in JSON. */
   readonly isEmpty: (value: T) => boolean
   /**
-   * Restores the previous values of fields that a client omitted from an update because it does not
-   * know them. Undefined if every client knows all fields.
+   * Preserves the fields that an old client does not know when it updates this value (see `Keep`).
+   * Undefined if the value has no such fields.
    */
   readonly keep?: Keep | undefined
 }
@@ -110,8 +112,8 @@ export function group<T>(
   options: {
     readonly isAlways?: boolean
     /**
-     * Whether this JSON object holds user-typed option names, as in `docker run --storage-opt
-     * size=10G`. If so, unknown keys are rejected rather than ignored.
+     * Whether the keys of this JSON object are option names that the user typed, as in `docker run
+     * --storage-opt size=10G`. If so, unknown keys are rejected rather than ignored.
      */
     readonly isOptions?: boolean
   } = {},
@@ -154,9 +156,9 @@ export function fieldsOf<T>(): {
 }
 
 /**
- * Describes a field that tsswarm does not support. Requests that set it are rejected, unless the
- * value is empty or listed in `harmless` (values that match tsswarm's behaviour anyway). Replies
- * never contain the field.
+ * Describes a field that tsswarm does not support. Replies never contain it. A request may contain
+ * it only with an empty value or one of the `harmless` values. A harmless value asks for something
+ * that tsswarm does anyway.
  */
 export function unsupported<T>(...harmless: readonly unknown[]): Field<T> {
   return {
@@ -332,8 +334,8 @@ export function either(no: string, yes: string, others: readonly string[]): Shap
 }
 
 /**
- * Describes a list. During an update, each item is matched with its previous version. `keys` names
- * the fields that identify an item.
+ * Describes a list. `keys` names the fields that identify an item. When an old client sends an
+ * update, they are used to find each item's previous version, whose newer fields must be preserved.
  */
 export function list<T>(shape: Shape<T>, keys: readonly string[] = []): Shape<readonly T[]> {
   const keyOf = (item: unknown): string =>

@@ -1,8 +1,10 @@
 /**
  * Converts node, secret, config and swarm specs to and from Docker's JSON. Also parses requests to
- * create or join a swarm. Some Docker settings are not configurable in tsswarm, so replies report
- * the fixed values that Docker clients expect. Clients echo them in every update, so requests may
- * include them, but only with those values.
+ * create or join a swarm.
+ *
+ * Some Docker settings are not configurable in tsswarm. Replies show them with the fixed values
+ * that Docker clients expect. Clients send these settings back in every update, so requests may
+ * contain them as long as the values are unchanged.
  */
 import {
   type ClusterSpec,
@@ -132,9 +134,9 @@ const clusterFields = {
     {
       NodeCertExpiry: unlessBlank(ofCluster.always('nodeCertExpiryMs', durationMs)),
       ExternalCAs: ofCluster.some('externalCas', list(externalCa)),
-      // The fields `SigningCACert` and `SigningCAKey` contain a new root certificate and its key.
-      // They are ignored here, because the spec of the swarm is visible to all clients.
-      // `readSigningRoot` reads them instead.
+      // `SigningCACert` and `SigningCAKey` contain a new root certificate and its key. They must
+      // not become part of the swarm's spec, which all clients can read. They are therefore skipped
+      // here, and `readSigningRoot` reads them separately.
       SigningCACert: { read: (value) => value, write: () => undefined },
       SigningCAKey: { read: (value) => value, write: () => undefined },
       ForceRotate: ofCluster.some('forceRotate', count),
@@ -152,9 +154,9 @@ const clusterFields = {
 }
 
 /**
- * The swarm spec in an update request. As in Docker Swarm, omitted settings become zero. Settings
- * that cannot be zero get their default instead, because Docker's Python SDK sends only the
- * settings that the user specified.
+ * The swarm spec in an update request. As in Docker Swarm, omitted settings become zero. If zero is
+ * not valid for a setting, it gets its default instead. Rejecting the request would break Docker's
+ * Python SDK, which sends only the settings that the user specified.
  */
 export const clusterSpec: Shape<ClusterSpec> = object<ClusterSpec>(
   {

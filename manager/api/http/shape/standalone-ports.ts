@@ -72,9 +72,9 @@ function newPort(
 }
 
 /**
- * Filters out duplicate ports: returns false if the same port occurs earlier in the list.
- * Duplicates occur when a client copies the settings of an existing container, which list each port
- * once for IPv4 and once for IPv6.
+ * Returns false if the same port occurs earlier in the list. Used to filter out duplicates, which
+ * occur when a client copies the settings of an existing container. Those settings list each port
+ * twice, for IPv4 and for IPv6.
  */
 function isFirst(port: PortConfig, at: number, all: readonly PortConfig[]): boolean {
   const isSame = (other: PortConfig): boolean =>

@@ -276,9 +276,9 @@ const hostFields: Fields<ContainerRequest> = {
   DnsSearch: into('dns', ofDns.some('search', list(text))),
   ExtraHosts: of.some('extraHosts', list(text)),
   GroupAdd: into('container', ofContainer.some('groups', list(text))),
-  // `IpcMode` determines whether the container shares the host's IPC namespace. In Docker,
-  // "shareable" lets other containers join this container's namespace. tsswarm does not support
-  // that, and treats it as "private".
+  // `IpcMode` determines whether the container shares the host's IPC namespace. The mode
+  // "shareable" is treated as "private". In Docker, it lets other containers join this container's
+  // namespace, which tsswarm does not support.
   IpcMode: into('container', {
     ...ofContainer.some('ipcHost', either('private', 'host', ['none'])),
     read: (value, json, path) =>

@@ -302,8 +302,8 @@ export function newEndpoint(
 
 /**
  * Returns the container's links (`--link`) on the default network. The linked containers must
- * exist. On user-defined networks, a link is only an alias and is stored with the network endpoint
- * instead.
+ * exist. Links on user-defined networks are not included, because they are only aliases and are
+ * stored with the network endpoint.
  */
 function newLinks(
   { links, endpoints, networkMode }: ContainerRequest,
@@ -382,8 +382,9 @@ function setOf(name: string, keys: readonly string[]): JsonObject {
 }
 
 /**
- * Returns the client's settings as JSON. Those in `defaults` are always included, falling back to
- * their default value. Those in `options` are included only if the client set them.
+ * Picks settings from the client's JSON. The settings named in `defaults` are always in the result,
+ * with their default value if the client left them empty. The settings named in `options` are in
+ * the result only if the client set them.
  */
 function pick(json: unknown, defaults: JsonObject, options: readonly string[]): JsonObject {
   const always = Object.entries(defaults).map(([name, value]) => {

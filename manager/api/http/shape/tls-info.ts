@@ -16,9 +16,9 @@ const FIELDS_BEFORE_SUBJECT = 4
 type TlsInfo = { TrustRoot: string; CertIssuerSubject: string; CertIssuerPublicKey: string }
 
 /**
- * A cache of parsed root certificates. All nodes trust the same one or two. Without the cache,
- * listing thousands of nodes would parse them again for each node, and block the manager for a
- * second.
+ * A cache of parsed root certificates. It stays small, because all nodes trust the same one or two
+ * roots. Without it, listing thousands of nodes would parse a certificate for each node and block
+ * the manager for a second.
  */
 const known = new Map<string, TlsInfo | undefined>()
 const KNOWN_MAX = 8
