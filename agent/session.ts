@@ -23,18 +23,19 @@ import type {
 import type { Managers } from './managers.ts'
 
 /**
- * The backoff after attempts on all managers have failed. It must be short, because the leader
- * marks a node down after 12 s without contact. Suppose that the agent cannot reach two of three
- * managers, and the third has just become leader. Two failed attempts plus this delay take 11 s,
- * which is just under that limit.
+ * The backoff before the agent tries again after failing to connect to every manager. It must be
+ * short, because the leader marks a node down after 12 s without contact.
+ *
+ * For example, two of three managers are unreachable, and the third has just become leader. The two
+ * failed attempts plus this delay take 11 s, just under the limit.
  */
 const RECONNECT: Backoff = { baseMs: 100, maxMs: 5_000 }
 /** A session that lasts at least this many milliseconds resets the reconnect backoff. */
 const GOOD_SESSION_MS = 10_000
 /**
- * The connect timeout, as a multiple of the heartbeat period. This makes the timeout grow in large
- * clusters, where managers set longer heartbeat periods and thousands of agents may connect at
- * once.
+ * The connect timeout, as a multiple of the heartbeat period. Large clusters need a longer timeout,
+ * because thousands of agents may connect at once. They also have a longer heartbeat period, so the
+ * timeout grows with it.
  */
 const DIAL_PERIODS = 1.5
 /**
@@ -44,9 +45,9 @@ const DIAL_PERIODS = 1.5
 const DIAL_MS_MIN = 3_000
 const DIAL_MS_MAX = 7_500
 /**
- * The connect timeout doubles each time all managers have failed, up to this many times. Managers
- * are slow when thousands of agents connect at once, and early retries would slow them down
- * further.
+ * The maximum number of times that the connect timeout doubles. It doubles after each round in
+ * which the agent fails to connect to any manager. Managers are slow when thousands of agents
+ * connect at once, and early retries would add to the load.
  */
 const DIAL_DOUBLINGS_MAX = 2
 /**
@@ -62,9 +63,9 @@ const HEARTBEAT_PERIOD_MS = 2_000
  */
 const SILENT_PERIODS = 2
 /**
- * The agent disconnects from a manager that acknowledges heartbeats but has relayed no answer from
- * the leader for this many heartbeat periods. This is a safety net, because the manager should end
- * such a session itself.
+ * How many heartbeat periods the agent waits for a reply from the leader before it disconnects.
+ * This applies even if the connected manager keeps acknowledging heartbeats. It is only a safety
+ * net, because a manager that cannot reach the leader should end the session itself.
  */
 const UNANSWERED_PERIODS = 4
 /**
@@ -285,8 +286,9 @@ export class Session {
     // A manager sends its list of managers even if it cannot start a session, so that the agent can
     // try another one.
     if (body.kind === 'managers') return body
-    // The manager sends this message only after starting the session, but its start confirmation
-    // never arrived. The confirmation must have been lost, so open a new session.
+    // The agent is still waiting for confirmation that the session has started. However, a manager
+    // sends this kind of message only after the confirmation. So the confirmation was lost, and the
+    // agent needs a new session.
     if (body.kind !== 'heartbeatAck' || body.heartbeatAck.mark !== undefined)
       this.reopen('the start of the session was lost on the way', 'good')
     return undefined
@@ -337,8 +339,8 @@ export class Session {
   }
 
   /**
-   * Extends the session's deadlines by the time that this process spent suspended. Replies may be
-   * waiting unread, so the silence is not the manager's fault.
+   * Extends the session's deadlines by the time that this process was suspended. The manager may
+   * have replied during that time, so it must not be treated as unresponsive.
    */
   #forgive(stoodMs: number): void {
     const state = this.#state
@@ -372,9 +374,10 @@ export class Session {
   }
 
   /**
-   * Marks the connected manager as good, so that the agent prefers it later. The manager must first
-   * relay a reply from the leader, because an overloaded manager may accept sessions that it cannot
-   * sustain. Marking it earlier would draw agents back to it and worsen the overload.
+   * Marks the connected manager as good, so that the agent prefers it when reconnecting. This
+   * happens only after the manager has relayed a reply from the leader. An overloaded manager may
+   * accept a session and then fail to serve it. If accepting were enough, agents would keep
+   * returning to that manager and worsen its overload.
    */
   #praise(stream: Stream): void {
     if (stream.isPraised || stream.answeredSequence === 0) return

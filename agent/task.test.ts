@@ -298,8 +298,9 @@ test('a forgotten task is stopped and removed', () => {
 })
 
 test.each<[TaskState, Container | undefined, TaskState, string, string | undefined]>([
-  // Daemon restart cases. Each row has the saved task state and the container found on the node,
-  // followed by the expected state, error and next operation.
+  // The daemon restarts. The columns are:
+  // - given: saved task state, container found on the node
+  // - expected: state, error, next operation
   ['preparing', undefined, 'preparing', '', 'prepare'],
   ['preparing', container('created'), 'preparing', '', 'prepare'],
   ['ready', container('created'), 'starting', '', 'start'],
@@ -365,9 +366,9 @@ test.each<[string, Container | undefined, boolean]>([
 })
 
 test.each<[TaskState, Container | undefined, TaskState, string | undefined]>([
-  // Cases where the agent lost its saved state. Each row has the task state according to the
-  // managers and the container found on the node, followed by the expected state and next
-  // operation.
+  // The agent has lost its saved state. The columns are:
+  // - given: task state according to the managers, container found on the node
+  // - expected: state, next operation
   ['assigned', undefined, 'preparing', 'prepare'],
   ['ready', undefined, 'preparing', 'prepare'],
   ['assigned', container('running'), 'running', undefined],
@@ -384,8 +385,9 @@ test.each<[TaskState, Container | undefined, TaskState, string | undefined]>([
 })
 
 test.each<[TaskState, TaskState, TaskState, string, string | undefined]>([
-  // Cases where the agent's saved state is out of date. Each row has the saved task state and the
-  // state according to the managers, followed by the expected state, error and next operation.
+  // The agent's saved state is out of date. The columns are:
+  // - given: saved task state, task state according to the managers
+  // - expected: state, error, next operation
   ['preparing', 'ready', 'preparing', '', 'prepare'],
   ['ready', 'ready', 'starting', '', 'start'],
   ['accepted', 'running', 'failed', 'task: its container is gone', undefined],

@@ -184,8 +184,8 @@ const NEW_RECORD: Omit<TaskRecord, 'task' | 'status'> = {
 }
 
 /**
- * How long a task created by a service update may keep failing to prepare, in milliseconds. After
- * that it is rejected, so that the update does not wait forever.
+ * How long the agent retries a failing preparation, in milliseconds, if a service update created
+ * the task. The task is then rejected, so that the update does not wait for it forever.
  */
 const PREPARE_MAX_MS = 30 * SECOND_MS
 
@@ -223,8 +223,8 @@ export function planStep(record: TaskRecord, wallMs: number): Step | undefined {
 
 /**
  * Whether the agent can skip this task until an event affects it. This is true if the task is
- * running as desired and needs no timer, because it has neither a health check nor a disconnect
- * timeout.
+ * running, should keep running, and needs no timer. Only health checks and the disconnect timeout
+ * need timers.
  */
 export function isAtRest(record: TaskRecord): boolean {
   const { task, status, operation, ending, isForgotten, watch } = record
@@ -242,8 +242,8 @@ export function isToStart(record: TaskRecord): boolean {
 }
 
 /**
- * Whether the task must not run now, because the agent has had no contact with the managers for
- * longer than the task's spec allows.
+ * Whether the task's disconnect timeout has expired. The task's spec can limit how long it runs
+ * while the agent has no contact with the managers.
  */
 export function isCutOff({ task }: TaskRecord, contactAgeMs: number): boolean {
   const stopAfterMs = getStopAfterMs(task)
@@ -264,9 +264,8 @@ export function isFencing({ ending }: TaskRecord): boolean {
 }
 
 /**
- * Returns the next step in stopping a task whose node has been out of contact with the managers for
- * longer than the task allows. Returns undefined if there is nothing to stop or an operation is in
- * progress.
+ * Returns the next step in stopping a task whose disconnect timeout has expired (see `isCutOff`).
+ * Returns undefined if there is nothing to stop, or if an operation is in progress.
  */
 export function planFence(record: TaskRecord, wallMs: number): Step | undefined {
   if (record.operation !== undefined) return undefined
@@ -313,9 +312,11 @@ export function begin(record: TaskRecord, id: number, kind: OperationKind): Task
 }
 
 /**
- * Rejects a task before its container starts, and returns the new record. Returns undefined instead
- * if an operation is in progress, the task has already started, or it is not supposed to run
- * anyway.
+ * Rejects a task before its container starts, and returns the new record. Returns undefined, and
+ * does not reject the task, in these cases:
+ * - An operation is in progress.
+ * - The container has already started.
+ * - The task is no longer supposed to run.
  */
 export function refuse(record: TaskRecord, error: string, wallMs: number): TaskRecord | undefined {
   const { task, status, container, operation, ending, isForgotten } = record
@@ -389,8 +390,8 @@ export function fail(record: TaskRecord, error: SwarmError, wallMs: number): Tas
     }
     case 'start':
       // The container may be running even though the start call failed, so stop it before reporting
-      // the failure. A retriable error is the runtime's fault, not the program's. Setting `unseen`
-      // reports that to the managers, so that they replace the task immediately.
+      // the failure. If the error is retriable, the runtime is at fault rather than the task's
+      // program. In that case, `unseen` tells the managers to replace the task immediately.
       return {
         ...idle,
         failures: 0,
@@ -476,8 +477,8 @@ export function observeProbe(record: TaskRecord, result: ProbeResult, now: Now):
 }
 
 /**
- * If the container is unhealthy, returns the record with the final state `failed`, so that the
- * agent stops the container and the task fails. Otherwise returns the record unchanged.
+ * If the container is unhealthy, sets the record's `ending` to `failed`. The agent will then stop
+ * the container and report the task as failed. Otherwise returns the record unchanged.
  */
 function heed(record: TaskRecord): TaskRecord {
   return isUnhealthy(record) ? { ...record, ending: { state: 'failed', error: '' } } : record
@@ -516,9 +517,9 @@ export function reassign(record: TaskRecord, task: Task, wallMs: number): TaskRe
 }
 
 /**
- * Whether a pending shutdown of the task can be cancelled, because the managers want it to run
- * again. This happens if the managers lose their latest changes and reassign the task to this node.
- * It is too late once the container is being stopped.
+ * Whether to cancel the task's pending shutdown, because the managers want the task to run after
+ * all. This can happen if the managers lose their latest changes and assign the task to this node
+ * again. A shutdown cannot be canceled once the agent has begun to stop the container.
  */
 function isSpared({ ending, operation, container }: TaskRecord, task: Task): boolean {
   const isUntouched = operation === undefined && container === 'running'
@@ -582,9 +583,9 @@ function afterStart(record: TaskRecord, started: Started | undefined, wallMs: nu
 }
 
 /**
- * Returns the record of a task without a health check after its container starts. The task normally
- * becomes `running` at once. A task on a network stays `starting` briefly so that its program can
- * start listening, because running tasks receive connections immediately.
+ * Returns a task's record after its container starts, if the task has no health check. Normally the
+ * task becomes `running` at once. A task on a network stays `starting` briefly, because it receives
+ * connections as soon as it is `running`. The delay gives its program time to start listening.
  */
 function asRunning(record: TaskRecord, wallMs: number): TaskRecord {
   const { state } = record.status

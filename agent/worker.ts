@@ -1,11 +1,11 @@
 /**
- * Worker tracks the tasks that the managers assigned to this node. It decides which task lists to
- * accept (never one older than the last), which operations to start, and which statuses to report.
- * `task.ts` decides each task's next step.
+ * Worker tracks the tasks that the managers assigned to this node. It decides which operations to
+ * start and which statuses to report. `task.ts` decides each task's next step. The managers send
+ * their assignments as task lists, and the worker refuses a list older than the last one.
  *
- * After the agent starts, the worker does not touch any container until it accepts a task list from
- * the managers. Until then, it only adopts running containers and reports exited ones. The one
- * exception is that it stops tasks that have run too long without manager contact.
+ * After the agent starts, the worker changes no container until it has accepted a task list. It
+ * only adopts running containers and reports exited ones. There is one exception: it stops tasks
+ * that have run too long without contact with the managers.
  */
 import { assert } from '../lib/assert.ts'
 import { type Backoff, backoffMs } from '../lib/backoff.ts'
@@ -75,8 +75,8 @@ const SETTLE_MS = 500
  */
 const DRAIN_MS = 2_000
 /**
- * The drain timeout for a networked task, in milliseconds, measured from when the managers order it
- * to shut down. After this, the task is stopped even if other nodes may still be sending it
+ * The maximum time to drain a task on a network, in milliseconds. The time starts when the managers
+ * order the task to shut down. When it is up, the task is stopped even if other nodes still send it
  * connections.
  */
 const DRAIN_MAX_MS = 7_000
@@ -137,8 +137,8 @@ type Entry = {
    */
   endByMs: number | undefined
   /**
-   * The task's record as of the last time that it needed no work. The agent skips the task until
-   * its record changes. Undefined if work is pending.
+   * The task's record at the time when the agent found nothing left to do for it. The agent skips
+   * the task for as long as this is still the current record. Undefined if work is pending.
    */
   restsAs: TaskRecord | undefined
 }
@@ -178,9 +178,9 @@ export class Worker {
   #isReleased = false
   #isLeaving = false
   /**
-   * The IDs of tasks removed so far while the node is leaving the cluster. If the daemon crashes
-   * before it finishes leaving, the managers may assign these tasks again. Remembering the IDs
-   * keeps the tasks from starting a second time.
+   * The IDs of the tasks that were removed because the node is leaving the cluster. If the daemon
+   * crashes before the node has left, the managers may assign these tasks to it again. This set
+   * keeps them from starting a second time.
    */
   #gone: Set<string> = new Set()
   /** Whether the worker has adopted the containers that existed when the agent started. */
@@ -301,8 +301,8 @@ export class Worker {
   }
 
   /**
-   * Records that all nodes have applied the network changes up to this Raft log index. Tasks that
-   * those changes removed from their networks no longer receive new connections.
+   * Records that all nodes have applied the network changes up to this Raft log index. If those
+   * changes took a task out of load balancing, it now receives no new connections.
    */
   networksSettled(index: number): void {
     this.#settledIndex = Math.max(this.#settledIndex, index)
@@ -406,8 +406,9 @@ export class Worker {
       const { record, reported } = entry
       if (record === entry.restsAs && record.status === reported) continue
       if (this.#gone.has(record.task.id)) continue
-      // Stop tasks that have run too long without contact with the managers. Do not wait for a new
-      // session first, because their time limit may have expired before the daemon started.
+      // Stop a task that has run too long without contact with the managers. Do this even if the
+      // daemon has just started and has no session yet. The task's time limit may have expired
+      // while the daemon was down.
       if (isCutOff(entry.record, contactAgeMs)) this.#fence(entry, effects, now)
       else if (this.#isReleased) {
         this.#proceed(entry, effects, now)
@@ -449,8 +450,9 @@ export class Worker {
     this.#update(entry, reassign(entry.record, task, wallMs))
     if (ending !== undefined && entry.record.ending === undefined) Object.assign(entry, NO_WAITS)
     if (entry.endIndex === 0 && !isWanted(task.desiredState)) entry.endIndex = this.#mark.index
-    // Report the task's status again if the managers' copy is behind or describes a different
-    // container. They may have missed a report, or received one from a clone of this node.
+    // Report the task's status again if the managers have an older status, or one for a different
+    // container. They may have missed a report. They may also have received one from a clone, a
+    // second host with this node's identity.
     const told = task.status ?? emptyTaskStatus
     const { status } = entry.record
     const order = compareTaskState(status.state, told.state)
@@ -525,9 +527,9 @@ export class Worker {
   }
 
   /**
-   * Stops a task that must not run without contact with the managers. The decision is not saved to
-   * disk first, because a broken disk may be why contact was lost. A restarted daemon would make
-   * the same decision anyway.
+   * Stops a task that has run too long without contact with the managers. It does not wait for this
+   * decision to be saved, because a broken disk may be the reason for the lost contact. Losing the
+   * decision is harmless, because a restarted daemon would make it again.
    */
   #fence(entry: Entry, effects: WorkerEffect[], now: Now): void {
     for (;;) {
@@ -595,10 +597,11 @@ export class Worker {
   }
 
   /**
-   * Reports a changed task status once it is on disk, because a reported status must still hold
-   * after a crash. If the disk is full, a final state is reported without waiting, so that the task
-   * can be replaced on another node. This is safe because a task that has run is never started
-   * again.
+   * Reports a task's status if it has changed. The status must be on disk first, so that a crash
+   * cannot undo what was reported.
+   *
+   * If the disk is full, a final state is reported without being saved, so that another node can
+   * replace the task. This is safe because a task that has run is never started again.
    */
   #report(entry: Entry, effects: WorkerEffect[]): void {
     const { record, reported } = entry
@@ -615,8 +618,8 @@ export class Worker {
 }
 
 /**
- * Returns whether `ms` milliseconds have passed since the first call for this task. Once it returns
- * true, the next call starts a new wait.
+ * A timer for one task. The first call starts it, and later calls return true once `ms`
+ * milliseconds have passed. Returning true resets the timer, so the next call starts it again.
  */
 function hasWaited(entry: Entry, ms: number, nowMs: number): boolean {
   entry.waitMs ??= nowMs + ms

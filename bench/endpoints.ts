@@ -1,8 +1,10 @@
 /**
- * Measures how long a removed task keeps receiving new connections: from when its removal is
- * acknowledged until all hosts stop routing to it. One host has 200 tasks on 10 networks, another
- * host has three more tasks on each network, and all settings are defaults. It needs root on Linux.
- * Option: `--rounds N` is the number of changes to measure per network.
+ * Measures how long a removed task keeps receiving new connections. The time runs from the
+ * acknowledgment of the removal until no host routes to the task.
+ *
+ * One host has 200 tasks on 10 networks. Another host has three more tasks on each network. All
+ * settings are defaults. The benchmark needs root on Linux. Option: `--rounds N` is the number of
+ * changes to measure per network.
  */
 import type { ChildProcess } from 'node:child_process'
 import { createInterface } from 'node:readline'
@@ -96,8 +98,8 @@ type Watched = {
     readonly namespace: string
     readonly monitor: ChildProcess
     /**
-     * Maps a task count to the last time that the firewall started balancing connections across
-     * that many tasks.
+     * When the firewall's load balancing rules last changed, keyed by the number of backend tasks
+     * after the change.
      */
     readonly toldMs: Map<number, number>
   }[]

@@ -1,10 +1,12 @@
 /**
  * Measures how long writes are interrupted when a cluster of three managers loses its leader. The
- * benchmark writes through a follower, and measures the time from the loss until a newly sent write
- * is acknowledged. The first scenario kills the leader's daemon. Two more scenarios need root on
- * Linux: one cuts the leader's host off from the network, and one blocks its main thread for 20 s.
- * At the end, all acknowledged writes must exist. Options: `--kills N --cuts N --stalls N
- * --nice=-10`.
+ * benchmark writes through a follower. It measures the time from the loss until a newly sent write
+ * is acknowledged. At the end, all acknowledged writes must exist. There are three scenarios:
+ * - The leader's daemon is killed.
+ * - The leader's host is cut off from the network (needs root on Linux).
+ * - The leader's main thread is blocked for 20 s (needs root on Linux).
+ *
+ * Options: `--kills N --cuts N --stalls N --nice=-10`.
  */
 import { parseArgs } from 'node:util'
 import { callApi } from '../deploy/quickstart/api.ts'

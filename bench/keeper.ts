@@ -38,8 +38,8 @@ const WAIT_MS = 60_000
 const MUST_BE_BACK_MS = 2_000
 const LINE_BYTES = 100
 /**
- * A shell script that writes about 1 MB/s of numbered lines. Its sleep time allows for the startup
- * time of `usleep`.
+ * A shell script that writes about 1 MB/s of numbered lines. The pause between batches is shorter
+ * than this rate suggests, because starting `usleep` also takes time.
  */
 const WRITER =
   'awk \'BEGIN { for (;;) { for (k = 0; k < 200; k++) printf("%08d %090d\\n", i++, 0); fflush(); system("usleep 12000") } }\''

@@ -1,13 +1,14 @@
 /**
- * Measures whether a suspended log reader slows down a container that writes a lot of output. The
- * container writes 20 MB/s in lines of 200 bytes, and then 50 MB/s in lines of 4 KiB. Its speed is
- * compared with writing to a plain file. The benchmark also reports lost heartbeats and the memory
- * growth of the daemon and of the keeper (the process that writes the logs). Background load
- * affects the absolute numbers, so only the ratios within one run are meaningful.
+ * Measures whether suspending a log reader slows down a container that writes a lot of output. The
+ * container writes 20 MB/s in lines of 200 bytes, and then 50 MB/s in lines of 4 KiB. The baseline
+ * is writing to a plain file. The benchmark also reports lost heartbeats, and memory growth in the
+ * daemon and the keeper (the process that writes the logs). Background load affects the results, so
+ * compare only numbers from the same run.
  *
- * It creates its own host like the quickstart, and needs root on Linux. Options: `--seconds N` is
- * how long the reader is suspended, and `--rate MB` replaces the two rates (0 means no limit).
- * `--nice=-15` sets the priority of all processes that handle the output, except the writer.
+ * It creates its own host, as the quickstart does, and needs root on Linux. Options:
+ * - `--seconds N`: how long the reader is suspended
+ * - `--rate MB`: a rate to use instead of the two above, or 0 for no limit
+ * - `--nice=-15`: the priority of all processes that handle the output, except the writer
  */
 import { spawn } from 'node:child_process'
 import { parseArgs } from 'node:util'

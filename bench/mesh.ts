@@ -1,10 +1,12 @@
 /**
- * Tests overlay networks on a five-host cluster with containers, in three phases. Phase 1 changes
- * services at random while daemons are killed and links fail, and then waits for all nodes to
- * converge. Phase 2 keeps a published port under load while its service is scaled and updated.
- * Phase 3 stops all daemons for a minute. It needs root on Linux, and python3. Options: `--changes
- * N` is the number of random changes, `--rate N` the number of new connections per second, and
- * `--seconds N` how long the daemons are down. A value of 0 skips that phase.
+ * Tests overlay networks on a five-host cluster with containers, in three phases:
+ * 1. Change services at random while daemons are killed and links fail, then wait for all nodes to
+ *    converge. `--changes N` is the number of changes.
+ * 2. Keep a published port under load while its service is scaled and updated. `--rate N` is the
+ *    number of new connections per second.
+ * 3. Stop all daemons. `--seconds N` is how long they are down, a minute by default.
+ *
+ * Set an option to 0 to skip its phase. The benchmark needs root on Linux, and python3.
  */
 import { parseArgs } from 'node:util'
 import { isContainers, mustTsswarm, sleep, waitFor } from '../deploy/quickstart/cluster.ts'
@@ -138,9 +140,9 @@ function drawNetworks(random: Random): readonly string[] {
 // Phase 2 puts a published port under load.
 
 /**
- * An HTTP server that handles all connections in one process. The image's own server forks for each
- * connection. With twenty containers starting on one machine, that would measure CPU contention
- * instead of the network.
+ * An HTTP server that handles all connections in one process. The server in the image is
+ * unsuitable, because it forks for each connection. With twenty containers starting on one machine,
+ * the benchmark would then measure CPU contention instead of the network.
  */
 const SERVER = `
 import socket

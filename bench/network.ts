@@ -1,13 +1,14 @@
 /**
- * Benchmarks overlay networks with the production code on two simulated hosts. First it compares
- * four paths to a task: the service's virtual IP, the task's own address, a plain VXLAN link and a
- * published port. For each path it measures TCP throughput, round trips and new connections. The
- * runs are interleaved, so that background load affects all paths equally. Then it measures how
- * long a host with 200 tasks on 10 networks takes to apply a change to one task on the other host.
+ * Benchmarks overlay networks with the production code on two simulated hosts, in two parts:
+ * 1. It compares four paths to a task: the service's virtual IP, the task's own address, a plain
+ *    VXLAN link and a published port. It measures TCP throughput, round trips and new connections.
+ *    The runs are interleaved, so that background load affects all paths equally.
+ * 2. It changes one task on the second host, and measures how long the first host takes to apply
+ *    the change. The first host has 200 tasks on 10 networks.
  *
- * It needs root on Linux, iperf3 and python3. Options: `--rounds N` is the number of measurements
- * per path, `--seconds S` the duration of each part of a measurement, `--changes N` the number of
- * task changes, and `--nice=-15` the priority.
+ * It needs root on Linux, iperf3 and python3. Options: `--rounds N` (measurements per path),
+ * `--seconds S` (duration of each part of a measurement), `--changes N` (task changes),
+ * `--nice=-15`.
  */
 import { rmSync } from 'node:fs'
 import { parseArgs } from 'node:util'

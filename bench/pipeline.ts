@@ -93,9 +93,9 @@ export async function run(args: readonly string[]): Promise<void> {
             each.workMs[who].map((slices) => quantile(slices, P999)),
           ),
         })),
-        // The 99.9th percentile of the main thread's blocking times is computed over all rounds
-        // together. A single round has only a few hundred samples, so its percentile would just be
-        // the maximum.
+        // Compute the 99.9th percentile of the main thread's blocking times over all rounds
+        // together. A single round has only a few hundred samples, so its 99.9th percentile would
+        // just be its maximum.
         ...(['leader', 'others'] as const).map((who) => {
           const slices = rounds.flatMap((each) => each.workMs[who].flat())
           return {

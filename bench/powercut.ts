@@ -97,8 +97,8 @@ async function measure(cluster: Cluster): Promise<Measured> {
 }
 
 /**
- * Returns the IP addresses of the node's tasks. Each has a leading space, so that it can be used to
- * search the text of nftables rules.
+ * Returns the IP addresses of the node's tasks, for a text search in nftables rules. Each address
+ * has a leading space, so that it cannot match the end of a longer address.
  */
 async function listAddresses(cluster: Cluster, nodeId: string): Promise<readonly string[]> {
   const filters = encodeURIComponent(

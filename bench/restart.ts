@@ -1,9 +1,11 @@
 /**
  * Simulates an upgrade by temporarily stopping the daemon on a worker and on a manager. The daemon
- * is first stopped with SIGTERM for 30 s, and then with SIGKILL for a few seconds. Afterwards, all
- * tasks, containers and processes must be unchanged, with no new tasks. After SIGKILL, the daemon
- * must be back within 10 s, including startup, or its node is marked down. It needs root on Linux.
- * Options: `--term SECONDS --kill SECONDS`.
+ * is stopped twice: with SIGTERM for 30 s, and with SIGKILL for a few seconds. The second stop is
+ * short, because the node is marked down unless the killed daemon is back within 10 s, including
+ * startup.
+ *
+ * Afterward, all tasks, containers and processes must be unchanged, with no new tasks. The
+ * benchmark needs root on Linux. Options: `--term SECONDS --kill SECONDS`.
  */
 import { parseArgs } from 'node:util'
 import { isContainers, sleep } from '../deploy/quickstart/cluster.ts'
@@ -44,9 +46,9 @@ export async function run(args: readonly string[]): Promise<void> {
 type Measured = { readonly backMs: readonly number[]; readonly changes: readonly string[] }
 
 /**
- * Stops a worker's daemon for `awayMs`, and then does the same to a manager that is not serving the
- * benchmark's requests. Each time, it measures the time from the stop until all nodes are ready
- * again.
+ * Stops a daemon for `awayMs`, and measures the time from the stop until all nodes are ready again.
+ * This is done on a worker and then on a manager. A different manager serves the benchmark's
+ * requests.
  */
 async function measure(
   cluster: Cluster,

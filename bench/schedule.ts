@@ -243,8 +243,8 @@ function newService(
   const ofService = { ...base, serviceId: id, serviceAnnotations, spec, specVersion: 1 }
   return Array.from({ length: count }, (_, i): Change => {
     const made = { ...ofService, id: newTaskId(id, random), slot: i + 1 }
-    // Each object is encoded and decoded, as in production. Otherwise the objects would share
-    // memory, and V8 would lay them out differently.
+    // Encode and decode each task, as in production. Otherwise the tasks would share nested
+    // objects, and V8's memory layout would differ from production.
     return { kind: 'create', table: 'tasks', object: decodeTask(encodeTask(made)) }
   })
 }

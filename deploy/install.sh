@@ -60,9 +60,9 @@ find_processes() {
   done
 }
 
-# Stops every containerd whose keeper (the helper process that owns it) has exited and so no longer
-# holds its lock file. Other containerd instances keep running, because they may belong to a
-# quickstart cluster.
+# Stops each containerd whose keeper has exited. The keeper is the helper process that owns a
+# containerd, and it holds a lock file while it runs. A containerd with a live keeper is left
+# running, because it may belong to a quickstart cluster.
 end_containerd() {
   for folder in /run/tsswarm/*/; do
     [ -e "$folder/containerd.json" ] || continue
@@ -89,8 +89,8 @@ end_processes() {
   done
 }
 
-# Calls the given function for each configuration file that tells the host's network managers to
-# ignore the containers' network interfaces (docs/networking.md).
+# Calls the given function once for each network configuration file. These files tell the host's
+# network managers to ignore the containers' interfaces (docs/networking.md).
 each_host_file() {
   "$1" tsswarm-networkd.network /etc/systemd/network/10-tsswarm.network /etc/systemd
   "$1" tsswarm-link.link /etc/systemd/network/10-tsswarm.link /etc/systemd
@@ -187,8 +187,8 @@ fi
 mkdir -p "$target/compiled" "${command%/*}"
 ln -sfn "$target/bin/tsswarm" "$command.new"
 mv -fT "$command.new" "$command"
-# On systems with SELinux, systemd can start a program only if its file has the right label, which
-# depends on the folder.
+# Set the SELinux labels of the installed files, based on their location. With SELinux, systemd
+# cannot start a program that has the wrong label.
 ! command -v restorecon >/dev/null 2>&1 || restorecon -R "$target" "$command" || true
 "$command" --version >/dev/null || fail "$command does not start"
 

@@ -1,9 +1,9 @@
 /**
- * Builds `dist/`, the compiled JavaScript that the npm package runs. A package cannot run the
- * TypeScript sources, because Node.js does not support TypeScript under `node_modules`. npm runs
- * this file as the `prepare` script, before `npm pack` and when the package is installed from a git
- * URL. `cli/tsswarm` runs `dist/` only if there are no sources, so a checkout never runs an old
- * build.
+ * Builds `dist/`, the compiled JavaScript that the npm package runs. The package cannot run the
+ * TypeScript sources, because Node.js does not support TypeScript under `node_modules`.
+ *
+ * This is npm's `prepare` script, which runs before `npm pack` and on installs from a git URL.
+ * `cli/tsswarm` prefers the sources to `dist/`, so a checkout never runs a stale build.
  */
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'

@@ -1,8 +1,10 @@
 /**
- * Computes a service's lists of added and dropped Linux capabilities, following Docker's rules.
- * Names are normalised (`net_admin` becomes CAP_NET_ADMIN). `ALL` replaces all other names. A
- * capability in both lists counts as added. If an update drops a previously added capability, the
- * two just cancel out, and vice versa. `RESET` clears a list first.
+ * Computes a service's lists of added and dropped Linux capabilities, following Docker's rules:
+ * - Names are normalized: `net_admin` becomes CAP_NET_ADMIN.
+ * - `ALL` replaces all other names in its list.
+ * - A capability that is in both lists counts as added.
+ * - If an update drops an added capability, or adds a dropped one, it ends up in neither list.
+ * - `RESET` clears a list before the other names are applied.
  */
 import { SwarmError } from './errors.ts'
 

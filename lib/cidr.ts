@@ -136,8 +136,8 @@ function findV6Value(text: string): bigint | undefined {
 }
 
 /**
- * Parses the 16-bit groups on one side of "::". If `isEnd` is true, the text is the end of the
- * address, and its last group may be an IPv4 address.
+ * Parses the 16-bit groups on one side of "::" in an IPv6 address. `isEnd` says that `text` is the
+ * last part of the address. Only that part may end with an IPv4 address.
  */
 function findGroups(text: string, isEnd: boolean): readonly bigint[] | undefined {
   if (text === '') return []

@@ -9,8 +9,8 @@ const POLYNOMIAL = 0x82f63b78
 const SLICES = 8
 
 /**
- * Eight tables in one array. Table `s` starts at `s * 256` and contains, for each byte, the
- * checksum of this byte followed by `s` zero bytes.
+ * Eight lookup tables in one array. The entry at `s * 256 + b` is the checksum of the byte `b`
+ * followed by `s` zero bytes.
  */
 const TABLES: Int32Array = newTables()
 

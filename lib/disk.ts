@@ -1,9 +1,11 @@
 /**
- * The Disk interface: synchronous access to the files under one directory. It is synchronous
- * because the consensus thread has to wait for fsync anyway. `node/io/disk.ts` implements it, and
- * `test/sim/disk.ts` simulates it. Written data is durable only after `sync`, and directory changes
- * only after `syncDirectory`. A failed sync is never retried, because the page cache may have
- * already dropped the data that it could not write.
+ * The Disk interface: access to the files under one directory. It is synchronous, because the
+ * consensus thread has to wait for fsync anyway. `node/io/disk.ts` implements it, and
+ * `test/sim/disk.ts` simulates it.
+ *
+ * Written data is durable only after `sync`. Directory changes are durable only after
+ * `syncDirectory`. Never retry a failed sync: the kernel may have dropped the unwritten data from
+ * the page cache, so a retry could succeed without writing it.
  */
 import { type Code, SwarmError } from './errors.ts'
 

@@ -1,14 +1,15 @@
 /**
  * IdTable is a hash table keyed by ID, built for inserting hundreds of thousands of values at once.
- * A Map is slow at this, because it rereads every key string whenever it grows, which causes many
- * cache misses. This table keeps the hashes in one numeric array, and reads an ID only if its hash
- * matches. IDs are not stored separately but read from the values. It uses open addressing with
- * linear probing.
+ * A Map is slow at this: whenever it grows, it rereads every key string, which causes many cache
+ * misses.
+ *
+ * This table uses open addressing with linear probing. It stores only the values and a numeric
+ * array of their hashes. A lookup reads a value's ID only if the hash matches.
  */
 const CAPACITY_MIN = 16
 /**
- * The table keeps between `PLACES_MIN` and `PLACES_MAX` slots per value. The minimum keeps probe
- * sequences short, and the maximum bounds memory usage.
+ * The bounds on the ratio of slots to stored values. `PLACES_MIN` keeps probe sequences short, and
+ * `PLACES_MAX` limits memory usage.
  */
 const PLACES_MIN = 2
 const PLACES_MAX = 16
@@ -24,9 +25,9 @@ export class IdTable<V> {
   readonly #idOf: (value: V) => string
   #size = 0
   /**
-   * The hash of the value in each slot. The number of slots is a power of two. A value's home slot
-   * is its hash modulo the number of slots. Invariant: there is no free slot between a value and
-   * its home slot.
+   * The hash of the value in each slot. The number of slots is a power of two. A lookup starts at
+   * the value's home slot, which is its hash modulo the number of slots. Invariant: all slots from
+   * a value's home slot to its actual slot are occupied.
    */
   #hashes = new Int32Array(CAPACITY_MIN)
   #values: (V | undefined)[] = newPlaces(CAPACITY_MIN)
@@ -65,9 +66,9 @@ export class IdTable<V> {
     for (let at = (gap + 1) & last; ; at = (at + 1) & last) {
       const hash = hashes[at] ?? FREE
       if (hash === FREE) break
-      // After a deletion, the following values are shifted back into the freed slot (the gap). A
-      // value whose home slot lies after the gap must stay, because a lookup starts at the home
-      // slot and only probes forward.
+      // The deletion left a free slot (the gap), and later values are moved back to fill it. Skip a
+      // value if its home slot is after the gap. Lookups probe forward from the home slot, so they
+      // would not find the value in the gap.
       if (((at - hash) & last) < ((at - gap) & last)) continue
       hashes[gap] = hash
       this.#values[gap] = this.#values[at]

@@ -9,8 +9,8 @@ export const ID_LENGTH = 25
 /** Returns a new id of 25 lower-case letters and digits. */
 export function newId(random: Random): string {
   const bytes = random.bytes(17)
-  // Convert the random bytes to a number in three chunks of up to six bytes. Six bytes fit in a
-  // safe integer, so this is faster than processing 17 bytes one at a time.
+  // Read the 17 random bytes as three ordinary numbers of up to six bytes, since six bytes fit in a
+  // safe integer. Combining three numbers into a BigInt is faster than adding each byte to it.
   const [high, middle, low] = [
     numberOf(bytes, 0, 5),
     numberOf(bytes, 5, 11),

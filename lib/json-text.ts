@@ -48,8 +48,8 @@ function findFault(text: string): Fault {
 }
 
 /**
- * Checks whether the next token of a JSON text is allowed at its position. Returns a description of
- * what may follow the token, or undefined if the token is not allowed.
+ * Checks `token` against `next`, which describes the tokens allowed at this point in the JSON text.
+ * Returns the new value of `next`, or undefined if the token is not allowed.
  */
 function follow(token: string, next: Next, open: string[]): Next | undefined {
   const isEnd = token === '}' || token === ']'

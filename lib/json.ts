@@ -1,9 +1,11 @@
 /**
  * A lenient reader for JSON in which any member may be missing, such as API and registry responses.
- * The functions read a member by its path, and return an empty value if it is missing or has the
- * wrong type. The JSON is never converted to typed objects, because an update must preserve fields
- * that this version does not know about. For strict reading, see `json-fields.ts` (files written by
- * tsswarm) and `json-place.ts` (files written by users).
+ * The functions read a member by its path. They return an empty value if it is missing or has the
+ * wrong type. The JSON is never converted to typed objects, because that would drop unknown fields,
+ * which an update must preserve.
+ *
+ * For strict reading, see `json-fields.ts` (files written by tsswarm) and `json-place.ts` (files
+ * written by users).
  */
 import { SwarmError } from './errors.ts'
 

@@ -1,13 +1,15 @@
 /**
  * "Lived time" is monotonic time minus the time that this process spent suspended, for example
  * during a live migration or VM snapshot. It is used for timeouts on messages from other nodes.
- * When the process resumes, it reads the clock before it reads the queued messages. With the normal
- * clock, it would wrongly conclude that the other nodes had timed out.
+ *
+ * The normal clock would cause false timeouts. A resumed process checks the clock before it reads
+ * the messages that arrived in the meantime. It would see a long silence and conclude that the
+ * other nodes had failed.
  */
 
 /**
- * The maximum time that is counted between two clock readings, in milliseconds. A longer gap
- * probably means that the process was suspended.
+ * The most that this clock advances between two readings, in milliseconds. If more time has passed,
+ * the process was probably suspended, so the excess is ignored.
  */
 export const GAP_MAX_MS = 1_000
 

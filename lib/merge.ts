@@ -7,9 +7,8 @@
 import { isEqual } from './equal.ts'
 
 /**
- * Decides how the list in the field `member` is merged. If it is merged item by item, returns a
- * function that computes the key of an item. Returns undefined if the whole list counts as a single
- * value.
+ * Decides how to merge the list in the field `member`. To merge it item by item, return a function
+ * that gives each item's key. To treat the whole list as a single value, return undefined.
  */
 export type KeyOf = (member: string) => ((item: unknown) => string) | undefined
 
@@ -82,8 +81,9 @@ function mergeMaps(
 type PlainObject = Readonly<Record<string, unknown>>
 
 /**
- * Merges two versions of an object member by member. `base` is their common ancestor, or undefined
- * if both sides added the object. In that case, a member that only one side has is not a conflict.
+ * Merges two versions of an object member by member. `base` is their common ancestor. It is
+ * undefined if both sides added the object independently. A member that only one side has is then
+ * kept, and is not a conflict.
  */
 function mergeRecords(
   {

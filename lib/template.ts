@@ -44,8 +44,8 @@ export type Template = (value: TemplateValue) => string
  */
 const WIDTH_MAX = 1_000
 /**
- * The extra cost of each list item, in characters, that is charged against a template's evaluation
- * budget. An item needs more memory than its text alone.
+ * How many characters of the evaluation budget each list item uses up, in addition to its text.
+ * This accounts for the item's memory overhead.
  */
 const ITEM_COST = 10
 
@@ -62,8 +62,9 @@ type Scope = {
 
 type Functions = Readonly<Record<string, Builtin>>
 /**
- * A function that templates can call. If its result can be larger than its arguments, it must first
- * charge the cost to `work`, the budget that limits the evaluation's time and memory.
+ * A function that templates can call. `work` is the budget that limits the evaluation's time and
+ * memory. If the result can be larger than the arguments, the function must charge `work` before it
+ * builds the result.
  */
 type Builtin = (args: readonly TemplateValue[], work: Work) => TemplateValue
 
@@ -108,8 +109,8 @@ export function compileTemplate(
   }
   checkFunctions(source, nodes, functions)
   return (value) => {
-    // The budget limits the time and memory of one evaluation. It is increased by the length of the
-    // template, so that a template can always print its own text once.
+    // The budget limits the time and memory of one evaluation. Add the template's length to it, so
+    // that the template can always print its own text once.
     const work = new Work(source.length + Math.min(workMax, account?.left ?? workMax))
     const variables = new Map([['$', value]])
     try {
@@ -329,8 +330,8 @@ const FUNCTIONS: Functions = {
 }
 
 /**
- * Functions that return one of their arguments, a part of it, or a small value. They create no
- * large data, so their results are not subtracted from the template's budget.
+ * The functions whose results are not charged against the evaluation budget. They create no large
+ * data: each returns an argument, a part of an argument, or a small value.
  */
 const SELECTING: ReadonlySet<string> = new Set(['and', 'index', 'len', 'not', 'or'])
 

@@ -1,9 +1,9 @@
 /**
- * AgentCalls connects the agent sessions on this manager with the other managers. It relays the
- * agents' heartbeats to the leader, which may be this manager itself. It also routes commands to
- * agents. A command must reach the manager that holds the agent's session. Only the leader knows
- * which manager that is, so commands travel through the leader. The sessions themselves are managed
- * by the dispatcher.
+ * AgentCalls connects this manager's dispatcher, which runs the agent sessions, to the other
+ * managers. It has two jobs:
+ * - It relays the agents' heartbeats to the leader, which may be this manager itself.
+ * - It routes each command for an agent to the manager that holds the agent's session. Only the
+ *   leader knows which manager that is, so commands travel through the leader.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { RelayReply, WriteReply } from '../proto/gen/control.ts'
@@ -50,8 +50,8 @@ type CommandAnswer = Extract<ManagerOutput, { readonly kind: 'command-answer' }>
 export class AgentCalls {
   readonly #dispatcher: Dispatcher
   /**
-   * The commands in flight to agents, by ID. A forwarded command keeps the same ID in the request
-   * to the next manager.
+   * The commands for agents whose delivery is still pending, by ID. If a command is forwarded, the
+   * request to the next manager uses the same ID.
    */
   #commands = new Map<number, Command>()
   #lastCommand = 0
@@ -69,8 +69,8 @@ export class AgentCalls {
   }
 
   /**
-   * Passes an agent session event to the dispatcher, or the response to one of the dispatcher's own
-   * requests.
+   * Passes an input to the dispatcher. The input is either an event from an agent's session or the
+   * response to a request that the dispatcher made.
    */
   step(input: DispatcherInput): void {
     this.#dispatcher.step(input)
@@ -92,8 +92,8 @@ export class AgentCalls {
   }
 
   /**
-   * Gives the dispatcher the leader's reply to a batch of relayed heartbeats. A reply from a
-   * different term counts as no reply.
+   * Passes the leader's reply to the dispatcher, which had relayed a batch of heartbeats. If the
+   * reply is from a different Raft term, the dispatcher is told that there was no reply.
    */
   relayDone(id: number, reply: RelayReply | undefined, term: number): void {
     const isCurrent = reply !== undefined && reply.term === term
@@ -180,9 +180,9 @@ export class AgentCalls {
 }
 
 /**
- * Returns the next hop for a command to a node. A follower forwards to the leader, and the leader
- * forwards to the manager that holds the node's session. Returns undefined if there is no such
- * manager or the command has reached its hop limit.
+ * Returns the manager to forward a command to. A follower forwards it to the leader. The leader
+ * forwards it to the manager that holds the target node's session. Returns undefined if there is no
+ * such manager, or if the command has reached its hop limit.
  */
 function findNextHop(command: Command, reach: Reach): Member | undefined {
   if (command.hops >= HOPS_MAX) return undefined

@@ -70,8 +70,8 @@ export type StepFiles =
       readonly kind: 'container'
       readonly id: string
       /**
-       * Whether the container is still needed after the build step. If not, its files are moved to
-       * the image, which is faster than copying them.
+       * Whether the container is still needed after the build step. If it is, its files are copied
+       * to the image. Otherwise they are moved, which is faster.
        */
       readonly isKept: boolean
     }

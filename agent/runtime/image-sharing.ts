@@ -45,9 +45,9 @@ export type ImagePartRequest = {
    */
   readonly isRefused: boolean
   /**
-   * Whether the serving node is expected to have the image already. If true, it refuses immediately
-   * when the image is missing. If false, it waits briefly, because it may be about to pull the
-   * image.
+   * Whether the serving node is expected to have the image already. This matters if the image is
+   * missing there. If true, the node refuses the request immediately. If false, it waits briefly,
+   * because it may be about to pull the image.
    */
   readonly isHolder?: boolean
 }
@@ -87,8 +87,8 @@ export interface ImageSharing {
   listLoaded(): Promise<readonly LoadedImage[]>
   /**
    * Registers `onChange`, which is called whenever the list of locally built or loaded images may
-   * have changed. A build or load waits for the callback, so the managers learn about the image
-   * before the client can create a service with it.
+   * have changed. A build or load does not finish until the callback resolves. The managers
+   * therefore know about the image before the client can create a service with it.
    */
   watchLoaded(onChange: () => Promise<void>): void
 }

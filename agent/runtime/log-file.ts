@@ -73,8 +73,8 @@ export function encodeLogPiece(piece: LogPiece): Uint8Array {
 }
 
 /**
- * Turns log data that is already in the buffer at `offset` into a record, without copying it. The
- * record's header and trailer are written directly before and after the data.
+ * Builds a record in place around log data that is already in the buffer at `offset`. It writes the
+ * header directly before the data and the trailer directly after it, so the data is not copied.
  */
 export function frameLogPiece(
   target: DataView,

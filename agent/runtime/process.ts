@@ -143,9 +143,9 @@ class ProcessRuntime implements Runtime {
   constructor(options: ProcessRuntimeOptions) {
     this.#options = options
     options.keeper.onProcessExit((process) => this.#noteExit(process))
-    // The keeper, a helper process, reports each process exit only once, and the daemon misses the
-    // report if it is disconnected at that moment. So reread the state of all processes after each
-    // new connection.
+    // Reread the state of all processes after each new connection to the keeper (the helper
+    // process). The keeper reports each exit only once, so the daemon misses exits that happen
+    // while it is disconnected.
     options.keeper.onConnect(() => void this.#noteMissedExits())
   }
 
@@ -208,9 +208,9 @@ class ProcessRuntime implements Runtime {
     const spec = containerOf(task, HOST)
     const [kind, ...words] = probe.test
     const giveUp = (): void => {
-      // Ignore a failure to cancel the health check. It means that the connection to the keeper
-      // (the helper process that runs the check) is lost. The keeper still kills the check when it
-      // times out.
+      // Ignore errors from canceling the health check. An error means that the connection to the
+      // keeper (the helper process that runs the check) is lost. The keeper still kills the check
+      // when it times out.
       keeper.endProbe(task.id).catch(() => undefined)
     }
     if (signal.aborted) return { kind: 'late', output: '' }
@@ -282,8 +282,8 @@ class ProcessRuntime implements Runtime {
         if (process.state === 'exited') this.#noteExit(process)
       }
     } catch (error) {
-      // A warning is enough: if the connection to the keeper (the helper process) was lost, the
-      // states of all processes are read again after reconnecting.
+      // Only log a warning. If the lookup failed because the connection to the keeper (the helper
+      // process) was lost, it is repeated after reconnecting.
       this.#options.log.warn({ error }, 'processes could not be looked up')
     }
   }
@@ -399,9 +399,9 @@ function refuseUnsupported(task: Task, spec: ContainerSpec): void {
 }
 
 /**
- * Returns the published ports, which the task's process must bind itself. This runtime forwards no
- * connections, so it throws a SwarmError if a port is published under a different number or on only
- * one address.
+ * Returns the task's published ports. This runtime does not forward connections, so the process
+ * must bind each port itself. Throws a SwarmError if the published port differs from the target
+ * port, or if it is restricted to one address or interface.
  */
 function listHostPorts(task: Task): readonly PortConfig[] {
   const ports = (task.endpoint?.ports ?? []).filter((port) => port.publishMode === 'host')

@@ -82,8 +82,8 @@ export interface Runtime {
    */
   exec(taskId: string, exec: Exec): Promise<Session>
   /**
-   * Reads files and resource usage of containers, and attaches clients. Undefined if tasks do not
-   * run in containers.
+   * Access to a container's files, resource usage and standard streams. Undefined if this runtime
+   * does not run tasks in containers.
    */
   readonly inspection?: ContainerInspection
   /**
@@ -195,8 +195,8 @@ export interface Diagnosis {
     networkId: string,
   ): Promise<readonly HeldNetwork[]>
   /**
-   * Rechecks the features that the host was missing, because a required program may have been
-   * installed since the last check. `Runtime.describe` returns the result.
+   * Checks again whether the host supports the features that it lacked before. A required program
+   * may have been installed in the meantime. `Runtime.describe` returns the new result.
    */
   testFeatures(): Promise<void>
   /**

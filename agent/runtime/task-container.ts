@@ -36,9 +36,10 @@ export function containerOf(task: Task, host: ContainerHost): ContainerSpec {
 }
 
 /**
- * Adapts the source of a bind mount to this host. Docker's API socket is replaced with this
- * daemon's API socket. For a service in a stack, a missing source folder is created: users of stack
- * files expect this, although Docker's client does not request it.
+ * Adapts the source of a bind mount to this host:
+ * - Docker's API socket is replaced with this daemon's API socket.
+ * - If the service belongs to a stack, a missing source folder will be created. Users of stack
+ *   files expect this, although Docker's client does not request it.
  */
 function withHostSource(mount: Mount, task: Task, { apiSocket }: ContainerHost): Mount {
   if (mount.type !== 'bind') return mount

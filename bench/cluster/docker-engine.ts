@@ -34,8 +34,8 @@ export async function startDockerEngine(folder: string): Promise<DockerEngine | 
   const child = spawn(
     'unshare',
     ['--net', '--mount', 'sh', '-c', 'ip link set lo up && exec dockerd "$@"', 'sh', ...flags],
-    // The engine runs in its own process session (setsid), like each tsswarm daemon. Linux shares
-    // CPU time between sessions, so this keeps the comparison fair.
+    // Start the engine in its own process session (setsid), like each tsswarm daemon. Linux divides
+    // CPU time equally among sessions, so both systems get the same share.
     { detached: true, stdio: ['ignore', output, output] },
   )
   closeSync(output)

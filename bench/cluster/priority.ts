@@ -1,8 +1,10 @@
 /**
- * Raises the CPU priority of a benchmark on a busy machine. Linux shares CPU time between process
- * sessions (autogroups) first, and each daemon has its own session, so the nice value is set per
- * session. This needs root and a kernel with autogroups. Without them the priority stays unchanged,
- * and the results vary more.
+ * Raises the CPU priority of a benchmark on a busy machine. With autogroups, Linux divides CPU time
+ * among process sessions, and a process's nice value counts only within its session. Each daemon
+ * has its own session, so this file sets the nice value of the whole session.
+ *
+ * This needs root and a kernel with autogroups. Otherwise the priority stays unchanged, and the
+ * results vary more.
  */
 import { writeFileSync } from 'node:fs'
 

@@ -86,8 +86,8 @@ function spawnAgents(order: AgentsOrder, onReport: (report: AgentsReport) => voi
   const child = spawn(
     process.execPath,
     [`--max-old-space-size=${HEAP_MIB}`, script, JSON.stringify(order)],
-    // The process runs in its own process session (setsid), like each tsswarm daemon, because Linux
-    // shares CPU time between sessions.
+    // Start the process in its own session (setsid). Linux divides CPU time equally among sessions,
+    // so the process gets the same share as a tsswarm daemon.
     { detached: true, stdio: ['ignore', 'pipe', 'inherit'] },
   )
   if (child.stdout !== null)

@@ -37,8 +37,8 @@ export type AgentsReport = {
 }
 
 /**
- * The maximum number of concurrent joins. A manager accepts only four concurrent connections per
- * address from clients that have no certificate yet (docs/certificates.md).
+ * The maximum number of concurrent joins. It is low because joining agents have no certificate yet.
+ * A manager accepts only four such connections from one address at a time (docs/certificates.md).
  */
 const JOINS_MAX = 2
 /**

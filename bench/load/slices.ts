@@ -1,9 +1,10 @@
 /**
- * Measures how long a daemon's main thread is blocked. This module is preloaded
- * (`NODE_OPTIONS=--import`) and sets a 1 ms timer. If the timer fires late, either a long stretch
- * of work (a slice) blocked the thread, or another process had the core. The thread's CPU time
- * tells the two cases apart. The slices are written as JSON lines to a file in the folder named by
- * TSSWARM_BENCH_SLICES.
+ * Measures how long a daemon's main thread is blocked. The daemon preloads this module
+ * (`NODE_OPTIONS=--import`), which sets a 1 ms timer. The interval between two ticks is called a
+ * slice. A slice is long if the thread was busy, or if another process was using the core. The
+ * thread's CPU time tells these two cases apart.
+ *
+ * The slices are written as JSON lines to a file in the folder TSSWARM_BENCH_SLICES.
  */
 import { appendFileSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -1,9 +1,10 @@
 /**
  * Detects when a processor is stalled, for example because the hypervisor pauses this virtual
- * machine. The kernel wrongly counts such time as CPU time of the running program. This program is
- * pinned to one processor, has the highest priority, and only reads the clock every millisecond. A
- * late reading therefore means that the whole processor was stalled. `cluster/standstills.ts`
- * starts this program.
+ * machine. The kernel wrongly counts a stall as CPU time of whichever program was running.
+ *
+ * This detector only reads the clock every millisecond. `cluster/standstills.ts` pins it to one
+ * processor and gives it the highest priority, so no other program can delay it. A late reading
+ * therefore means that the whole processor was stalled.
  */
 import { appendFileSync } from 'node:fs'
 

@@ -44,8 +44,8 @@ export async function timeChanges(
     const at = change % NETWORKS
     const plan = plans[at]
     if (plan === undefined) break
-    // Each change takes one of a network's tasks out of load balancing, and restores the task that
-    // was taken out of that network last time.
+    // Each change takes one task out of load balancing. It also puts back the task that the
+    // previous change to this network took out.
     const stopped = plan.backends[Math.floor(change / NETWORKS) % BACKENDS]
     const serving = plan.backends.filter((backend) => backend !== stopped)
     tables = tables.with(at, newNetworkTable(plan, serving))

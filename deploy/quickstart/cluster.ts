@@ -81,8 +81,9 @@ function findPlace(folder: string | undefined): QuickstartPlace {
       net: { prefix: 'tsq', number: 77 },
     }
   const hash = hashOf(folder)
-  // Each cluster needs its own network number, which selects the subnet of its hosts. The
-  // end-to-end tests use numbers below 256, so a cluster in a custom folder gets a higher one.
+  // Each cluster needs its own network number, which selects the subnet of its hosts. A cluster in
+  // a custom folder derives the number from the folder's hash. It starts at 257, because the
+  // end-to-end tests use the numbers below 256.
   return {
     folder,
     net: { prefix: `tsq${hash.slice(-4)}`, number: 257 + 2 * (hashNumber(folder) % 127) },
@@ -257,9 +258,9 @@ export function removeAll(place: QuickstartPlace): void {
 }
 
 /**
- * Returns the identifiers needed to find a simulated host's leftovers on this machine: its
- * `folders`, starting with the state directory, and the `hash` used in its cgroup and network link
- * names.
+ * Returns the information needed to find a simulated host's leftovers on this machine. `folders`
+ * are the host's state directory and its run directory. `hash` appears in the names of its cgroups
+ * and network links.
  */
 function traces(host: Host): { readonly hash: string; readonly folders: readonly string[] } {
   const hash = hashOf(host.stateDirectory)

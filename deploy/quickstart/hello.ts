@@ -24,8 +24,9 @@ export async function createHello(state: State): Promise<void> {
   if (first === undefined) return
   const create = ['service', 'create', '--name', 'hello', '--replicas', String(REPLICAS), '-q']
   if (state.kind === 'containers') {
-    // Only one replica per host can publish port 8080. With fewer hosts than replicas, some would
-    // stay pending forever, so in that case each replica publishes a free port instead.
+    // Publish port 8080 only if there is a host for each replica, because two replicas on one host
+    // cannot share the port. With fewer hosts, each replica publishes a free port instead, so that
+    // none stays pending forever.
     const published = state.hosts.length >= REPLICAS ? `,published=${PORT}` : ''
     const publish = ['--publish', `mode=host,target=80${published}`]
     await mustTsswarm(first, ...create, ...publish, '--update-monitor', '1s', IMAGE)

@@ -1,9 +1,10 @@
 /**
- * Creates simulated hosts. Each host is a network namespace, and a bridge in another namespace
- * connects them. The real machine reaches the bridge through one routed link, so its firewall does
- * not affect the traffic between the hosts. Several groups of hosts can coexist, because each group
- * has its own name prefix and subnet. This file touches only namespaces and links with the prefix
- * of the given group.
+ * Creates simulated hosts. Each host is a network namespace. A bridge connects the hosts, and has
+ * its own namespace, so that the real machine's firewall does not affect their traffic. The real
+ * machine reaches the bridge through one routed link.
+ *
+ * Several groups of hosts can coexist, because each group has its own name prefix and subnet. The
+ * functions here touch only the namespaces and links of the given group.
  */
 import { execFileSync } from 'node:child_process'
 import { existsSync, readdirSync } from 'node:fs'

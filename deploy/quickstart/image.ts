@@ -58,9 +58,10 @@ export function imageLink(path: string, target: string): ImageFile {
 }
 
 /**
- * Returns the files for an image layer that can run shell scripts: busybox with links for all of
- * its commands, a few users, and folders such as /tmp. It includes any libraries that busybox needs
- * (none for Debian's `busybox-static`).
+ * Returns the files of an image layer that can run shell scripts:
+ * - busybox, with a link for each of its commands
+ * - the libraries that busybox needs (none for Debian's `busybox-static`)
+ * - a few users, and folders such as /tmp
  */
 export function busyboxLayer(path: string = BUSYBOX): readonly ImageFile[] {
   const commands = execFileSync(path, ['--list'], { encoding: 'utf8' }).split('\n')

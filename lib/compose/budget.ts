@@ -14,10 +14,7 @@ const BUDGET = 24_000_000
 /** The maximum size of a file in bytes. A larger file is refused before it is parsed. */
 export const FILE_BYTES_MAX: number = 2 * 1024 * 1024
 
-/**
- * The cost of one YAML value, in characters. It is charged against the budget that limits how far a
- * Compose project may expand.
- */
+/** How many characters of the project's size budget one YAML value uses up. */
 const NODE_COST = 40
 
 export class Budget {

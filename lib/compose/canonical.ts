@@ -73,8 +73,8 @@ export function addDefaults(node: Node, budget: Budget): Node {
 function transform(node: Node, path: Path, rules: PathTable<Transform>, budget: Budget): Node {
   const inner = transformInner(node, path, rules, budget)
   const transformed = rules.find(path)?.(inner, path, budget) ?? inner
-  // The YAML tags `!reset` and `!override` are kept, because they are needed when this file is
-  // merged with earlier files.
+  // Keep the node's YAML tag (`!reset` or `!override`). It is needed later, when this Compose file
+  // is merged with the preceding ones.
   return inner.mark === undefined ? transformed : { ...transformed, mark: inner.mark }
 }
 

@@ -139,9 +139,9 @@ const LIMITS: readonly (readonly [string, ...string[]])[] = [
 ]
 
 /**
- * Checks that a limit such as `pids_limit` equals its counterpart in `deploy.resources`. As in
- * Docker Compose, it is also an error if the matching section of `deploy.resources` exists but
- * lacks the counterpart.
+ * Checks that a limit that can be set in two places has the same value in both. An example is
+ * `pids_limit` and `deploy.resources.limits.pids`. As in Docker Compose, setting only `pids_limit`
+ * is also an error if the section `deploy.resources.limits` exists.
  */
 function checkLimits(name: string, service: Json, { refuse }: Checked): void {
   for (const [key, section = '', limit = ''] of LIMITS) {

@@ -1,7 +1,7 @@
 /**
- * Interpolates variables in all values of a Compose file, but not in keys. Where the Compose
- * Specification requires a number or a boolean, the resulting text is converted to that type. A
- * variable with the value `true` therefore has the same effect as `true` in the file.
+ * Interpolates variables in all values of a Compose file, but not in keys. Interpolation produces
+ * text, so the result is converted if the Compose Specification requires a number or a boolean. For
+ * example, a variable set to `true` works like a literal `true` in the file.
  */
 import { SwarmError } from '../errors.ts'
 import { type Node, newValue, type Path, refuseNode, type ValueNode } from './node.ts'

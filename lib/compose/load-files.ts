@@ -45,8 +45,9 @@ export function loadFiles(files: Files, loading: Loading): MapNode {
   for (const path of files.paths) project = addFile(project, path, files, loading)
   const complete = addDefaults(project, loading.budget)
   validateObjects(complete)
-  // A self-contained Compose file must not use relative paths. Check again here, because only a
-  // mount's long form shows whether its source is a relative path.
+  // A self-contained Compose file must not use relative paths. Each file was already checked, but
+  // its mounts may still have been in short form. Only the long form shows whether a mount's source
+  // is a relative path, so check again.
   if (loading.isSelfContained) checkSelfContained(complete)
   const absolute = resolvePaths(complete, { folder: files.folder, home: loading.home })
   return expectMap(resolveEnvironment(absolute, files.environment))

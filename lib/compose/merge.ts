@@ -53,8 +53,9 @@ const MERGERS = newPathTable<Merger>({
 })
 
 /**
- * Merges a value from a later Compose file into the earlier value. The result keeps the later
- * value's YAML tag (`!reset` or `!override`), because the tag also applies in subsequent merges.
+ * Merges a value from a later Compose file into the value from the earlier files. If the later
+ * value has the YAML tag `!reset` or `!override`, it replaces the earlier value. It keeps its tag,
+ * which also applies to subsequent merges.
  */
 export function mergeNodes(earlier: Node | undefined, later: Node, path: Path = []): Node {
   if (earlier === undefined || later.mark !== undefined) return later
@@ -115,8 +116,9 @@ function textOf(node: Node): string {
 }
 
 /**
- * Returns a map's entries as sorted `name=value` strings. If the value is not a map, its items are
- * returned.
+ * Converts name-value pairs, such as labels, to list form. A map becomes a sorted list of
+ * `name=value` strings. A list is returned unchanged, and a single value becomes a list of one
+ * item.
  */
 function listPairs(node: Node): readonly Node[] {
   if (node.kind === 'list') return node.items

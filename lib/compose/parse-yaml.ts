@@ -25,8 +25,9 @@ import { parseScalar } from './scalar.ts'
 const NODES_MAX = 250_000
 
 /**
- * The maximum number of `,`, `[`, `{` and line breaks in a file. Counting them is a cheap way to
- * limit the number of values before parsing, which takes about 10 µs per value.
+ * The maximum total number of commas, `[`, `{` and line breaks in a file. This count is a cheap
+ * estimate of the number of values. It is checked before parsing, because parsing takes about 10 µs
+ * per value.
  */
 const SEPARATORS_MAX = 100_000
 
@@ -120,8 +121,8 @@ function readList(source: YAMLSeq, place: Place, reading: Reading): Sized {
   for (const item of source.items) {
     const found = read(item, place, reading)
     size = addSize(size, found.size, place)
-    // A list item with the tag `!reset` is dropped, because it cannot refer to a particular item of
-    // an earlier file.
+    // Drop a list item that has the tag `!reset`. List items have no keys, so the tag cannot
+    // identify an item to remove from an earlier file.
     if (found.node.mark !== 'reset') items.push(found.node)
   }
   return { node: { kind: 'list', items, place }, size }

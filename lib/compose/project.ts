@@ -141,9 +141,9 @@ type Located = {
 }
 
 /**
- * Finds the project's Compose files, folder and variables. If the caller does not name the files,
- * variables in the environment or in `.env` can name them. `.env` is read from the Compose files'
- * folder.
+ * Finds the project's Compose files, folder and variables. If the caller lists no files, they can
+ * be named by a variable from the environment or from `.env`. The project's `.env` is read from the
+ * folder of the Compose files.
  */
 function locateProject(request: ProjectRequest, loading: Loading): Located {
   const toPath = (path: string): string =>

@@ -32,9 +32,8 @@ export type Loading = {
 }
 
 /**
- * The fixed cost of loading a file, in characters. It is charged against the project's size budget
- * on top of the file's length. Without it, tiny files could include each other a huge number of
- * times.
+ * How many characters of the project's size budget each file load uses up, in addition to the
+ * file's length. Without this charge, tiny files could include each other a huge number of times.
  */
 const LOAD_COST = 5000
 

@@ -7,8 +7,9 @@ import { findNode, findText, itemsOf, type Node, newValue, withEntry } from './n
 export type Environment = ReadonlyMap<string, string>
 
 /**
- * The key that holds the value of a secret or config sourced from an environment variable. The
- * value is never printed. Docker Compose uses the same key, so a Compose file may contain it.
+ * If a secret or config comes from an environment variable, the variable's value is stored under
+ * this key. The value is never printed. Docker Compose uses the same key, so it is also allowed in
+ * a Compose file.
  */
 export const VALUE_KEY = 'x-#value'
 

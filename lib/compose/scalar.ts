@@ -34,8 +34,8 @@ export function parseScalar(source: string): Scalar {
     return { value, text: value === undefined ? '' : String(value) }
   }
   const first = source.charCodeAt(0)
-  // A fast path for plain text: a number must start with a digit, a sign or a dot, whose character
-  // codes are all between 43 and 57.
+  // Fast path: the value is plain text if its first character cannot start a number. Digits, signs
+  // and the dot all have character codes from 43 to 57.
   if (first > 57 || first < 43) return { value: source, text: source }
   const plain = source.replaceAll('_', '')
   const whole = findWhole(plain)

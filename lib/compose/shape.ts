@@ -85,8 +85,8 @@ export function text({ types = ['string'], oneOf, pattern }: TextRules = {}): Sh
 type FlagRules = {
   readonly types?: readonly ValueType[]
   /**
-   * The default of a boolean key, which is omitted from the printed model. If this is undefined,
-   * both `true` and `false` are printed.
+   * The default value of a boolean key. The key is omitted from the printed model if it has this
+   * value. If `silent` is undefined, both `true` and `false` are printed.
    */
   readonly silent?: boolean
 }
@@ -257,8 +257,8 @@ export function either(shapes: Partial<Readonly<Record<Node['kind'], Shape>>>): 
 }
 
 /**
- * Returns a schema that also accepts an empty value. Such a value is omitted from the printed
- * model, or is printed as `null` in maps that keep empty entries.
+ * Returns a schema like `shape` that also accepts an empty value. An empty value is normally
+ * omitted from the printed model. In maps that keep empty entries, it is printed as `null`.
  */
 export function optional(shape: Shape): Shape {
   return {

@@ -5,8 +5,8 @@ import { type Node, newMap, newValue, type Path, refuseNode, type ValueNode } fr
 
 const PORT_MAX = 65_535
 /**
- * The number of tree nodes in one long-form port: one for the map, and up to five for its values.
- * This is charged against the project's size budget.
+ * How many tree nodes each port uses up in the project's size budget. A port in long form has one
+ * node for its map and up to five for its values.
  */
 const NODES_OF_PORT = 6
 const PROTOCOLS = new Set(['tcp', 'udp', 'sctp'])
@@ -86,8 +86,9 @@ function parseRange(text: string): Range | undefined {
 }
 
 /**
- * Returns the host port for one container port. If a range of host ports is given for a single
- * container port, the whole range is returned, and one of its ports is chosen later.
+ * Returns the host port for the container port at `index` in its range. If there is only one
+ * container port but a range of host ports, it returns the whole range. A port from that range is
+ * chosen later.
  */
 function formatPublished(published: Range | undefined, index: number, count: number): string {
   if (published === undefined) return ''

@@ -7,8 +7,8 @@ function valueText(node: Node): string {
 }
 
 /**
- * A file mode. A string is parsed as octal. An unquoted `0440` is also octal, because the YAML
- * parser has already converted it.
+ * A file mode. A string such as `"0440"` is parsed as octal. A number is used as is, because the
+ * YAML parser has already read an unquoted `0440` as octal.
  */
 export const fileMode: Shape = {
   check: text({ types: ['number', 'string'] }).check,

@@ -1,7 +1,7 @@
 /**
- * Decides which build context files a `.dockerignore` file excludes. As in Docker, the last pattern
- * that matches a file or one of its parent folders wins, and a pattern that starts with `!`
- * re-includes files.
+ * Decides which files a `.dockerignore` file excludes from the build context. As in Docker, a
+ * pattern applies to a file if it matches the file or one of its parent folders. The last pattern
+ * that applies wins. A pattern that starts with `!` includes the file again.
  */
 import { SwarmError } from '../errors.ts'
 

@@ -17,8 +17,9 @@ export function exportProject(stack: string, objects: Json): string {
 }
 
 /**
- * Returns a message for each object with settings that the exported Compose file lacks. `changes`
- * lists what deploying that file would change, and each such change reveals a missing setting.
+ * Returns a message for each object that the exported Compose file does not describe completely.
+ * `changes` is the plan for deploying the exported file. A complete file would change nothing, so
+ * each change reveals a missing setting.
  */
 export function listOmissions(changes: readonly Json[]): readonly string[] {
   return changes
@@ -47,9 +48,9 @@ function toModel(stack: string, objects: Json): JsonObject {
     listAt(spec, 'TaskTemplate', 'ContainerSpec', 'Mounts').map((mount) => textAt(mount, 'Source')),
   )
   const all = new Set([...networks, ...sources, ...used('Secret'), ...used('Config')])
-  // The key in the Compose file is the object's name without the stack prefix, unless that name is
-  // taken. For example, `shop_data` keeps its full name if the stack `shop` also uses an external
-  // `data`.
+  // An object's key in the Compose file is its name without the stack prefix. If another object
+  // already has that short name, the key is the full name. For example, if the stack `shop` uses
+  // both `shop_data` and an external `data`, the keys are `shop_data` and `data`.
   const keyOf = (name: string): string => {
     const key = stripStack(name, stack)
     return all.has(key) ? name : key

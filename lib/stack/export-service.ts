@@ -1,7 +1,7 @@
 /**
  * Converts a service's API spec back to a Compose service. This is the inverse of `map-service.ts`.
- * Settings that Compose cannot express are left out. Running `stack plan` on the exported file
- * reveals them.
+ * Settings that Compose cannot express are left out. They show up as changes if you run `stack
+ * plan` on the exported file.
  */
 import {
   at,
@@ -105,8 +105,9 @@ export function exportService(spec: Json, names: Names, volumes: VolumeSections)
 }
 
 /**
- * Returns the image name from the original Compose file, without the digest that the deployment
- * added. If the digest were exported, a user who edits the tag would still get the old image.
+ * Returns the image name as written in the original Compose file, without the digest that the
+ * deployment added. A digest overrides the tag, so with it, editing the tag in the exported file
+ * would have no effect.
  */
 function exportImage(spec: Json): string {
   const image = textAt(spec, ...CONTAINER, 'Image')
@@ -267,8 +268,8 @@ function exportMode(mode: Json): JsonObject {
   const job = at(mode, 'ReplicatedJob')
   if (job !== undefined)
     return { mode: 'replicated-job', replicas: numberAt(job, 'TotalCompletions') }
-  // Write `replicated` explicitly, because a service without a mode is deployed as a job if other
-  // services wait for it to complete.
+  // Write the mode even though `replicated` is the default. Without a mode, the service would be
+  // deployed as a job if another service waits for it to complete.
   return { mode: 'replicated', replicas: numberAt(mode, 'Replicated', 'Replicas') }
 }
 

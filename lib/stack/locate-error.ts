@@ -1,7 +1,7 @@
 /**
- * Adds the Compose file and line to an error that the manager reports about a service. The manager
- * rejects some values that the Compose loader accepts, such as invalid constraints, but it sees
- * only the specs and cannot name the line itself.
+ * Adds the Compose file name and line to a manager's error about a service. The manager rejects
+ * some values that the Compose loader accepts, such as invalid constraints. It cannot give the line
+ * itself, because it receives only the specs.
  */
 import type { Project } from '../compose/project.ts'
 import { SwarmError } from '../errors.ts'
@@ -15,8 +15,8 @@ export type Origin = {
 }
 
 /**
- * Matches the start of a manager's error message, which names a service by its index in the request
- * or by its name. The optional prefix "Error response from daemon" is added by the CLI.
+ * Matches the start of a manager's error about a service. It captures either the service's index in
+ * the request or its name. The CLI may have added the prefix "Error response from daemon".
  */
 const SUBJECT = /^(?:Error response from daemon: )?(?:Services\[(\d+)\]\.Spec\.|service ([\w-]+): )/
 

@@ -7,8 +7,8 @@ const KINDS = { secrets: 'Secret', configs: 'Config' } as const
 
 /**
  * Returns the function that converts a service's `secrets` or `configs`. The resulting references
- * contain only names. The manager fills in the IDs, because the objects may not exist until this
- * same request creates them.
+ * contain names but no IDs, because the same deployment request may create the secrets and configs.
+ * The manager fills in the IDs.
  */
 export function mapReferences(section: 'secrets' | 'configs'): Rule {
   const kind = KINDS[section]

@@ -1,7 +1,9 @@
 /**
  * Converts `pre_start` hooks. Each hook becomes a job that runs once with the settings of its
- * service. The service waits until its last hook has completed, so its old version keeps running if
- * a hook fails. The job runs again when its settings change, for example the image.
+ * service. The job runs again if its settings change, for example its image.
+ *
+ * A new version of the service starts only after its last hook has completed. If a hook fails, the
+ * old version therefore keeps running.
  */
 import { at, compact, type Json, type JsonObject, listAt, objectAt, setAt } from '../json.ts'
 import { mapService } from './map-service.ts'

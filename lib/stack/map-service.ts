@@ -1,7 +1,9 @@
 /**
- * Converts a Compose service to an API spec. Every key in the Compose Specification has a rule. The
- * rule either converts the key, notes that it has no effect on a cluster, or refuses it with an
- * error that gives its line.
+ * Converts a Compose service to an API spec. Every key in the Compose Specification has a rule,
+ * which does one of three things:
+ * - It converts the key.
+ * - It tells the user that the key has no effect on a cluster.
+ * - It refuses the key with an error that gives the line number.
  */
 
 import { chooseCapabilities } from '../capability-lists.ts'
@@ -229,8 +231,8 @@ export function mapService(context: ServiceContext): Json {
     const parts = settings.filter(([path]) => path.at(-1) === list)
     return [[...CONTAINER, list], unlessEmpty(parts.flatMap(([, value]) => listAt(value)))]
   })
-  // If other services wait for this one to complete, it is not restarted by default, even if it
-  // fails. The Compose `restart` key can override this.
+  // A service without a mode runs as a job if another service waits for it to complete. By default,
+  // such a job is not restarted, even if it fails. The Compose key `restart` overrides this.
   const restart = isJobByUse(context) ? { RestartPolicy: { Condition: 'none' } } : {}
   const start = {
     Name: fullName,

@@ -1,6 +1,6 @@
 /**
- * Helpers for converting a Compose project to the API's specs: settings with their paths in the
- * spec, notes about keys that have no effect on a cluster, and errors with file and line.
+ * Helpers for converting a Compose project to API specs. They set fields in a spec, record notes
+ * about keys that have no effect on a cluster, and create errors that give the file and line.
  */
 
 import type { Project } from '../compose/project.ts'

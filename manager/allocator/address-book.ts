@@ -52,8 +52,8 @@ export class AddressBook {
   }
 
   /**
-   * Returns true if an address was freed since the last call and some service, node or task is
-   * waiting for one. The allocator then retries.
+   * Returns whether the allocator should retry failed address allocations. That is the case if an
+   * address was freed since the last call, and a service, node or task is waiting for an address.
    */
   takeFreed(): boolean {
     const isFreed = this.#hasRefused && this.#hasFreed

@@ -1,8 +1,10 @@
 /**
  * AddressSpace tracks which addresses of a network are in use. It stores each address as an offset
- * from the start of the subnet. On a dual-stack network, an object has the same offset in the IPv4
- * and IPv6 subnets, so one number represents both addresses. Offsets are assigned in ascending
- * order so that a freed address is not reused right away (see docs/overlay.md).
+ * from the start of the subnet. Offsets are assigned in ascending order, so that a freed address is
+ * not reused right away (see docs/overlay.md).
+ *
+ * On a dual-stack network, an object's IPv4 and IPv6 addresses have the same offset, so one number
+ * represents both.
  */
 import { defined } from '../../lib/assert.ts'
 import { addressAt, findAddress, findSubnet, formatAddress, type Subnet } from '../../lib/cidr.ts'
@@ -20,9 +22,9 @@ export class AddressSpace {
    */
   readonly #kept: ReadonlySet<number>
   /**
-   * A reference count for each used address, keyed by its offset in the subnet. The count can
-   * briefly be two when an address moves between objects, because the new owner may be recorded
-   * before the old one is removed.
+   * The number of owners of each used address, keyed by the address's offset in the subnet. An
+   * address can briefly have two owners when it moves between objects. The new owner may be
+   * recorded before the old one is removed.
    */
   readonly #taken: Map<number, number> = new Map()
   #lastGiven: number
@@ -53,8 +55,9 @@ export class AddressSpace {
   }
 
   /**
-   * Makes the search for free addresses start after the highest address in use. This keeps a new
-   * leader from immediately reusing a recently freed address.
+   * Makes the search for a free address start after the highest address in use. A new leader does
+   * not know which lower addresses were freed recently, and this keeps it from reusing them right
+   * away.
    */
   skipTaken(): void {
     for (const place of this.#taken.keys()) this.#lastGiven = Math.max(this.#lastGiven, place)

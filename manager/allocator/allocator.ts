@@ -1,10 +1,13 @@
 /**
- * The allocator assigns resources that must be unique in the cluster (see docs/overlay.md): subnets
- * of networks, published ports and virtual IPs of services, and the network addresses of nodes,
- * tasks and standalone containers. A new task waits in the state `new` until it has its addresses,
- * and then becomes `pending`. If no subnet, address or port is free, the reason is stored in the
- * error of the network or task, and the allocator tries again when one is freed. `address-book.ts`
- * and `port-book.ts` record which addresses and ports are in use.
+ * The allocator assigns resources that must be unique in the cluster (see docs/overlay.md):
+ * - subnets to networks
+ * - published ports and virtual IPs to services
+ * - network addresses to nodes, tasks and standalone containers
+ *
+ * A new task stays in the state `new` until it has its addresses, and then becomes `pending`. If a
+ * resource has run out, the allocator stores an error on the network or task. It tries again when
+ * such a resource is freed. `address-book.ts` and `port-book.ts` record which addresses and ports
+ * are in use.
  */
 import { isEqual } from '../../lib/equal.ts'
 import type {

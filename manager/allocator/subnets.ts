@@ -1,9 +1,10 @@
 /**
  * Assigns subnets, a VXLAN ID (VNI) and an MTU to a new network (see docs/overlay.md). These values
  * never change. Unless the user specifies a subnet, it comes from the swarm's address pools.
- * Subnets of different networks never overlap. VNIs are assigned in ascending order to avoid
- * reusing the VNI of a removed network, because a host that was disconnected could mistake the new
- * network for the removed one.
+ * Subnets of different networks never overlap.
+ *
+ * VNIs are assigned in ascending order, to avoid reusing the VNI of a removed network. A
+ * disconnected host may still have the removed network, and could mistake the new one for it.
  */
 import {
   addressAt,
@@ -81,9 +82,9 @@ export function allocateNetwork(network: Network, around: Surroundings): Network
 }
 
 /**
- * Returns which generation of keys a new encrypted network uses, and when that generation began.
- * Both are copied from an existing encrypted network, if any, because all of them rotate their keys
- * together.
+ * Returns the key generation for a new encrypted network, and the time when that generation began.
+ * All encrypted networks rotate their keys together. So if one already exists, the new network
+ * copies both values from it.
  */
 function joinKeys({ networks, now }: Surroundings): Pick<Network, 'keyGeneration' | 'keySinceMs'> {
   const other = networks.find(({ keyGeneration }) => keyGeneration > 0)
@@ -108,9 +109,12 @@ function listPools(cluster: Cluster | undefined): readonly string[] {
 }
 
 /**
- * Returns the next subnet in the address pools that does not overlap another network or any node's
- * routes. Overlapping a route would cut tasks off from its destinations. If the routes cover all
- * free subnets, as a route to 10.0.0.0/8 can, they are ignored one by one, widest first.
+ * Returns the next subnet in the address pools that overlaps no other network. It also avoids the
+ * routes in the nodes' routing tables, because tasks could not reach destinations that overlap
+ * their own subnet.
+ *
+ * A wide route such as 10.0.0.0/8 can cover all free subnets. In that case, routes are ignored,
+ * widest first, until a subnet is found.
  */
 function chooseSubnet(
   { cluster, nodes }: Surroundings,
@@ -168,8 +172,8 @@ function fillIn(subnet: Subnet, config: IpamConfig = emptyIpamConfig): IpamConfi
 }
 
 /**
- * Returns the largest MTU for this network that all ready nodes support. The result never exceeds
- * what a 1,500-byte underlying link can carry.
+ * Returns the largest MTU for this network that all ready nodes support. Even if all nodes use
+ * jumbo frames, the network's packets must still fit on an underlying link with an MTU of 1,500.
  */
 function findMtu(network: Network, nodes: Iterable<Node>): number {
   const isSecret = isEncrypted(network)

@@ -78,8 +78,9 @@ export interface Backend {
   logs(request: LogsRequest): AsyncIterable<LogEvent>
   /**
    * Subscribes to the cluster state, and returns a function that unsubscribes. After each change,
-   * `onDeliveries` receives the new log entries and the new state. If this manager caught up from a
-   * snapshot, the callback receives a reset instead of entries.
+   * `onDeliveries` receives the new Raft log entries and the new state. If this manager catches up
+   * from a snapshot, the entries are not available, so the callback gets a `reset` delivery
+   * instead.
    */
   watch(onDeliveries: (deliveries: readonly Delivery[], view: View) => void): () => void
   /**
@@ -93,8 +94,8 @@ export interface Backend {
    */
   listContainers(): readonly Task[]
   /**
-   * Returns the IP address of a local container's interface to the host, and the host paths of its
-   * /etc/hosts, /etc/hostname and /etc/resolv.conf. Returns undefined if tasks run as plain
+   * Returns a local container's IP address on its link to the host. Also returns the host paths of
+   * its /etc/hosts, /etc/hostname and /etc/resolv.conf. Returns undefined if tasks run as plain
    * processes.
    */
   findPlace(containerId: string): ContainerPlace | undefined
@@ -107,9 +108,9 @@ export interface Backend {
    */
   openContainer(nodeId: string): Promise<ContainerStream>
   /**
-   * Returns a function that computes a node's expected network tables, which list the addresses of
-   * the tasks and services on each network. `tsswarm doctor` compares them with the node's actual
-   * tables.
+   * Returns a function that computes the network tables that a node should have. A network table
+   * lists the addresses of the tasks and services on one network. `tsswarm doctor` compares the
+   * result with the node's actual tables.
    */
   tellNetworks(view: View): (nodeId: string) => readonly NetworkChange[]
   /**
@@ -118,9 +119,9 @@ export interface Backend {
    */
   forecastTasks(view: View, serviceIds: ReadonlySet<string>): View
   /**
-   * Returns the CPU and memory usage history that this manager collected for nodes and services,
-   * and the current time on the same clock as its samples. Throws `unavailable` if this node is not
-   * a manager.
+   * Returns the CPU and memory usage history of nodes and services, as collected by this manager.
+   * `nowMs` is the current time on the clock that timestamps the samples. Throws `unavailable` if
+   * this node is not a manager.
    */
   usage(): { readonly history: UsageHistory; readonly nowMs: number }
   /** Returns this node's metrics in the Prometheus text format. */
@@ -166,9 +167,10 @@ export interface StandaloneContainers {
    */
   wait(id: string, condition: StandaloneWait, signal: AbortSignal): Promise<StandaloneEnd>
   /**
-   * Waits for the container's next start, so that an attached client sees all of its output. `runs`
-   * is the number of previous starts. The container's files are kept until the caller calls `end`
-   * on the result, even if the container is removed.
+   * Waits for the container's next start, so that an attaching client sees the output from the
+   * beginning. `runs` is the number of times that the container has started before. The caller must
+   * call `end` on the result. Until then, the container's files are kept, even if the container is
+   * removed.
    */
   visit(id: string, runs: number, signal: AbortSignal): Promise<StandaloneVisit>
   /** Returns the networks that users have created on this node for standalone containers. */
@@ -210,8 +212,8 @@ export type WantedEndpoint = {
    */
   readonly links: readonly string[]
   /**
-   * True for a swarm-scoped network, false for a local one. On a worker, `networkId` may hold a
-   * swarm network's name instead, because workers do not know every network's ID.
+   * True for a swarm-scoped network, false for a local one. Workers do not know the ID of every
+   * swarm network, so on a worker, `networkId` may hold the network's name.
    */
   readonly ofSwarm: boolean
 }
@@ -345,16 +347,16 @@ export type InitRequest = {
    */
   readonly spec: ClusterSpec
   /**
-   * The address pools for allocating subnets. An empty list selects the default pools, just as 0
-   * selects the default for `subnetSize` and `dataPathPort`.
+   * The address pools from which subnets are allocated. An empty list selects the default pools.
+   * For the next two fields, `subnetSize` and `dataPathPort`, 0 selects the default.
    */
   readonly addressPools: readonly string[]
   readonly subnetSize: number
   readonly dataPathPort: number
   /**
    * Whether to recover an existing cluster with this node as its only manager, for example after
-   * losing the other managers. The cluster state is kept, so all other fields of this request
-   * except the addresses are ignored.
+   * losing the other managers. The cluster keeps its state and settings. Only the addresses in this
+   * request are used, and the other fields are ignored.
    */
   readonly forceNewCluster: boolean
 }
@@ -371,8 +373,8 @@ export type JoinRequest = {
 export type LogsRequest = {
   readonly taskIds: readonly string[]
   /**
-   * The service to read logs from, including tasks created during the request. If empty, only the
-   * logs of the given tasks are read.
+   * The service whose logs are read. This includes tasks that the service starts while the request
+   * is open. If empty, only the logs of the tasks in `taskIds` are read.
    */
   readonly serviceId: string
   readonly follow: boolean

@@ -49,10 +49,12 @@ export function checkNoCycle(view: View, services: Iterable<Service>): void {
 }
 
 /**
- * Returns the changes that restart a service when a dependency marked `restart` has its tasks
- * replaced. `before` and `after` are the states before and after the user's changes. Skips services
- * whose tasks are being replaced anyway. Also skips jobs, because a job reruns only when the job
- * itself changes.
+ * Returns the changes that restart dependent services. A service is restarted if it has a
+ * dependency with `restart` set, and the tasks of that dependency are being replaced. `before` and
+ * `after` are the states before and after the user's changes.
+ *
+ * A service is skipped if its tasks are being replaced anyway. Jobs are skipped too, because a job
+ * reruns only when the job itself changes.
  */
 export function restartDependents(before: View, after: View): readonly Put<'services'>[] {
   const users = [...after.services.list()].filter(
@@ -101,9 +103,10 @@ function restart(old: Service, service: Service): Service {
 }
 
 /**
- * Returns the changes that make services stop waiting for a dependency that was satisfied and later
- * removed. Without this, their updates would wait forever. `before` and `after` are the states
- * before and after the user's changes.
+ * Returns the changes that stop services from waiting for a dependency that no longer exists.
+ * Otherwise their updates would wait forever. This applies only if the dependency had been
+ * satisfied before it was removed. `before` and `after` are the states before and after the user's
+ * changes.
  */
 export function forgetRemoved(before: View, after: View): readonly Put<'services'>[] {
   return [...after.services.list()].filter(isWaiting).flatMap((service) => {

@@ -119,8 +119,8 @@ test('a reader that asks for older events gets a gap and all later events', () =
     const { gap, events } = follower.log.read(from, 10)
     expect([gap, events.length]).toEqual([missing, 4])
   }
-  // After missing events, a client can resume from the ID in the gap report. It then gets the
-  // oldest event in memory, not another gap.
+  // A client that missed events gets a gap report with an event ID. If it resumes from that ID, it
+  // must get the oldest event in memory, and no second gap report.
   expect(follower.log.read(follower.log.find(missing), 10).gap).toBeUndefined()
 })
 

@@ -1,11 +1,11 @@
 /**
  * EventLog keeps the swarm's latest events in memory for clients of `GET /events`. All managers
- * derive the events from the same Raft log, so they report the same events with the same IDs in the
- * same order. A client that loses its manager can therefore resume on another one where it left
- * off.
+ * derive the events from the same Raft log, so their events, IDs and order are identical. A client
+ * that loses its manager can therefore resume on another one.
  *
- * All events after `#missing`, the last discarded event, are in memory. There are no per-client
- * queues, so a client that reads too slowly misses events and is notified of the gap.
+ * Old events are discarded. `#missing` is the ID of the last discarded event, and all later events
+ * are in memory. There are no per-client queues, so a slow client misses events and is notified of
+ * the gap.
  */
 import { assert } from '../../lib/assert.ts'
 import { Deque } from '../../lib/deque.ts'
@@ -23,8 +23,9 @@ const EVENT_BYTES_MAX: number = 8 * 2 ** 20
 /** The measured memory overhead of one event, excluding its strings, in bytes. */
 const EVENT_BASE_BYTES = 450
 /**
- * The number of event IDs reserved for each change in a log entry. The first identifies the
- * change's own event. For a task, the rest identify its container's events.
+ * The number of event IDs reserved for each change in a log entry. The first ID is for the event
+ * about the changed object. If that object is a task, the remaining IDs are for the events of its
+ * container.
  */
 const IDS_PER_CHANGE = 8
 
@@ -60,8 +61,8 @@ export class EventLog {
   readonly #events: Deque<Kept>
   #bytes = 0
   /**
-   * The sequence number of the oldest event in memory, counting from 0. All events skipped by one
-   * Raft snapshot count as a single event.
+   * The sequence number of the oldest event in memory, counting from 0. A Raft snapshot skips an
+   * unknown number of events, and they all share one sequence number.
    */
   #first = 0
   #missing: EventId = { epoch: 0, index: 0, position: 0 }
@@ -95,8 +96,9 @@ export class EventLog {
   }
 
   /**
-   * Returns the sequence number for resuming after the event `after`. The client may receive some
-   * earlier events again and must skip them. Returns -1 if any later event was already discarded.
+   * Returns the sequence number at which a client resumes reading, given the last event that it saw
+   * (`after`). Reading restarts at the oldest event in memory, so the client must skip events that
+   * it has already seen. Returns -1 if the client has missed an event that is no longer in memory.
    */
   find(after: EventId): number {
     const isKnown = after.epoch >= this.#epoch && compareEventIds(after, this.#missing) >= 0

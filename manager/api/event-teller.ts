@@ -62,8 +62,8 @@ const NETWORKS: Telling<Network> = { type: 'network', name: specName, facts: () 
 export class EventTeller {
   readonly #tasks = new TaskNoter()
   /**
-   * The ID of the newest version of each secret and config, by type and name. All versions of a
-   * secret or config have the same name.
+   * The ID of the newest version of each secret and config, keyed by type and name. Each version is
+   * a separate object with its own ID, but all versions share one name.
    */
   #newest = new Map<string, string>()
 
@@ -116,8 +116,8 @@ export class EventTeller {
   ): SwarmEvent | undefined {
     const key = keyOf(telling.type, step.is ?? step.was)
     const before = keyOf(telling.type, step.was)
-    // One log entry may remove an object and create another one with the same ID but a different
-    // name. In this case, the old name must no longer refer to this ID.
+    // An object can appear to be renamed, if one log entry removes it and creates another with the
+    // same ID. The old name must then no longer map to this ID.
     if (before !== key && this.#newest.get(before) === step.id) this.#newest.delete(before)
     const newest = this.#newest.get(key)
     if (step.is !== undefined) this.#newest.set(key, step.id)

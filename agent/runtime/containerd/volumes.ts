@@ -71,15 +71,15 @@ export class ContainerVolumes {
   }
 
   /**
-   * Makes the mounted folders and volumes available so that the task's container can be created.
-   * The caller must call `close` once the container exists.
+   * Prepares the host paths that the task's container will mount: bind mount sources, volume
+   * devices and volume subpaths. The caller must call `close` once the container exists.
    */
   async open(taskId: string, mounts: readonly Mount[]): Promise<void> {
     const { store, subpaths } = this.#options
     const planned = planMounts(mounts, [])
-    // Recreate missing source folders of bind mounts, because a standalone container may start
-    // after a reboot has emptied /run. Skip socket paths: a folder there would keep the program
-    // that owns the socket from starting.
+    // Recreate missing source folders of bind mounts. A standalone container may start after a
+    // reboot, which empties /run. Skip socket paths, because a folder at that path would keep
+    // another program from creating its socket.
     for (const mount of planned)
       if (mount.kind === 'bind' && mount.createSource && !mount.source.endsWith('.sock'))
         await prepareBindSource(mount)
@@ -148,8 +148,9 @@ export class ContainerVolumes {
   }
 
   /**
-   * Copies the image's files to a staging folder, which then replaces the volume's folder. This
-   * way, no running container can interfere with the copy.
+   * Fills an empty volume with the image's files. The files are copied to a staging folder, which
+   * then replaces the volume's folder. Containers cannot see the staging folder, so they cannot
+   * interfere with the copy.
    */
   async #fill({ target }: VolumeMount, chainId: string, data: string): Promise<void> {
     if ((await readdir(data)).length > 0) return
@@ -206,8 +207,9 @@ export class ContainerVolumes {
 }
 
 /**
- * Identifies one mount of a container. `at` is its index among all of the container's mounts.
- * `part` is its index among the mounts of volume subpaths, and is unused for other mounts.
+ * Identifies one mount of a container. `at` is the mount's index in the container's full list of
+ * mounts. `part` applies only to a volume subpath, and is the mount's index in the list from
+ * `listParts`.
  */
 type MountId = {
   readonly taskId: string
@@ -223,9 +225,9 @@ function listNames(mounts: readonly PlannedMount[]): readonly string[] {
 }
 
 /**
- * Returns the mounts that use a subpath of a named volume. Each is later identified by its index in
- * this list. The anonymous volumes that an image declares are not included, so they cannot shift
- * the indexes.
+ * Returns the mounts that use a subpath of a named volume. Callers identify each mount by its index
+ * in this list. The list excludes anonymous volumes, so the indexes are the same with or without
+ * the volumes that an image declares.
  */
 function listParts(
   mounts: readonly PlannedMount[],

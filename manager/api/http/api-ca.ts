@@ -14,8 +14,8 @@ export async function getApiCa(issuer: Issuer): Promise<ApiCa> {
 }
 
 /**
- * Creates a CA for the API, and returns the CA that ends up in the store. That may be a different
- * one if another manager won the race to create it.
+ * Creates a CA for the API and tries to store it. Returns the stored CA, which may be a different
+ * one if another manager stored its CA first.
  */
 export async function putApiCa(
   { backend, signer, wallMs }: Issuer,

@@ -100,8 +100,8 @@ export class BrowserSessions {
 }
 
 /**
- * Returns the session secret in a request's headers. It is sent as a bearer token, or as a
- * WebSocket subprotocol, because browsers cannot set other headers on a WebSocket.
+ * Returns the session secret from a request's headers. The secret is normally sent as a bearer
+ * token. Browsers cannot set that header on a WebSocket, so WebSockets send it as a subprotocol.
  */
 export function findSessionSecret(headers: Ask['headers']): string | undefined {
   for (const value of [headers['authorization'], headers['sec-websocket-protocol']])

@@ -1,7 +1,8 @@
 /**
- * Reports published ports that failed to open on some nodes. Docker clients display only task
- * errors, so an error message about the port is added to the service's running tasks. The service's
- * JSON also gets a `ClosedPorts` field, which Docker clients ignore.
+ * Reports published ports that failed to open on some nodes, in two places:
+ * - in a `ClosedPorts` field in the service's JSON, which Docker clients ignore
+ * - as an error message on the service's running tasks, because Docker clients display only task
+ *   errors
  */
 import type { Service, Task } from '../../../proto/gen/objects.ts'
 import {
@@ -36,9 +37,9 @@ export function newClosedPortsWriter(view: View): (service: Service) => JsonObje
 }
 
 /**
- * Returns a function that adds an error message to a running task if any of its service's published
- * ports failed to open on a node. The message lists those ports. Other tasks are returned
- * unchanged.
+ * Returns a function that adds port errors to a task. If a published port of the task's service
+ * failed to open on any node, the task's error message lists that port. Only running tasks without
+ * another error are changed.
  */
 export function newPortErrors(view: View): (task: Task) => Task {
   const closed = listClosedPorts(view)

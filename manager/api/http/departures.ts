@@ -1,8 +1,10 @@
 /**
  * Delays removing a network until the tasks that use it have finished stopping. `docker stack rm`
- * needs this because it removes networks right after services, while their containers are still
- * stopping, and does not retry. The removal does not wait for tasks on unreachable nodes, which
- * cannot report that a task has stopped.
+ * needs this. It removes the networks right after the services, while their containers are still
+ * stopping, and it does not retry.
+ *
+ * The removal does not wait for tasks on unreachable nodes, because those nodes cannot report that
+ * a task has stopped.
  */
 import { isWanted } from '../../../proto/task-state.ts'
 import { getStopGraceMs } from '../../model/disconnect.ts'
@@ -38,8 +40,8 @@ function isOn(view: View, taskId: string, networkId: string): boolean {
 }
 
 /**
- * Returns whether all of these tasks are likely to end soon. That is the case if each one is on a
- * reachable node, and is either stopping or part of a removed service.
+ * Returns whether all of these tasks are likely to end soon. A task ends soon if it was told to
+ * stop or its service was removed, and its node is reachable.
  */
 function isLeftSoon(view: View, taskIds: readonly string[]): boolean {
   return taskIds.every((id) => {

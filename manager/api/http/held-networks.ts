@@ -1,7 +1,7 @@
 /**
- * Compares a node's network tables (the addresses of the tasks and services on its networks) with
- * the managers' version, and returns the differences. The tables may change during a comparison, so
- * a difference counts only if it appears twice in a row.
+ * Finds the differences between a node's network tables and the tables that the managers expect. A
+ * network table lists the addresses of the tasks and services on one network. A change in transit
+ * can look like a difference, so a difference counts only if two consecutive comparisons show it.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../../lib/errors.ts'
@@ -14,8 +14,8 @@ import type { Api } from './route.ts'
 import type { JsonObject } from './shape/objects.ts'
 
 /**
- * The delay before a node's network tables are compared with the managers' again, in milliseconds.
- * Changes reach all nodes faster than this, so any remaining difference is real.
+ * The delay between the two comparisons of a node's network tables, in milliseconds. Changes reach
+ * all nodes within this time, so a difference that persists is real.
  */
 const SETTLED_MS = 600
 const ANSWER_MS = 4_000

@@ -1,7 +1,9 @@
 /**
- * Caches the JSON text of stored objects, because a client that waits for a service reads the same
- * services, tasks and nodes five times a second. The cache needs no invalidation: stored objects
- * are immutable, and a cached text is garbage-collected together with its object.
+ * Caches the JSON text of stored objects. This helps because a client that waits for a service
+ * polls the same services, tasks and nodes five times a second.
+ *
+ * The cache needs no invalidation, because stored objects are immutable. A cached text is
+ * garbage-collected together with its object.
  */
 import type { JsonObject } from './shape/objects.ts'
 

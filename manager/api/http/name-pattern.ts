@@ -32,8 +32,8 @@ export function matchesPattern(pattern: string, name: string): boolean {
 }
 
 /**
- * Adds the position after each star to `places`, because a star can match the empty string.
- * `places` holds the pattern positions where matching can continue.
+ * `places` holds the positions in the pattern where matching can continue. For each position that
+ * is a star, this adds the next position too, because a star can match the empty string.
  */
 function skipStars(parts: readonly Part[], places: Set<number>): Set<number> {
   // Iterating over a Set also visits elements added along the way, so this handles consecutive

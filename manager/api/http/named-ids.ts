@@ -1,7 +1,7 @@
 /**
  * Replaces node, service and network IDs in messages with names, which are easier for users to
- * recognise. IDs in parentheses are kept because they already follow a name, as in Docker's own
- * messages.
+ * recognize. An ID in parentheses is kept, because it already follows the name, as in Docker's
+ * `name (ID)`.
  */
 import { ID_LENGTH } from '../../../lib/id.ts'
 import { nameOfNode } from '../../model/node.ts'

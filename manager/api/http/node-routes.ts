@@ -1,7 +1,7 @@
 /**
- * Fetches the nodes' current IP routes before a network is created. The network's subnet must not
- * overlap these routes, and cannot be changed later. Without this query, nodes take several seconds
- * to report route changes.
+ * Fetches the nodes' current IP routes before a network is created. Nodes also report route changes
+ * on their own, but that takes several seconds. The routes must be current, because the network's
+ * subnet must not overlap them and cannot be changed later.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import { SwarmError } from '../../../lib/errors.ts'
@@ -14,8 +14,8 @@ import type { Api } from './route.ts'
 const ANSWER_MS = 1_000
 const STORED_MS = 1_000
 /**
- * Clusters with more nodes than this skip fetching the nodes' IP routes before creating a network,
- * because querying every node would be too expensive.
+ * The maximum number of nodes whose IP routes are fetched before a network is created. In a larger
+ * cluster, the query is too expensive and is skipped.
  */
 const NODES_MAX = 100
 

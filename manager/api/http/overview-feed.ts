@@ -34,8 +34,8 @@ const TABLES = ['nodes', 'services', 'tasks', 'networks', 'secrets', 'configs'] 
  */
 const HEARTBEAT_MS = 5_000
 /**
- * How often the explanations for pending tasks are recomputed. They are refreshed on a timer,
- * because they depend on all nodes and tasks.
+ * How often the dashboard's explanations of why tasks are pending are recomputed. They depend on
+ * all nodes and tasks, so they are refreshed on a timer instead of after each change.
  */
 const EXPLAIN_MS = 5_000
 /**
@@ -60,7 +60,8 @@ class SentRows {
 
   /**
    * Recomputes the rows that were marked as outdated, and returns those that differ from the
-   * client's copy as members of a JSON object.
+   * client's copy. The result is a JSON fragment of comma-separated `"id":row` pairs. A removed row
+   * is `null`.
    */
   take(findRow: (id: string) => object | undefined): string {
     const members: string[] = []

@@ -32,9 +32,9 @@ export function getVersion(query: URLSearchParams): number {
 }
 
 /**
- * Returns the client's API version, which determines the spec fields that the client knows. If an
- * update omits a field that is newer than the client, the field keeps its value. tsswarm's own
- * client is assumed to know all fields.
+ * Returns the API version that determines which spec fields the client knows. An older client omits
+ * newer fields from an update, and those fields must keep their values. tsswarm's own client is
+ * assumed to know all fields.
  */
 export function getKnownVersion({ version, headers }: Pick<Ask, 'version' | 'headers'>): number {
   const isOwn = headers['user-agent'] === 'tsswarm' || headers['host'] === 'tsswarm'
@@ -112,8 +112,9 @@ const QUANTIFIERS_MAX = 3
 const QUANTIFIER = /(?<!\\)[*+?{]/g
 
 /**
- * Returns whether a name passes a filter. One of the filter's values must equal the name, or match
- * part of it as a regular expression. If the request lacks this filter, every name passes.
+ * Returns whether a name passes a filter. It passes if one of the filter's values equals the name,
+ * or is a regular expression that matches part of the name. If the request lacks this filter, every
+ * name passes.
  */
 export function passesPattern(filters: Filters, filter: string, name: string): boolean {
   return passes(filters, filter, (value) => {

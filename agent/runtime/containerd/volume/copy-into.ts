@@ -1,8 +1,10 @@
 /**
- * Copies an image folder into a volume that others may be changing concurrently: a volume subpath,
- * or a volume on a device or server. `cp` runs in a sandbox that contains only the source, the
- * target and a read-only view of the host's programs, so a symbolic link cannot redirect the copy
- * to other host files.
+ * Copies a folder from an image into a volume that others may be changing at the same time. This
+ * applies to volume subpaths, and to volumes on a device or server.
+ *
+ * `cp` runs in a sandbox, so that a symbolic link cannot redirect the copy to other files on the
+ * host. The sandbox contains only the source, the target and a read-only view of the host's
+ * programs.
  */
 import { mkdir } from 'node:fs/promises'
 import { SwarmError } from '../../../../lib/errors.ts'

@@ -24,8 +24,8 @@ export async function planDeviceMount(
   resolve: Resolve,
 ): Promise<string> {
   const { type, device, options } = await withAddress(wanted, resolve)
-  // `rprivate` makes the mount independent of its source on the host. Without it, unmounting the
-  // volume could also unmount file systems inside the source folder.
+  // `rprivate` stops mount events from propagating between the volume and its source on the host.
+  // Without it, unmounting the volume could also unmount file systems inside the source folder.
   const all = [options, 'rprivate'].filter((option) => option !== '').join(',')
   const fields = [device, target, type === '' ? 'none' : type, all]
   return `${fields.map(escapeField).join(' ')} 0 0\n`

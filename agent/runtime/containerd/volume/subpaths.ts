@@ -1,9 +1,13 @@
 /**
  * Mounts a volume subpath (`VolumeOptions.Subpath`) without a race. Others can change the volume at
- * any time, so the path could be redirected between the check and the mount. To prevent this, the
- * subpath is opened first, and the open file is mounted in a private folder. runc then mounts that
- * folder into the container, and the private mount is removed. The same mount is used to copy an
- * image's files into a subpath.
+ * any time, so they could redirect the path between the check and the mount. These steps prevent
+ * that:
+ * 1. The subpath is opened.
+ * 2. The open file descriptor is mounted in a private folder.
+ * 3. runc mounts that folder into the container.
+ * 4. The private mount is removed.
+ *
+ * The private mount is also used to copy an image's files into a subpath.
  */
 import { mkdir, readdir, rm, rmdir, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'

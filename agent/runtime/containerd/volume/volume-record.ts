@@ -11,9 +11,9 @@ export type VolumeRecord = {
   readonly labels: ReadonlyMap<string, string>
   readonly options: ReadonlyMap<string, string>
   /**
-   * The mount options for a volume whose files come from a Docker Engine on this host. They are
-   * kept separate from `options`, because Compose rejects a volume whose options differ from those
-   * in the Compose file.
+   * The options for mounting the files of a Docker Engine's volume, if this volume reuses them.
+   * They are not stored in `options`, because Compose compares `options` with the Compose file and
+   * rejects the volume if they differ.
    */
   readonly engineOptions?: ReadonlyMap<string, string> | undefined
   readonly createdMs: number
@@ -43,10 +43,12 @@ export async function findRecord(folder: string): Promise<VolumeRecord | undefin
 }
 
 /**
- * Reads a volume's record for display in a list. Unlike `findRecord`, it tolerates a damaged record
- * and returns no labels or options for it, so that users can still see the volume and remove it.
- * Containers cannot use such a volume, because the lost options may point to another location for
- * its data.
+ * Reads a volume's record for display in a list. Unlike `findRecord`, it does not throw if the
+ * record is damaged. It returns a record without labels or options, so that users can still see and
+ * remove the volume.
+ *
+ * Containers cannot use a volume with a damaged record, because the lost options may have said that
+ * its data is stored elsewhere.
  */
 export async function findShownRecord(folder: string): Promise<VolumeRecord | undefined> {
   return findRecord(folder).catch((error: unknown) => {

@@ -1,9 +1,11 @@
 /**
  * Manages this node's volumes, each in its own folder. `named/NAME` stays until a user removes the
- * volume, and `anonymous/TASK/N` is removed with its container. If a volume's options specify a
- * device or network share, it is mounted at `_data` in the volume's folder. It is mounted when the
- * first container that uses it is created, and unmounted when the last one exits. Operations on the
- * same volume are serialized. See docs/volumes.md.
+ * volume. `anonymous/TASK/N` is removed with its container. Operations on the same volume are
+ * serialized.
+ *
+ * A volume's options can specify a device or network share. The device is mounted at `_data` in the
+ * volume's folder when the first container that uses the volume is created. It is unmounted when
+ * the last such container exits. See docs/volumes.md.
  */
 import { randomUUID } from 'node:crypto'
 import { lookup } from 'node:dns/promises'
@@ -99,8 +101,9 @@ export class VolumeStore implements LocalVolumes {
   }
 
   /**
-   * Reserves these volumes for a task whose container has no record in containerd yet. Once the
-   * record exists and lists the volumes, `settle` removes the reservation.
+   * Marks these volumes as in use by a task whose container is still being created. containerd has
+   * no record of that container yet. Once its record exists and lists the volumes, `settle` removes
+   * the mark.
    */
   announce(taskId: string, names: readonly string[]): void {
     this.#expected.set(taskId, { taskId, names, state: 'created' })
@@ -123,9 +126,9 @@ export class VolumeStore implements LocalVolumes {
   }
 
   /**
-   * Opens a volume's folder by its path. The handle stays valid even if the volume is unmounted. If
-   * the volume's device had to be mounted for this call, it stays mounted until `unmountUnused` is
-   * called. Returns undefined if the path does not belong to a volume.
+   * Opens a volume's `_data` folder, given its path. Returns undefined if the path does not belong
+   * to a volume. If the volume has a device, this mounts it and leaves it mounted until
+   * `unmountUnused` is called. The handle stays valid even after the unmount.
    */
   async open(data: string): Promise<FileHandle | undefined> {
     const folder = dirname(data)
@@ -175,8 +178,8 @@ export class VolumeStore implements LocalVolumes {
     const points = await listMountPoints(directory)
     const folders = points.map((point) => point.slice(0, point.indexOf('/_data', directory.length)))
     for (const folder of new Set(folders)) {
-      // Skip volumes that are in use without waiting for their lock, which may be held for a long
-      // time while an image's files are copied in.
+      // Check whether the volume is in use before taking its lock, to avoid a needless wait.
+      // Copying an image's files into the volume can hold the lock for a long time.
       if (await this.#isUsed(folder)) continue
       const unmounting = this.#lock.run(folder, async () => {
         if (!(await this.#isUsed(folder))) await this.#unmount(folder)
@@ -307,8 +310,9 @@ export class VolumeStore implements LocalVolumes {
   }
 
   /**
-   * Returns the Docker Engine's volume with the same name. Throws if the Engine does not respond,
-   * because otherwise a database could start with an empty volume instead of its data.
+   * Looks for a volume with the same name in this host's Docker Engine, so that its files can be
+   * reused. Throws if the Engine does not respond. Continuing without an answer could start a
+   * database on an empty volume instead of its data.
    */
   async #findInEngine(folder: string, wanted: NewVolume): Promise<EngineVolume | undefined> {
     const name = basename(folder)

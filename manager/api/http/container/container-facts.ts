@@ -1,8 +1,11 @@
 /**
  * Collects data that Docker's clients expect in a container's JSON, but that tasks do not contain:
- * the configuration of the image, the names of networks, and the paths of volumes. The data is read
- * once for a whole list of containers. Images and volumes are looked up on the node that answers
- * the request.
+ * - the image's configuration
+ * - the names of networks
+ * - the paths of volumes
+ *
+ * The data is read once for a whole list of containers. Images and volumes are looked up on the
+ * node that answers the request.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { Network, Task } from '../../../../proto/gen/objects.ts'

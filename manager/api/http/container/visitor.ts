@@ -99,8 +99,9 @@ export class Visitor {
         this.#leave()
         return
       }
-      // Close the process's stdin only if the client half-closed the connection. If the connection
-      // was lost, stdin must stay open.
+      // The client's input has ended. If the client is still connected, it half-closed the
+      // connection on purpose, so close the process's stdin. If the connection was lost, leave
+      // stdin open.
       if (await this.#isThere())
         await stream.send({ body: { kind: 'input', input: { data: NOTHING, end: true } } })
     } catch {
@@ -112,9 +113,9 @@ export class Visitor {
   }
 
   /**
-   * Returns whether a client with a half-closed connection is still connected. On a Unix socket, an
-   * empty write fails if the client is gone. On TCP, the keepalive enabled in `server/takeover.ts`
-   * eventually detects a dead client.
+   * Returns whether the client is still connected after it half-closed the connection. The test is
+   * an empty write. On a Unix socket, this fails as soon as the client is gone. On TCP, it fails
+   * only after keepalive (enabled in `server/takeover.ts`) has detected the dead client.
    */
   async #isThere(): Promise<boolean> {
     if (this.gone.aborted || this.#connection.writableEnded) return false
