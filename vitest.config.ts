@@ -1,8 +1,9 @@
 /**
- * Defines three groups of tests, called projects. `unit` contains the tests that need neither root
- * nor a container runtime. The end-to-end tests simulate hosts with network namespaces and need
- * root on Linux. They spend much of their time waiting, so `e2e` runs two files at once.
- * `e2e-alone` contains the files that must run without other load.
+ * Defines three groups of tests, called projects:
+ * - `unit`: tests that need neither root nor a container runtime.
+ * - `e2e`: end-to-end tests, which simulate hosts with network namespaces and need root on Linux.
+ *   They spend much of their time waiting, so two files run at once.
+ * - `e2e-alone`: end-to-end tests that must run without other load.
  */
 import { join } from 'node:path'
 import type { ViteUserConfig } from 'vitest/config'
@@ -27,8 +28,8 @@ const alias = [
 ]
 const e2e = { ...common, testTimeout: 240_000, hookTimeout: 240_000 }
 /**
- * These tests expect that no request fails, or that no node misses its heartbeats. Another cluster
- * on the same processors could make them fail.
+ * Tests that must run alone. They expect every request to succeed, or every heartbeat to arrive in
+ * time. The load from another cluster on the same CPUs could make them fail.
  */
 const ALONE = [
   ...['cluster-failover', 'idle-connections', 'no-gap', 'published-ports'],

@@ -19,8 +19,8 @@ type Json = Readonly<Record<string, unknown>>
  * pattern matches the end of a member's path.
  */
 const BESIDE: readonly RegExp[] = [
-  // Docker writes `NetworksAttachments` and `PreviousSpec`, and its clients read them. The
-  // definition has them only in examples, or not at all.
+  // Docker's replies contain `NetworksAttachments` and `PreviousSpec`, and its clients read them.
+  // The API definition's schemas omit both.
   /^GET \/tasks.*\.NetworksAttachments$/,
   /^GET \/services.*\.PreviousSpec$/,
   // The definition spells this member `HealthCheck`, but Docker writes `Healthcheck`.
@@ -62,8 +62,8 @@ const STATUSES_OF_ALL = [400, 413, 414, 500, 501, 503]
  */
 const STATUSES_BESIDE: Readonly<Record<string, readonly number[]>> = {
   'GET /containers/{id}/top': [409],
-  // Unlike Docker, tsswarm returns 409 for this lookup if the image was built or loaded on this
-  // node and cannot be sent to other nodes.
+  // tsswarm returns 409 for an image that was built or loaded on this node and cannot be sent to
+  // other nodes. Docker never returns 409 here.
   'GET /distribution/{name}/json': [404, 409],
   // Status 404 is returned if a filter names an image that does not exist.
   'GET /images/json': [404],
@@ -267,8 +267,8 @@ export function matchOperation(operations: readonly string[], request: string): 
       wanted.every((part, at) => (part.startsWith('{') ? parts[at] !== '' : part === parts[at]))
     )
   })
-  // A request for `/services/create` also matches `/services/{id}`, so a path that does not end
-  // with a placeholder is preferred.
+  // A request for `/services/create` also matches `/services/{id}`. Prefer the path that ends with
+  // a literal segment.
   return matching.find((operation) => !operation.endsWith('}')) ?? matching[0]
 }
 

@@ -1,9 +1,11 @@
 /**
- * `npm test` runs all tests and counts the results. It starts with the unit tests, which need no
- * privileges and include the conformance tests and style checks. Next it runs the simulator with 30
- * random seeds. Finally it runs the end-to-end tests, which need network namespaces and containerd;
- * on Debian, it installs missing packages first. If the end-to-end tests cannot run on this
- * machine, the output says why.
+ * `npm test` runs all tests in this order:
+ * - unit tests, including conformance tests and style checks, which need no privileges
+ * - the simulator, with 30 random seeds
+ * - end-to-end tests, which need network namespaces and containerd
+ *
+ * On Debian, it installs any packages that the end-to-end tests need. If those tests cannot run on
+ * this machine, the output says why.
  *
  * The last line is `N passed, N failed`. A run with no tests counts as failed. `npm test --
  * PATTERN…` runs only the vitest files whose paths match.

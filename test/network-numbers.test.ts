@@ -24,8 +24,8 @@ function listNumbers(text: string): readonly number[] {
     ...[...clusters].map(([, number]) => 80 + 2 * Number(number)),
     ...[...nets].map(([, number]) => Number(number)),
   ]
-  // A cluster uses two network numbers: its own for its hosts' addresses, and the next lower one
-  // for the link between its hosts and the test machine.
+  // A cluster uses two networks. Network `number` contains its hosts, and network `number - 1`
+  // links the hosts to the test machine.
   return numbers.flatMap((number) => [number - 1, number])
 }
 

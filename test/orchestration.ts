@@ -1,9 +1,12 @@
 /**
- * Runs the control loops on a store without Raft, agents or a network, for orchestrator tests.
- * Cluster time advances only when a test asks for it. After every event, the loops run until they
- * are idle. A simple scheduler places tasks, and tests report task states with `report`, as agents
- * would. Each change is checked against these invariants: a task's state only advances, and its
- * node and spec never change.
+ * Runs the control loops for orchestrator tests, on a store without Raft, agents or a network.
+ * - Cluster time advances only when a test asks for it.
+ * - After every event, the loops run until they are idle.
+ * - A simple scheduler places tasks.
+ * - Tests call `report` to report task states, as agents would.
+ *
+ * After each change, the harness checks that task states only advance and that each task keeps its
+ * node and spec.
  */
 import { assert, defined } from '../lib/assert.ts'
 import { isEqual } from '../lib/equal.ts'
@@ -81,8 +84,8 @@ export function changedTasks(tasks: readonly string[]): Changed {
 }
 
 /**
- * Runs a new control loop on the whole state and returns all changes that it proposes. The loop may
- * need several rounds, which all see the same state.
+ * Runs a new control loop over all objects and returns the changes that it proposes. The loop may
+ * need several rounds. The changes are not applied, so every round sees the same state.
  */
 export function lookAtAll(reconcile: Reconcile, view: View, now = 1_000): Outcome {
   const random = newSeededRandom('look')
@@ -107,8 +110,8 @@ export class Orchestration {
   /** Called after each change with the states of the store before and after it. */
   watch: ((before: View, after: View) => void) | undefined
   /**
-   * Whether the simulated nodes immediately report tasks with the desired state ready as prepared.
-   * If false, the test must report this itself.
+   * If true, a task is reported as prepared as soon as its desired state is `ready`. If false, the
+   * test must send that report itself.
    */
   isPreparing = true
   readonly #newLoops: () => readonly Loop[]

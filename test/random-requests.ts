@@ -1,8 +1,8 @@
 /**
- * Generates random HTTP API requests with fast-check. Each one starts from a successful request in
- * `api-calls.ts` and adds JSON members, parameters and path segments from Docker's API definition.
- * The added values may be valid, nearly valid or invalid. Requests are plain data, so a test can
- * print a failing one in full.
+ * Generates random HTTP API requests with fast-check. Each request is a variation of a successful
+ * request in `api-calls.ts`. The generator adds JSON members, parameters and path segments from
+ * Docker's API definition, with valid, nearly valid or invalid values. Requests are plain data, so
+ * a test can print a failing request in full.
  */
 import fc from 'fast-check'
 import { CALLS, type Ids } from './api-calls.ts'
@@ -62,8 +62,8 @@ const WORDS = [
   '/a',
 ]
 /**
- * Small numbers, and numbers beyond each limit of the API. Numbers in between are rare, because a
- * service with many replicas would slow the test down.
+ * Most of these numbers are either small or beyond a limit of the API. A large valid number could
+ * create a service with many replicas, which would slow the test down.
  */
 const NUMBERS = [0, 1, 2, 3, 50, 1_000_000, 2 ** 31, 2 ** 32, 2 ** 53, -1]
 

@@ -1,8 +1,10 @@
 /**
- * Checks the regular expressions of the daemon for catastrophic backtracking (ReDoS). With a
- * superlinear expression, one long string from a client, an image or a registry could block the
- * thread: `/\/+$/` takes minutes for a million slashes. The test feeds each expression long strings
- * that repeat a matching part and end with a character that does not match.
+ * Checks the daemon's regular expressions for catastrophic backtracking (ReDoS). One long string
+ * from a client, an image or a registry could otherwise block the thread. For example, `/\/+$/`
+ * takes minutes for a million slashes.
+ *
+ * The test runs each expression on long strings. Each string repeats a fragment that matches, then
+ * ends with a character that does not.
  */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'

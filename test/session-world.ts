@@ -135,8 +135,7 @@ type AgentHost = {
   mark: AssignmentMark
   /**
    * The kind of data that the host has lost so far: the agent's saved state, its containers, or
-   * none. The simulation never destroys both, because that would leave no record of which tasks
-   * were started.
+   * none. A host never loses both, because nothing would then show which tasks it had started.
    */
   losses: 'none' | 'state' | 'containers'
   /** Whether the agent has received its complete list of tasks since its last start. */
@@ -151,8 +150,8 @@ type Stream = {
   readonly hostLife: number
   readonly session: number
   /**
-   * The arrival times of the latest messages to the manager (`upMs`) and to the agent (`downMs`).
-   * Later messages in the same direction do not arrive earlier, unless a fault reorders them.
+   * The arrival time of the last message in each direction: `upMs` to the manager, and `downMs` to
+   * the agent. The next message cannot arrive before this time, unless a fault reorders it.
    */
   upMs: number
   downMs: number
@@ -497,8 +496,9 @@ export class SessionWorld {
   }
 
   /**
-   * Resets the start counter of each task whose start the agent never reported. Once the agent
-   * loses its saved state, no record of those starts remains, so it may start the tasks again.
+   * Resets the start counter of each task that the managers do not know to have started. Called
+   * when the agent loses its saved state, which was its only record of those starts. The agent is
+   * then allowed to start these tasks again.
    */
   #forgetUnheardStarts({ nodeId }: AgentHost): void {
     for (const { id, status } of this.#truth.view().tasks.by('node', nodeId))
@@ -604,9 +604,9 @@ export class SessionWorld {
     checkOperation(this.#truth.view(), operation)
     this.#after(this.#random.integer(400), () => {
       const isAlive = host.life === life && host.agent === agent
-      // If the agent died after requesting the operation, the operation still runs half of the
-      // time. It never runs if the agent also lost its saved state, because the restarted agent
-      // could not know about it.
+      // An operation that a dead agent requested still runs half of the time. But skip it if the
+      // agent also lost its saved state, because the restarted agent could not know about the
+      // operation.
       if (!isAlive && (host.losses === 'state' || this.#chance(500))) return
       const result = this.#runOperation(host, operation)
       if (isAlive) agent.step({ kind: 'operation-done', id, result })
@@ -707,8 +707,9 @@ export class SessionWorld {
   }
 
   /**
-   * Delivers a message in order, unless a fault drops, duplicates or reorders it. Returns the
-   * arrival time of the last message in the same direction.
+   * Schedules the delivery of a message, which a fault may drop, duplicate or delay. `lastMs` is
+   * the arrival time of the last in-order message in this direction. Returns the new value for
+   * `lastMs`.
    */
   #deliver(lastMs: number, run: () => void): number {
     if (this.#chance(this.#faults.lost)) return lastMs

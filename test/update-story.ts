@@ -1,7 +1,9 @@
 /**
  * Simulates a rolling update of the `web` service, whose tasks run on three nodes. Tests act as the
- * user and as the nodes' agents. With `isNewLeader`, a new leader takes over after every event. It
- * must find nothing to do, which proves that the previous leader left no work undone.
+ * user and as the nodes' agents.
+ *
+ * With `isNewLeader`, a new leader takes over after every event. The new leader must find nothing
+ * to do, which proves that the previous leader left no work undone.
  */
 import { expect } from 'vitest'
 import { getState } from '../manager/model/task.ts'

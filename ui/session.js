@@ -1,7 +1,7 @@
 /**
- * Signs the browser in with the single-use link from `tsswarm ui`, and stores the session as a
- * bearer token in local storage. A cookie would be less safe: browsers send cookies to every port
- * of a host and with cross-site requests, whereas local storage is private to this origin.
+ * Signs the browser in with the single-use link from `tsswarm ui`. The session is a bearer token in
+ * local storage, which only this origin can read. A cookie would be less safe, because browsers
+ * send cookies to every port of a host and with cross-site requests.
  */
 const STORAGE_KEY = 'tsswarm.session'
 const SESSIONS = '/tsswarm/v1/ui/sessions'
@@ -22,8 +22,8 @@ export async function signIn() {
       headers: { 'Content-Type': 'application/json' },
       body: JSON.stringify({ Code: code }),
     })
-    // If the sign-in link is refused, any earlier session is dropped too, because it may have
-    // different permissions than the link.
+    // If the sign-in link is refused, drop any earlier session too. That session may have different
+    // permissions than the link would have granted.
     if (reply.ok) localStorage.setItem(STORAGE_KEY, (await reply.json()).Session)
     else localStorage.removeItem(STORAGE_KEY)
   }

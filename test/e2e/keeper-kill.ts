@@ -1,8 +1,9 @@
 /**
- * Kills a keeper, the helper process that stores the output of containers, without losing output.
- * The keeper needs a few microseconds between reading a chunk of output and storing it, and a kill
- * in this window would lose the chunk (docs/keeper.md). `npm run bench -- keeper` measures how
- * often a kill at a random moment loses output.
+ * Kills a keeper, the helper process that stores container output, at a moment when no output can
+ * be lost. The keeper needs a few microseconds to store a chunk after reading it. A kill during
+ * that time would lose the chunk (docs/keeper.md).
+ *
+ * `npm run bench -- keeper` measures how often a kill at a random moment loses output.
  */
 import { readFileSync } from 'node:fs'
 import { vi } from 'vitest'

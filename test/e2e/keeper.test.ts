@@ -61,8 +61,8 @@ const INTERNET_ADDRESS = '198.51.100.1'
  */
 const KILLS = 4
 /**
- * The upper bound on both the keeper's downtime and the time that a task's write may block. Each is
- * usually under a second, but can be longer on a busy machine.
+ * How long the keeper may be down after a kill, and how long a task's write may block meanwhile.
+ * Both usually take under a second, but a busy machine is slower.
  */
 const OUTAGE_MAX_MS = 2_000
 
@@ -283,9 +283,9 @@ test('tasks reach the outside but not each other, and published ports keep the c
   const published = port?.publishedPort ?? 0
   expect(published).toBeGreaterThan(0)
   expect(await call(INTERNET, HOST_ADDRESS, published)).toBe(INTERNET_ADDRESS)
-  // When the host or one of its tasks calls the published port, the server may see the gateway's
-  // address instead of the caller's. Either the keeper proxies the connection, or source NAT makes
-  // the replies pass through the host.
+  // A caller on the host or in one of its tasks may appear to the server as the gateway. This
+  // happens when the keeper proxies the connection, or when source NAT is used to route the replies
+  // through the host.
   const gateway = address.replace(/\d+$/, '1')
   expect(await call(HOST, '127.0.0.1', published)).toBe(gateway)
   expect(await call(HOST, '::1', published)).toBe(gateway)
@@ -542,8 +542,8 @@ test('processes outlive daemon and keeper, and their exits are known', async () 
 })
 
 /**
- * Returns the DNS table for the task at `address`. It contains the service "web" with the virtual
- * IP 10.0.1.2 and 100 tasks.
+ * Returns the DNS table that answers queries from the task at `address`. The table has one service,
+ * "web", with 100 tasks and the virtual IP 10.0.1.2.
  */
 function namesFor(address: string, nameServers: readonly string[]): NameTable {
   const tasks = Array.from({ length: 100 }, (_, i) => ({

@@ -213,9 +213,8 @@ function callWithin(
 }
 
 /**
- * Sends a forged packet that looks like overlay traffic from another node. The packet belongs to
- * the network with VNI 1048600. It contains a datagram from 10.9.0.2 to UDP port 9 of the task with
- * the address 10.9.0.3.
+ * Sends `node` a forged VXLAN packet (VNI 1048600) that looks like overlay traffic from another
+ * node. The packet carries `text` in a UDP datagram from 10.9.0.2 to 10.9.0.3, port 9.
  */
 export async function sendForged(namespace: string, node: string, text: string): Promise<void> {
   const payload = Buffer.from(text)

@@ -1,8 +1,11 @@
 /**
- * Creates a copy of the source tree that acts as the next version in upgrade tests. The copy has
- * the next cluster version, a new node description field, and a new config field that is not
- * written until all managers are upgraded. Each edit replaces a string that must occur exactly once
- * in its file.
+ * Creates an edited copy of the source tree, which acts as the next version in upgrade tests. The
+ * copy adds:
+ * - the next cluster version
+ * - a field in the node description
+ * - a config field that is not written until all managers are upgraded
+ *
+ * Each edit replaces a string, which must occur exactly once in its file.
  */
 import { execFileSync } from 'node:child_process'
 import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'

@@ -28,8 +28,8 @@ import {
 export type OverlayHosts = {
   readonly hosts: readonly ToldHost[]
   /**
-   * The network state that the test sends to the hosts in place of a manager. `ports` holds the
-   * published ports of the "web" service, and `nameServers` maps task ids to name servers.
+   * The network state that the test, acting as a manager, sends to the hosts. `ports` holds the
+   * published ports of the "web" service. `nameServers` maps task ids to name servers.
    */
   readonly told: {
     members: readonly Member[]

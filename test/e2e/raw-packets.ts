@@ -24,10 +24,11 @@ def packet_socket(link):
 `
 
 /**
- * A Python program that spoofs the addresses of another task, the victim. Until it is killed, it
- * sends forged replies, requests and advertisements to all neighbours. It must run for more than a
- * second, because the kernel does not overwrite a neighbour entry that was confirmed within the
- * last second.
+ * A Python program that claims the IP addresses of another task, the victim. It sends forged ARP
+ * and neighbor discovery messages to all neighbors until it is killed.
+ *
+ * Let it run for more than a second. The kernel does not overwrite a neighbor entry for one second
+ * after the entry was confirmed.
  */
 const LIE = `${COMMON}
 BROADCAST = b'\\xff' * 6
@@ -116,8 +117,8 @@ while True:
 export type Neighbour = { readonly mac: string; readonly addresses: readonly string[] }
 
 /**
- * Poisons the neighbour caches of a task's neighbours, so that the victim's IPv4 and IPv6 addresses
- * seem to belong to this task.
+ * Makes the task in `namespace` poison the ARP and IPv6 neighbor caches of other tasks. The forged
+ * messages map the victim's IP addresses to this task.
  */
 export async function lieToNeighbours(
   namespace: string,

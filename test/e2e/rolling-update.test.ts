@@ -1,8 +1,12 @@
 /**
  * Tests a rolling update while the leader is killed repeatedly (docs/task-model.md). The service
- * has 12 replicas that stop slowly, and the update replaces three at a time. At any moment, at most
- * three slots may have no container, or with `start-first`, two containers. The test checks these
- * limits against both the kernel's process list and the task states that the managers report.
+ * has 12 replicas that stop slowly, and the update replaces three at a time. These limits must hold
+ * at every moment:
+ * - With `stop-first`, at most three slots have no container.
+ * - With `start-first`, at most three slots have two containers.
+ *
+ * The test checks them against the kernel's process list and against the task states that the
+ * managers report.
  */
 import { readdirSync, readFileSync } from 'node:fs'
 import { afterAll, beforeAll, expect, test } from 'vitest'
@@ -46,15 +50,17 @@ function listLiving(): ReadonlySet<string> {
 }
 
 /**
- * Results of one or more samples of a service. `down` is the number of slots without a running
- * task, `extra` the number of tasks beyond one per slot, and `looks` the number of samples.
+ * The result of sampling a service's tasks one or more times.
+ * - `down`: the number of slots without a running task
+ * - `extra`: the number of tasks that exceed one task per slot
+ * - `looks`: the number of samples
  */
 type Count = { readonly down: number; readonly extra: number; readonly looks: number }
 
 /**
- * Counts the slots without a running task, and the tasks beyond one per slot. `serving` holds the
- * slot number of each running task. `present` holds the slot number of each task that is starting,
- * running or stopping.
+ * Counts the slots that have no running task, and the extra tasks in slots that have several. Both
+ * arguments hold one slot number per task. `serving` covers running tasks, and `present` also
+ * covers tasks that are starting or stopping.
  */
 function countSlots(serving: readonly number[], present: readonly number[]): Count {
   return {
@@ -90,8 +96,8 @@ class Watch {
   }
 
   /**
-   * Stops sampling. Returns the peak number of slots without a running task, and the peak number of
-   * extra tasks. `runs` is based on the real processes, and `said` on the managers' responses.
+   * Stops sampling and returns the highest counts of any sample. The counts in `runs` come from the
+   * machine's process list. Those in `said` come from the managers' responses.
    */
   async stop(): Promise<{ readonly runs: Count; readonly said: Count }> {
     this.#isOver = true

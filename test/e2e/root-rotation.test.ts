@@ -1,7 +1,9 @@
 /**
- * Tests root certificate rotation with real daemons. Two managers and a worker get new certificates
- * while tasks run and a node joins with an old token. Also covers a user-provided root certificate
- * and a node that was down during a rotation.
+ * Tests root certificate rotation with real daemons: two managers and a worker. The tests cover:
+ * - issuing new certificates while tasks run
+ * - a node that joins with an old token
+ * - a root certificate that the user provides
+ * - a node that was down during a rotation
  */
 import { KeyObject, webcrypto } from 'node:crypto'
 import { once } from 'node:events'

@@ -1,8 +1,9 @@
 /**
- * Tests secrets and configs on three hosts: a manager, the host whose task uses them, and an
- * unrelated host. The test searches for a secret's value everywhere that it must not appear. As a
- * positive control, it also searches one place where the value must appear. The file also covers
- * secret updates and Docker's own commands.
+ * Tests secrets and configs on three hosts: a manager, a host with a task that uses them, and an
+ * unrelated host. The test searches for a secret's value in every place where it must not appear.
+ * To prove that the search works, it also searches one place where the value must appear.
+ *
+ * Other tests cover secret updates and Docker's own commands.
  */
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -86,8 +87,8 @@ describe('a core of the command line', () => {
     const script = 'ulimit -c unlimited; exec "$0" secret create key -'
     const child = spawn('sh', ['-c', script, TSSWARM], { cwd: CORES, env: environment() })
     const ended = new Promise((resolve) => child.on('exit', (_code, signal) => resolve(signal)))
-    // The input is larger than the pipe buffer, so once the write completes, the program must have
-    // read the secret at the start of the input.
+    // Pad the secret until the input is larger than the pipe buffer. The write can then complete
+    // only after the program has read the secret.
     await new Promise((resolve) => child.stdin.write(value + '\n'.repeat(1 << 20), resolve))
     const own = `/proc/${child.pid}/coredump_filter`
     if (filter === undefined) expect(readFileSync(own, 'utf8')).toBe('00000000\n')

@@ -15,8 +15,8 @@ const PORT = 8_086
  */
 const PATIENCE_MS = 4_000
 /**
- * How long after the node fails a new call may still fail. The managers would take ten seconds to
- * detect the failure.
+ * New calls may fail for this long after the node stops responding. The managers alone would need
+ * ten seconds to detect the failure.
  */
 const HARM_MS = 2_000
 /** How long the other nodes may take to resume sending traffic to a node that comes back. */

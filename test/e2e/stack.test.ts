@@ -22,8 +22,8 @@ const QUICK =
   'x-quick: &quick { stop_grace_period: 0s, deploy: { update_config: { monitor: 1s } } }'
 
 /**
- * The files of a sample project. Its database stores each migration as a line, and its web service
- * shows these lines together with its own settings.
+ * The files of a sample project. Its database stores one line for each migration. Its web service
+ * shows these lines, along with the web service's settings.
  */
 const PROJECT = {
   '.env': 'GREETING=hello\nPORT=8083\n',

@@ -1,7 +1,7 @@
 /**
- * Shell code that starts a real systemd as PID 1 in new namespaces. It loads only the units in
- * /etc/systemd/system and a few empty targets, so it starts none of the test machine's services. It
- * sees only its own cgroup and cannot change global kernel settings.
+ * Shell code that starts a real systemd as PID 1 in new namespaces. This systemd loads only the
+ * units in /etc/systemd/system and a few empty targets, so none of the test machine's services
+ * start. It sees only its own cgroup and cannot change global kernel settings.
  */
 import { existsSync, mkdtempSync, readdirSync, rmdirSync } from 'node:fs'
 import { join } from 'node:path'

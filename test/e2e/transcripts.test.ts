@@ -17,8 +17,8 @@ import { type Cluster, openCluster } from './cluster.ts'
 
 const OPTIONS = {
   ...{ hosts: 1, managers: 1 },
-  // With image exchange enabled, tsswarm would pin a loaded image to its digest. Docker Engine
-  // cannot do that, so the recorded output contains no digests.
+  // Turn off image exchange between nodes, or tsswarm would pin a loaded image to its digest. The
+  // output would then differ from the recording, because Docker Engine cannot pin loaded images.
   flags: ['--image-exchange', 'off'],
   prepare: async ({ stateDirectory }: Host): Promise<void> =>
     writeFileSync(join(stateDirectory, '..', 'images', 'web.tar'), newImageArchive()),

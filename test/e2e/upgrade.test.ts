@@ -1,8 +1,10 @@
 /**
- * Tests a rolling upgrade of three managers while a client writes. No acknowledged write may be
- * lost. Until the last old manager is upgraded, the newer version must write nothing that the older
- * one cannot read. New fields must pass through older managers unchanged. After the upgrade, a
- * downgrade must be refused.
+ * Tests a rolling upgrade of three managers while a client writes.
+ * - No acknowledged write may be lost.
+ * - Until all managers are upgraded, the newer version must write only data that the older version
+ *   can read.
+ * - Older managers must pass on new fields unchanged.
+ * - After the upgrade, a downgrade must be refused.
  */
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
@@ -65,8 +67,8 @@ test('during an upgrade nothing is written that the older version cannot read', 
 })
 
 test('new fields pass through the older version', async () => {
-  // Keep restarting the current leader with the newer version until the third host, which still
-  // runs the older version, becomes the leader.
+  // Make the third host the leader, because it still runs the older version. Restart any other
+  // leader until the third host wins an election.
   for (let leader = await cluster.leader(third); leader !== third; ) {
     await change(leader, newer)
     leader = await cluster.leader(third)

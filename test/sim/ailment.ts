@@ -29,8 +29,8 @@ type Condition = {
   /** Whether the last health check result that the daemon received was a failure. */
   isFailing: boolean
   /**
-   * Whether the daemon died after receiving health check results. The restarted daemon may have
-   * forgotten the last successful check.
+   * Whether the daemon may have forgotten the last successful health check, because it died after
+   * receiving check results.
    */
   isInDoubt: boolean
 }

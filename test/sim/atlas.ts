@@ -1,9 +1,12 @@
 /**
  * Decides when the simulator may damage a manager's log, like the "fault atlas" in TigerBeetle. The
- * cluster must always be able to recover, so only one log is damaged at a time, and only after all
- * other members have persisted everything that the victim acknowledged. It is a bug if a manager
- * uses damaged data or the cluster fails to recover. If a manager refuses to start because of the
- * damage, the atlas acts as the operator and restarts it with `--rebuild`.
+ * cluster must always be able to recover, so there are two limits:
+ * - Only one log is damaged at a time.
+ * - All other members must already have stored every entry that the victim acknowledged.
+ *
+ * Within these limits, it is a bug if a manager uses damaged data or the cluster fails to recover.
+ * A manager may refuse to start with a damaged log. The atlas then acts as the operator and
+ * restarts it with `--rebuild`.
  */
 import { AssertionError } from '../../lib/assert.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -37,7 +40,7 @@ export class Atlas {
   #world: World
   #damage: Damage | undefined
   /**
-   * Managers with a damaged log that were removed from the cluster while they were down. They
+   * Managers that have a damaged log and were removed from the cluster while they were down. They
    * notice their removal only when they start again.
    */
   readonly #left: Map<SimNode, Damage> = new Map()
@@ -131,8 +134,8 @@ export class Atlas {
   }
 
   /**
-   * Whether the damage to a manager's log no longer matters, because the manager has recovered
-   * every entry that it acknowledged or is no longer a manager.
+   * Whether the damage to a node's log no longer matters. This is true once the node has recovered
+   * every entry that it acknowledged, or is no longer a manager.
    */
   #isRepaired(damage: Damage): boolean {
     const stored = this.#world.checkers.reference.view().nodes.get(damage.node.id)

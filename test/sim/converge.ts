@@ -1,11 +1,13 @@
 /**
  * Checks that the cluster converges to a correct, stable state within a bounded time after the
- * faults end. If it does not, the first remaining problem is reported as a violation. The check
- * compares the hosts with the committed state, adds a host if tasks are waiting for resources, and
- * finally checks the clients' history.
+ * faults end. If it does not, the first remaining problem is reported as a violation.
+ * docs/simulator.md explains the rule codes, such as L4.
+ *
+ * The check compares the hosts with the committed state, and adds a host if tasks are waiting for
+ * resources. Finally, it checks the clients' history.
  *
  * Some runs heal only a subset of the nodes, called the core. The remaining nodes must be marked as
- * down and are not examined further. docs/simulator.md explains the rule codes, such as L4.
+ * down and are not examined further.
  */
 
 import { isCertifiedBy, trustedRoots } from '../../manager/model/root-ca.ts'

@@ -1,8 +1,9 @@
 /**
- * Chooses the core: the nodes that are healed when a run's faults end, while all others stay
- * broken. The core is a random quorum of managers plus some workers. It must be able to make
- * progress alone, so it includes only managers with undamaged logs and is chosen while no
- * membership change is pending.
+ * Chooses the core: the nodes that are healed when a run's faults end. All other nodes stay broken.
+ *
+ * The core is a random quorum of managers plus some workers, and it must be able to make progress
+ * alone. Its managers must therefore have undamaged logs, and no membership change may be pending
+ * when it is chosen.
  */
 import type { SeededRandom } from '../../lib/random.ts'
 import type { SimNode } from './sim-node.ts'

@@ -1,8 +1,10 @@
 /**
  * Tests `--force-new-cluster` in the simulator: the managers permanently lose quorum, and one
  * survivor continues alone. Tasks must keep running, and agents must accept the new Raft group.
- * Managers from the old group must be shut out when they return. They return either one at a time,
- * or together as an old quorum that serves clients until it learns of the new group.
+ *
+ * Managers from the old group must be shut out when they return. In some tests they return one at a
+ * time. In others they return together, form a quorum, and serve clients until they learn of the
+ * new group.
  */
 import { expect, test } from 'vitest'
 import { localCaller } from '../../manager/manager.ts'

@@ -1,9 +1,11 @@
 /**
- * Simulates `--force-new-cluster`, which recovers from a permanent loss of quorum by letting one
- * surviving manager continue alone (docs/disasters.md). It uses the same production code as
- * `node/membership/forced-group.ts`. If the process dies during recovery, the operator reruns the
- * command. This file also reads the survivor's original log separately, so that the checkers know
- * what the new group must contain.
+ * Simulates `--force-new-cluster`, which lets one surviving manager continue alone after a
+ * permanent loss of quorum (docs/disasters.md). It uses the same production code as
+ * `node/membership/forced-group.ts`. If the process dies during recovery, the simulated operator
+ * reruns the command.
+ *
+ * This file also reads the survivor's original log for the checkers. That log tells them which
+ * entries the new group must contain.
  */
 
 import { loadSnapshot } from '../../manager/consensus/persist.ts'

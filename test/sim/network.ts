@@ -1,10 +1,12 @@
 /**
- * The simulated network. Datagrams (Raft messages) can be lost, delayed, duplicated and reordered.
- * Calls (gRPC between managers) time out if the request or response is lost. Streams (sessions)
- * deliver messages in order. They break when a host dies, and hang silently while the link is cut
- * in either direction. A link can also be clogged, like a connection to a slow receiver: it queues
- * messages, and later either delivers them all in order or breaks and drops them. All randomness
- * comes from the seed.
+ * The simulated network. All randomness comes from the seed. It carries three kinds of traffic:
+ * - Datagrams (Raft messages) can be lost, delayed, duplicated and reordered.
+ * - Calls (gRPC between managers) time out if the request or response is lost.
+ * - Streams (sessions) deliver messages in order. They break when a host dies, and hang silently
+ *   while the link is cut in either direction.
+ *
+ * A link can also be clogged, like a connection to a slow receiver. A clogged link queues messages.
+ * Later it either delivers them all in order, or breaks and drops them.
  */
 import type { SeededRandom } from '../../lib/random.ts'
 import type { Schedule } from './schedule.ts'

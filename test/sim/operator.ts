@@ -18,15 +18,16 @@ const NODES_MAX = 9
 const LOOK_MS = 500
 
 /**
- * Whether the cluster is healthy enough to lose the log of one manager. This requires that no log
- * is damaged, no role change is in progress and no host is leaving. Every manager except `missed`
- * must be up and follow the leader.
+ * Whether the cluster is healthy enough to lose the log of one manager. This requires that:
+ * - No log is damaged.
+ * - No role change is in progress, and no host is leaving.
+ * - Every manager except `missed` is up and follows the leader.
  */
 export function isWhole(world: World, missed?: SimNode): boolean {
   const leader = world.findLeader()
   const voters = findVoters(world) ?? []
-  // While managers are still missing after a loss of quorum, the survivor may hold the only copy of
-  // the newest state, so no other log may be lost.
+  // No log may be lost while managers are still missing after a loss of quorum. The survivor may
+  // hold the only copy of the newest state.
   if (voters.length < 3 || world.lost.size > 0) return false
   return voters.every(
     (node) =>

@@ -224,8 +224,8 @@ export class SimRuntime {
   }
 
   /**
-   * Called when the daemon dies. Cancels image pulls and drops the operations that the runtime has
-   * not started, so that a leftover start cannot run after the restarted daemon has stopped the
+   * Called when the daemon dies. Cancels image pulls and drops the operations that have not begun.
+   * Otherwise, a leftover `start` operation could run after the restarted daemon has stopped the
    * container.
    */
   abandon(): void {
@@ -347,8 +347,8 @@ export class SimRuntime {
 
   /**
    * Replaces the host's containers with an older copy, as if the machine had been restored from a
-   * backup. Tasks that started after the backup are missing from the copy. They may start again,
-   * unless the managers know that they started (`isStartKnown`).
+   * backup. A task that started after the backup is allowed to start again, unless the managers
+   * know of its first start (`isStartKnown`).
    */
   restoreContainers(copy: ContainersCopy, isStartKnown: (taskId: string) => boolean): void {
     this.#containers = new Map([...copy].map(([taskId, container]) => [taskId, { ...container }]))

@@ -155,8 +155,8 @@ export class SimNode {
   /** Whether this host is a clone: a second host with the same identity as another. */
   isClone = false
   /**
-   * The agent's current session: the manager, the session number that the manager assigned, and the
-   * agent's own session number.
+   * The agent's current session. `at` is the manager. Each side numbers sessions on its own: `held`
+   * is the manager's number for this session, and `own` is the agent's.
    */
   #session: (Stream & { readonly own: number }) | undefined
   /** The manager of the agent's last session. */
@@ -193,8 +193,8 @@ export class SimNode {
   /** Called with each state that the agent saves. */
   onAgentSaved: ((state: Uint8Array) => void) | undefined
   /**
-   * The mean sync latency, in milliseconds, while a fault slows down this node's disk. Values below
-   * the run's normal mean have no effect.
+   * The mean sync latency, in milliseconds, while a fault slows down this node's disk. A value
+   * below the run's normal latency has no effect.
    */
   diskSlowMs = 0
   /** Whether the agent cannot save its state, because the disk is full. */
@@ -212,8 +212,8 @@ export class SimNode {
    */
   wallOffsetMs = 0
   /**
-   * The host's drifting clock: its speed, the simulated time of the last speed change, and the
-   * clock's reading at that time.
+   * The host's drifting clock. `speed` is its current rate, which was last changed at the simulated
+   * time `setMs`. At that moment, the clock showed `showedMs`.
    */
   #clock = { speed: 1, setMs: 0, showedMs: 0 }
 
@@ -673,8 +673,8 @@ export class SimNode {
       daemon.consensus?.tick()
       if (daemon.persister?.isFull === true) this.#writeLog(daemon)
       if (!isStalled) daemon.agent.tick(this.#now())
-      // A daemon periodically checks whether its role must change. The check is skipped while the
-      // daemon is stopping or leaving the cluster, and on clones (second hosts with the same
+      // A daemon periodically checks whether its role must change. Skip this check while the daemon
+      // is stopping or leaving the cluster. Also skip it on a clone (a second host with the same
       // identity).
       const isLookDue = !isStalled && !this.isClone && daemon.ticks++ % LOOK_TICKS === 0
       if (isLookDue && !daemon.isStopping) {
@@ -1091,8 +1091,8 @@ export class SimNode {
   }
 
   /**
-   * Receives a session message from a manager. `stream` identifies the session by the manager's
-   * session number, because the agent's own numbers may repeat after a restart.
+   * Receives a session message from a manager. `stream` holds the manager's number for the session.
+   * The agent's own number would be ambiguous, because it may repeat after a restart.
    */
   sessionReceived(stream: Stream, message: SessionMessage): void {
     this.#whenAwake(() => this.#sessionReceived(stream, message))

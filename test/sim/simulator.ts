@@ -145,9 +145,9 @@ function play(world: World, workload: Workload, chaos: Chaos): void {
 }
 
 /**
- * Chooses the core, the subset of nodes to heal, waiting until a valid choice exists. Meanwhile, no
- * new faults or requests start, and those in progress finish. On timeout, all nodes are healed
- * instead.
+ * Chooses the core, which is the subset of nodes to heal. It waits until a valid choice exists, and
+ * no new faults or requests start meanwhile. If the wait times out, there is no core and all nodes
+ * are healed.
  */
 function findCore(world: World): void {
   const random = world.random.split('core of nodes')

@@ -21,8 +21,8 @@ export class SnapshotWatch {
   /** Faults that are waiting for the next snapshot. */
   #waiting: ((to: SimNode, from: SimNode) => void)[] = []
   /**
-   * The nodes that will crash while installing their next snapshot, each with the number of disk
-   * operations before the crash.
+   * The nodes that will crash while installing their next snapshot. Each value is the number of
+   * disk operations that succeed before the crash.
    */
   #dying = new Map<string, number>()
 

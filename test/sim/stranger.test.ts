@@ -21,8 +21,8 @@ function replaceManagers(world: World, kept: readonly string[] = []): void {
 }
 
 /**
- * Starts the worker w1, then lets the simulated operator spend `ms` milliseconds finding and
- * rejoining strangers (hosts that know none of the current managers).
+ * Starts the worker w1, then runs the simulation for `ms` milliseconds. Meanwhile, the simulated
+ * operator rejoins any host that knows none of the current managers.
  */
 function watch(world: World, ms: number): void {
   const node = world.nodes.get('w1')

@@ -1,11 +1,10 @@
 /**
- * Handles strangers: running hosts that know none of the current managers, because all managers
- * were replaced while they were away (docs/disasters.md, "A node finds no manager"). After the
- * fault phase, the simulated operator removes each stranger and has it rejoin.
+ * Handles strangers: running hosts that know none of the current managers. A host becomes a
+ * stranger if all managers are replaced while it is away (docs/disasters.md, "A node finds no
+ * manager"). After the fault phase, the simulated operator removes each stranger and has it rejoin.
  *
- * This file keeps its own record of the manager addresses that each host received. That way, a host
- * that forgets a manager because of a bug is not rescued as a stranger, and the simulator catches
- * the bug.
+ * A bug could also make a host forget its managers, and rejoining that host would hide the bug.
+ * This file therefore keeps its own record of the manager addresses that each host received.
  */
 import { decodeAgentState } from '../../proto/gen/agent.ts'
 import { takeInAnew } from './operator.ts'
@@ -14,7 +13,7 @@ import type { World } from './world.ts'
 
 /**
  * How long the simulated operator waits before rejoining a host that knows none of the current
- * managers. A node that the host does know may still become a manager in that time.
+ * managers. During the wait, one of the nodes that the host knows may become a manager.
  */
 const STRANGE_MS = 30_000
 

@@ -56,8 +56,8 @@ const JOB_OF = 4
 const REINSTALL_MS = 30_000
 
 /**
- * The context for a client's next request: `at` is the manager that receives it, and `view` is the
- * cluster state that the client last saw, possibly on another manager.
+ * The context for a client's next request. `at` is the manager that receives the request. `view` is
+ * the cluster state that the client last saw, which may have come from another manager.
  */
 type Turn = { readonly at: SimNode; readonly view: View }
 
@@ -185,8 +185,8 @@ export class Workload {
   // The following methods send requests about services.
 
   /**
-   * Creates a service. The name is usually free, though an earlier service may have used it.
-   * Sometimes it is taken, and the request must fail.
+   * Creates a service. It usually picks a free name, which a removed service may have had.
+   * Sometimes it picks a name that is in use, and the request must then fail.
    */
   #createService({ at, view }: Turn): void {
     const isFree = (name: string): boolean => [...view.services.by('name', name)].length === 0
@@ -358,8 +358,9 @@ export class Workload {
     if (node?.spec === undefined) return
     const edited = edit(node.spec)
     const from = labelOf(node)
-    // Each write stores a unique label in the object, prefixed with the object's creation label.
-    // Clients do not create nodes, so the node id serves as the prefix.
+    // Each write stores a unique label in the object, prefixed with the label from the object's
+    // creation. A node has no such label because clients do not create nodes, so its id is the
+    // prefix.
     const to = this.#world.history.nextLabel(from === '' ? node.id : from)
     const version = node.meta?.version ?? 0
     this.#client.write(

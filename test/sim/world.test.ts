@@ -1,6 +1,7 @@
 /**
- * Tests whole clusters in the simulator: which manager takes over after a fault and how quickly,
- * and that an agent never follows a manager whose state is older than its own.
+ * Tests whole clusters in the simulator. Some tests check which manager takes over after a fault,
+ * and how quickly. Others check that an agent never follows a manager whose state is older than the
+ * agent's.
  */
 import { expect, test } from 'vitest'
 import { localCaller } from '../../manager/manager.ts'
@@ -124,16 +125,16 @@ test.for([1, 2, 3, 4, 5])(
     follower.boot()
     world.run(world.schedule.nowMs + 9_000)
     const alone = worker.runtime.listRunning().map((task) => task.id)
-    // The follower lost entries that it had acknowledged, and would exit with an error if the
-    // leader kept relying on them. Restart the leader, because a new leader does not know about
-    // those acknowledgements.
+    // The follower lost entries that it had acknowledged. It would exit with an error if the leader
+    // still assumed that it had them. Restart the leader, so that it forgets those
+    // acknowledgements.
     const leader = leaderOf(world)
     leader.crash('all')
     world.run(world.schedule.nowMs + 500)
     world.restart(leader)
     until(world, () => world.findLeader() !== undefined)
-    // The follower stays in contact with the leader and forwards the worker's messages, but the
-    // test drops its incoming entries and snapshots to keep its state stale.
+    // Keep the follower's state stale by dropping all entries and snapshots sent to it. It still
+    // has contact with the leader and forwards the worker's messages.
     const isEntries = (type: string): boolean => type === 'append' || type === 'snapshot'
     world.drops = (message) => message.to === follower.raftId && isEntries(message.type)
     world.network.heal()

@@ -63,8 +63,8 @@ export type Rates = {
   readonly messageBytes: number
   readonly certLifeMs: number
   /**
-   * The maximum size in bytes of the committed entries queued for the main thread. With 1, the main
-   * thread gets one entry at a time.
+   * How many bytes of committed entries may be queued for the main thread. If the value is 1, the
+   * main thread gets one entry at a time.
    */
   readonly committedBytes: number
   /** Mean time between two faults. */
@@ -176,8 +176,8 @@ export class World {
   }
 
   /**
-   * The cluster version: the highest version that all managers have supported at the same time.
-   * Before the cluster exists, it is the software's own version.
+   * The cluster version, which rises once all managers support a newer version and never falls.
+   * Before the cluster exists, this returns the software's own version.
    */
   get clusterVersion(): number {
     const [cluster] = this.checkers.reference.view().clusters.list()
@@ -361,9 +361,9 @@ export class World {
   }
 
   /**
-   * Joins a node to the cluster with a token. If the signing manager's clock is wrong, the
-   * certificate may be invalid. A real node would then rejoin under a new id, but the simulator
-   * retries later under the same id.
+   * Joins a node to the cluster with a token. A manager with a wrong clock may sign a certificate
+   * that is not valid. A real node would then rejoin under a new id, but the simulator retries
+   * later under the same id.
    */
   join(id: string, role: 'worker' | 'manager'): SimNode {
     const node = this.addNode(id)

@@ -34,8 +34,8 @@ let lastLineMs = Date.now()
 let lastService = ''
 
 /**
- * The service whose ended tasks the overview stream should include. The value is kept when the user
- * leaves the service's screen, because changing it reopens the stream.
+ * The service that the user viewed last. The overview stream includes this service's ended tasks.
+ * Changing the value reopens the stream, so it is kept when the user leaves the service's screen.
  */
 const history = computed(() => {
   const [section, name] = route.value.parts

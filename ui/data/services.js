@@ -56,8 +56,10 @@ export async function pinImage(spec) {
     return { spec: { ...spec, TaskTemplate } }
   } catch (error) {
     if (!(error instanceof ApiError)) throw error
-    // Do not warn about the missing digest for these statuses. They mean that the image was loaded
-    // manually, the nodes do not use images, or the update will be refused anyway.
+    // Do not warn about the missing digest if the status means one of the following:
+    // - The image was loaded manually.
+    // - The nodes do not use images.
+    // - The update will be refused anyway.
     if ([400, 409, 501].includes(error.status)) return { spec }
     return { spec, warning: `${Image} is not pinned to a digest: ${error.message}` }
   }

@@ -67,8 +67,8 @@ function parseLine(raw, isError) {
 }
 
 /**
- * Merges new log lines into the list by timestamp, because lines from a slow node arrive late. The
- * result is numbered consecutively. Lines before the first insertion keep their object identity.
+ * Merges new log lines into the list by timestamp, because lines from a slow node arrive late.
+ * Lines are renumbered from the first insertion point on. Earlier lines remain the same objects.
  * @param {readonly Line[]} lines
  * @param {readonly LogLine[]} added
  * @returns {Line[]}

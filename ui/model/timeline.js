@@ -9,8 +9,9 @@ import { hasEnded } from './status.js'
 /** @typedef {'preparing' | 'health' | 'running'} Phase */
 
 /**
- * Returns each slot's latest old task and its latest up-to-date task. Tasks that ended before the
- * rollout are left out. For a global service, each node is a slot.
+ * Returns two tasks for each slot: the latest one with an old spec, and the latest one with the
+ * current spec. Tasks that ended before the rollout are left out. For a global service, each node
+ * is a slot.
  * @param {readonly Task[]} tasks
  * @param {number} startedMs
  */
@@ -39,8 +40,8 @@ export function listSegments({ Details }, fromMs, toMs) {
   const { Created, Started, Running, Ended } = Details
   const endMs = Math.min(Ended || toMs, toMs)
   const runningMs = Running || endMs
-  // `Started` is clamped between the task's other timestamps, because it comes from the node's
-  // clock, which may differ from the managers'.
+  // `Started` comes from the node's clock, which may differ from the managers' clocks. Clamp it so
+  // that it lies between `Created` and `Running`.
   const startedMs = Math.max(Created, Math.min(Started || runningMs, runningMs))
   /** @type {[Phase, number, number][]} */
   const phases = [

@@ -41,8 +41,9 @@ export function ServiceActions({ service }) {
 }
 
 /**
- * A dialog that updates a service's spec. It reads the service only when it opens, so that the
- * server can detect a conflict if another user changes the same setting in the meantime.
+ * A dialog that updates a service's spec. Edits are based on the spec as it was when the dialog
+ * opened. This lets the server detect a conflict if another user changes the same setting in the
+ * meantime.
  * @param {object} props
  * @param {Service} props.service
  * @param {string} props.verb
@@ -63,8 +64,9 @@ function SpecDialog({ service, verb, words, edit, onClose, children }) {
     const imageOf = (/** @type {Spec} */ spec) => spec.TaskTemplate.ContainerSpec.Image
     const pinned =
       edited && imageOf(edited) !== imageOf(stored.Spec) ? await pinImage(edited) : undefined
-    // A rollback rereads the service to get its latest version, which also increases as a rollout
-    // progresses. An edit does not need to, because the server merges it with concurrent changes.
+    // A rollback needs the service's latest version number, which keeps rising during a rollout, so
+    // read the service again. An edit can use the old number, because the server merges edits with
+    // concurrent changes.
     const base = edited ? stored : await readUnchanged(stored)
     const warnings = await writeService(base, pinned?.spec ?? edited)
     for (const warning of [pinned?.warning, ...warnings]) if (warning) notify('waiting', warning)
@@ -104,8 +106,8 @@ function UpdateDialog(props) {
   const [removedText, setRemoved] = useState('')
   const added = addedText.split('\n').filter((line) => line.trim() !== '')
   const removed = removedText.split(/[\s,]+/).filter(Boolean)
-  // Submitting the form unchanged resolves the image again, so a tag that has moved to a new digest
-  // gets deployed.
+  // If the form is submitted unchanged, resolve the image's tag again. This deploys the new image
+  // if the tag now points to another digest.
   const hasImage = image.trim() !== present || added.length + removed.length === 0
   /** @param {Stored} stored */
   const edit = ({ Spec }) => {

@@ -51,8 +51,8 @@ function FileTab({ name, isEditable }) {
 function RemoveDialog({ stack, count, onClose }) {
   const run = async () => {
     const screen = location.hash
-    // Show errors as a notice too, because the dialog may already be gone: the stack disappears
-    // from the screen before its networks are removed.
+    // Also show errors as a notice, because the dialog may have closed by then. It closes when the
+    // stack disappears from the screen, which happens before the stack's networks are removed.
     await send(`DELETE /tsswarm/v1/stacks/${encodeURIComponent(stack)}`).catch((error) => {
       notify('failed', `Cannot remove ${stack}: ${error.message}`)
       throw error

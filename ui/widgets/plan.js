@@ -23,8 +23,8 @@ const NODES_SHOWN = 12
 const TYPING_MS = 250
 
 /**
- * Previews what a change to a service would do. The preview is requested again whenever `words`,
- * the arguments of the equivalent `tsswarm` command, change.
+ * Previews what a change to a service would do. `words` holds the arguments of the equivalent
+ * `tsswarm` command. The preview is requested again whenever they change.
  * @param {{ words: string[], request: () => Promise<{ ID?: string, Spec: unknown }> }} props
  */
 export function ServicePlan({ words, request }) {

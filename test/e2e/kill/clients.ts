@@ -1,8 +1,9 @@
 /**
- * Clients that record their requests while managers fail. On each host, some clients update
- * configs, others read and list them, and one creates them. Each client sends one request at a
- * time. The history uses the simulator's format, which models each config as a read/write register.
- * `judgement.ts` checks the history.
+ * Clients that record their requests while managers fail. Each host has three kinds of client,
+ * which update, read or create configs. Each client sends one request at a time.
+ *
+ * The recorded history has the simulator's format, in which each config is a read/write register.
+ * `judgement.ts` checks this history.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { type ApiAnswer, callApi } from '../../../deploy/quickstart/api.ts'

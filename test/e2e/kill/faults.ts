@@ -34,8 +34,8 @@ const TABLE = 'e2e-kill'
 export const DISK_MIB = 320
 const FILLER = 'filler'
 /**
- * How many configs the test creates to fill the disks. Their total size exceeds two log segments,
- * so a host with a full disk must refuse some of them.
+ * How many large configs the test creates while a disk is full. Together they need more than two
+ * log segments, so the host with the full disk cannot store them all.
  */
 const BULK_COUNT = 60
 const BULK_BYTES = 700_000
@@ -113,8 +113,8 @@ async function pauseLeader(world: World): Promise<string> {
   const { clients, leader } = world
   const longerMs = drawMs(world, 0, 3_000)
   const stoppedMs = performance.now()
-  // At most 20 writes were in flight when the leader was paused. If more than 20 are acknowledged
-  // after that, a new leader must have accepted some of them.
+  // Up to 20 writes may be in flight when the leader is paused, and they may still be acknowledged.
+  // Any further acknowledged write proves that there is a new leader.
   const enough = clients.writes + 20
   kill(leader.pid, 'SIGSTOP')
   try {

@@ -1,8 +1,10 @@
 /**
  * Runs rounds of faults against a real cluster of managers. Each host is a network namespace with
- * its own daemon and a small file system. Clients send requests throughout the round. Afterward,
- * the cluster must be healthy again, and the recorded requests are checked. All random values come
- * from a seed, but runs with real processes are not exactly reproducible.
+ * its own daemon and a small file system. Clients send requests throughout each round. After the
+ * round, the cluster must recover and the recorded requests are checked.
+ *
+ * All random values come from a seed. Runs are still not exactly reproducible, because they use
+ * real processes.
  */
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'

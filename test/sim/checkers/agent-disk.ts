@@ -1,8 +1,8 @@
 /**
- * Checks that an agent acts only on what it has saved to disk (rule T9 in docs/simulator.md). The
- * version of the saved task list must never decrease, even across restarts, and the saved task must
- * justify each operation on its container. If an agent acted before saving, a crash would make it
- * forget why it acted.
+ * Checks that an agent acts only on state that it has saved to disk (rule T9 in docs/simulator.md).
+ * Otherwise, a crash could make the agent forget why it acted.
+ * - The version of the saved task list never decreases, even across restarts.
+ * - Each operation on a container is justified by the saved copy of its task.
  */
 import type { OperationKind } from '../../../agent/task.ts'
 import { compareMarks, ZERO_MARK } from '../../../proto/assignment-mark.ts'
@@ -42,10 +42,11 @@ export class AgentDiskChecker {
   }
 
   /**
-   * Checks that the agent saved the reason for a container operation before running it. If the disk
-   * is full, the agent may stop any task and remove any started task without saving first. `hasRun`
-   * says whether the host has started the container, which even an agent that lost its state can
-   * learn from the container itself.
+   * Checks that the agent saved the reason for a container operation before running it. An agent
+   * with a full disk cannot save, so it may still stop any task and remove any started task.
+   *
+   * `hasRun` says whether the host has started the container. An agent that lost its saved state
+   * can still learn this from the container.
    */
   operation(
     nodeId: string,

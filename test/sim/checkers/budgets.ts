@@ -1,13 +1,13 @@
 /**
  * Checks disruption budgets, which limit how many slots of a service may be without a running task
  * (docs/task-model.md).
- * - No log entry may stop tasks in more slots than the budget still allows.
+ * - A log entry must not stop tasks in more slots than the remaining budget allows.
  * - With the order `start-first`, a slot must always have a running task, unless a drain has
  *   reached its deadline.
  * - An update must not stop a running task before its successor is prepared.
  *
- * A log entry may contain several changes, and the checker cannot see the states between them. So
- * it counts only slots that certainly had no running task.
+ * The checker cannot see the states between the changes within one log entry. It therefore counts a
+ * slot as down only if the slot certainly had no running task.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Service, Task } from '../../../proto/gen/objects.ts'
@@ -41,10 +41,12 @@ export class BudgetChecker implements StepChecker {
 }
 
 /**
- * Checks that an update stops a slot's last running task only after its successor is prepared.
- * Tasks that must leave their node are exempt, as are fenced tasks (which must never run twice).
- * The check is skipped before cluster version 3, where the old task stops first if its successor
- * needs its resources.
+ * Checks that an update stops a slot's last running task only after its successor is prepared. The
+ * check is skipped in these cases:
+ * - The old task must leave its node.
+ * - The old task is fenced, so it must never run alongside its successor.
+ * - The cluster version is below 3. Those versions stop the old task first if the successor needs
+ *   its resources.
  */
 function* checkPrepared({ before, after }: Step, old: Task): Iterable<string> {
   const [cluster] = before.clusters.list()
@@ -84,8 +86,9 @@ function* checkService(
 }
 
 /**
- * Whether no node had enough resources to run the slot's new task alongside the old one. This is
- * also assumed when a single log entry stops the old task and creates the new one on the same node.
+ * Whether no node had enough resources to run the slot's new task alongside the old one. One log
+ * entry may stop the old task and create the new one on the same node. The checker then assumes
+ * that resources were short.
  */
 function isCrowded({ before, after }: Pick<Step, 'before' | 'after'>, slot: string): boolean {
   const ended = [...before.tasks.by('slot', slot)].filter(runs)
@@ -98,8 +101,8 @@ function isCrowded({ before, after }: Pick<Step, 'before' | 'after'>, slot: stri
 }
 
 /**
- * Counts the slots that have no running task either before or after the log entry, excluding those
- * in `taken`. Slots that were removed and recreated are excluded too, because one entry may scale
+ * Counts the slots that have no running task before the log entry and still have none after it.
+ * Slots in `taken` do not count. Neither do slots that the entry removed and recreated by scaling
  * the service down and up again.
  */
 function countDown(before: View, after: View, id: string, taken: ReadonlySet<string>): number {
@@ -123,8 +126,8 @@ function listDown(view: View, id: string): ReadonlySet<string> {
 }
 
 /**
- * Whether the log entry ended a running task that could have continued, and left its slot without a
- * running task.
+ * Whether the log entry left a slot without a running task by stopping a task that could have kept
+ * running.
  */
 function isTakenDown(step: Step, was: Task, now: Task | undefined): boolean {
   if (!runs(was) || now === undefined || !isOnPurpose(step, now)) return false
@@ -160,8 +163,8 @@ function isRejected(task: Task): boolean {
 }
 
 /**
- * Whether both updates and rollbacks start new tasks before they stop old ones. This is never the
- * case for global services, because their tasks cannot run on other nodes.
+ * Whether the service uses `start-first` for both updates and rollbacks. Always false for a global
+ * service, because its tasks cannot move to another node.
  */
 function startsFirst(service: Service | undefined): boolean {
   const { mode, update, rollback } = service?.spec ?? {}

@@ -113,13 +113,14 @@ export class Checkers {
   #reference = new Store()
   #seen = new Map<string, Seen>()
   /**
-   * Maps each committed change to the object's previous version. The key has the form
-   * `epoch/table/id/index`.
+   * For each committed change, the version that the object had before the change. The key has the
+   * form `epoch/table/id/index`.
    */
   #foundVersions = new Map<string, number>()
   /**
-   * Records each removal of the last secret or config with a given name. Each key consists of the
-   * epoch (the Raft group's number), the table, the name and the removal's log index.
+   * Records when the last secret or config with a given name was removed. Keys have the form
+   * `epoch/table/name/index`. The epoch is the Raft group's number, and the index is the removal's
+   * log index.
    */
   #goneNames = new Set<string>()
   /** Ids of all nodes that were ever part of the cluster. */
@@ -394,9 +395,9 @@ export class Checkers {
   sent(node: SimNode, message: Message): void {
     const { durable, lastIndex, ends } = this.#seenOf(node)
     if (message.type === 'vote-response' && !message.reject) {
-      // A vote response waits for the disk, so the node may have stored a higher term by the time
-      // it is sent. The vote is still safe, because the node can never vote again in the earlier
-      // term.
+      // A vote response is sent only after a disk write, and the node may store a higher term
+      // meanwhile. The vote is still safe, because the node can never vote in the earlier term
+      // again.
       const isDurable =
         durable.term > message.term ||
         (durable.term === message.term && durable.vote === message.to)
@@ -449,8 +450,9 @@ export class Checkers {
     const known = this.#committedBy(node)?.get(index)
     if (known === undefined) return
     const digest = hex(manager.digest())
-    // Members of a Raft group that was replaced with `--force-new-cluster` may still be running.
-    // There is no expected state for them, so only check that they agree with each other.
+    // Managers of an old Raft group may keep running after `--force-new-cluster`. The checker has
+    // no expected digest for their state, so it compares them with the first one that reports a
+    // digest.
     if (known.digest === '') this.#committedBy(node)?.set(index, { ...known, digest })
     else if (digest !== known.digest)
       this.#violation(`S8: ${node.id} has digest ${digest} at index ${index}, not ${known.digest}`)
@@ -500,8 +502,8 @@ export class Checkers {
     // until it learns of the new group.
     const over = this.#over.get(mark.epoch)
     const isLost = over === undefined && this.#lost.isLost(task.id, mark)
-    // The task's assignment to this node was lost along with the quorum. The managers do not know
-    // that the task started and may assign it again, so allow its container to start a second time.
+    // This task's assignment was lost along with the quorum, so the managers do not know that the
+    // task started. They may assign it again, so allow its container to start a second time.
     if (kind === 'remove' && isLost) node.runtime.startLost(task.id)
     const operation = { kind, taskId: task.id, hasRun, isUnhealthy, isLost }
     const problem = checkEnding(over?.view ?? this.#reference.view(), node.id, operation)
@@ -545,8 +547,8 @@ export class Checkers {
     this.counts.acknowledged++
     const what = `${write.table}/${write.id}`
     const found = this.#foundVersions.get(`${this.#epoch}/${what}/${index}`)
-    // If one log entry both creates and removes an object, the object never appears in any state.
-    // Count the write as applied if that entry removed the last object with this name.
+    // One log entry may both create and remove an object, which then never appears in any state. So
+    // the write also counts as applied if its entry removed the last object with this name.
     const isGone = this.#goneNames.has(`${this.#epoch}/${write.table}/${write.name}/${index}`)
     if (index > this.#reference.view().index)
       this.#violation(`S5: ${what} was acknowledged at ${index} before it was committed`)
@@ -708,9 +710,12 @@ export class Checkers {
   }
 
   /**
-   * Checks that an agent reports a task with a health check as running only after a check has
-   * passed (rule H1). Cloned hosts, which share one node identity, are exempt: an agent that lost
-   * its saved state may learn its clone's report from the managers and repeat it.
+   * Checks that an agent reports a task as running only after its health check, if any, has passed
+   * (rule H1).
+   *
+   * There is an exception for clones, which are hosts that share one node identity. An agent that
+   * lost its saved state adopts the task status that the managers have. It may therefore repeat a
+   * `running` report that came from its clone.
    */
   #checkHealth(node: SimNode, taskId: string): void {
     const task = this.#reference.view().tasks.get(taskId)

@@ -1,12 +1,12 @@
 /**
  * Checks the rules for secrets and configs.
- * - K1: a task starts with every existing secret and config that it refers to, with their data as
- *   of the task's creation.
- * - K2: in a stable cluster, a node holds only the secrets and configs that its tasks still need in
- *   order to start.
+ * - K1: a task starts with all of its secrets and configs that still exist. Their data is the same
+ *   as when the task was created.
+ * - K2: in a stable cluster, a node holds only the secrets and configs that it needs to start its
+ *   tasks.
  * - K3: no service refers to a removed secret or config.
- * - K4: when the data of a secret or config is replaced, the old version is kept until no service
- *   or task needs it, and is then removed.
+ * - K4: replacing the data of a secret or config creates a new version. The old version is removed
+ *   when no service or task needs it, and no earlier.
  */
 import type { Contents } from '../../../agent/runtime/runtime.ts'
 import { isEqual } from '../../../lib/equal.ts'
@@ -50,8 +50,7 @@ export class ReplacedChecker implements StepChecker {
       if (was === undefined || after[table].get(id) !== undefined) continue
       const name = was.spec?.annotations?.name ?? ''
       const newest = listVersions(after, KINDS[table], name).at(-1)
-      // Skip versions that no newer version replaced. In that case a user removed the whole secret
-      // or config, which is allowed.
+      // If there is no newer version, a user removed the whole secret or config, which is allowed.
       if ((newest?.generation ?? 0) <= was.generation) continue
       const user = findUser(after, id)
       if (user !== undefined)

@@ -86,9 +86,9 @@ function isMisplaced(view: View, { nodeId, serviceId, spec }: Task): boolean {
 }
 
 /**
- * Checks a task that was replaced because its node was down too long. Once the node returns, only
- * one of the two tasks may keep running (rule D4). The old task must not be shut down while its
- * node may still return in time (rule D5).
+ * Checks a task that was replaced because its node was down too long. Once the node returns, either
+ * this task or its replacement may keep running, but not both (rule D4). This task must not be shut
+ * down while its node could still return in time (rule D5).
  */
 function* checkReturn({ before, after }: Step, was: Task, is: Task): Iterable<string> {
   const slot = [...after.tasks.by('slot', slotOf(is))]
@@ -136,8 +136,9 @@ function isInTime(view: View, { status, stateSinceMs }: Node, task: Task): boole
 }
 
 /**
- * Checks that a task is replaced promptly once its node has been down too long (rule D2). If the
- * node returns, the replaced task must promptly reclaim its slot or end (rule D4).
+ * Checks that the managers act promptly in two cases:
+ * - A task must be replaced once its node has been down too long (rule D2).
+ * - If that node returns, the original task must either reclaim its slot or end (rule D4).
  */
 function* checkLate(view: View, task: Task): Iterable<string> {
   const service = view.services.get(task.serviceId)

@@ -22,8 +22,9 @@ const BYTES_MAX = 48 * 1024
 const EVENTS_WAITING_MAX = 1_000
 const FOLLOWED_MAX = 2
 /**
- * The checker compares two managers, and runs whenever any manager applies log entries. If one of
- * the two is idle for this many runs, the checker switches to another manager.
+ * The checker follows two managers at a time. It drops one for another manager if the followed one
+ * applies no entries during this many checker runs. The checker runs whenever any manager applies
+ * entries.
  */
 const SILENT_MAX = 100
 /**

@@ -40,9 +40,9 @@ type Contact = {
   readonly sent: Map<number, number>
   isTold: boolean
   /**
-   * When the agent sent its last answered heartbeat, or its first message if no heartbeat was
-   * answered. This counts as contact with the managers only after the agent receives its complete
-   * task list.
+   * When the agent sent the last heartbeat that was answered. Before the first answer, this is the
+   * time of the agent's first message. It counts as contact with the managers only once the agent
+   * has received its complete task list.
    */
   pendingMs: number | undefined
   lastMs: number | undefined
@@ -68,9 +68,9 @@ export class FenceChecker {
   readonly #stopped: Set<string> = new Set();
 
   /**
-   * Checks that no new task runs in a slot while a fenced task of that slot is still running (rule
-   * D3 in docs/simulator.md). A fenced task is one that its agent stops when it loses contact with
-   * the managers. Yields a message for each violation.
+   * Checks that no newer task runs in the slot of a fenced task that is still running (rule D3 in
+   * docs/simulator.md). A task is fenced if its agent must stop it after losing contact with the
+   * managers.
    */
   *inspect(hosts: readonly FencedHost[], nowMs: number): Iterable<string> {
     const slots = new Map<string, { readonly host: FencedHost; readonly task: Task }[]>()
@@ -137,10 +137,11 @@ export class FenceChecker {
   }
 
   /**
-   * Returns whether the agent process may stop the task because it lost contact with the managers.
-   * Only fenced tasks, which may run without contact for a limited time, can be stopped for this
-   * reason. A process that has not made contact yet may stop them at any time, because the checker
-   * does not track contact across restarts.
+   * Returns whether the agent process may stop the task for lack of contact with the managers. This
+   * applies only to fenced tasks, which may run without contact for a limited time.
+   *
+   * The checker does not track contact across restarts. So a new process may stop fenced tasks at
+   * any time before its first contact.
    */
   stops(process: Process, task: Task, nowMs: number): boolean {
     if (!isFenced(task)) return false

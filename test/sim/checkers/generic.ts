@@ -1,8 +1,10 @@
 /**
- * Checks generic resources, such as GPUs (rule T4 in docs/simulator.md). Each placed task must get
- * as many as it requests, and its node must have them. Two tasks on a node may not hold the same
- * named resource, unless one is waiting to take it over from the other (`places.ts`). The checker
- * does its own accounting, independent of the scheduler's code.
+ * Checks generic resources, such as GPUs (rule T4 in docs/simulator.md).
+ * - Each placed task gets as many resources as it requests, and its node has those resources.
+ * - Two tasks on a node never hold the same named resource, unless one is waiting to take it over
+ *   from the other (`places.ts`).
+ *
+ * The checker does its own accounting and does not use the scheduler's code.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Node, Task } from '../../../proto/gen/objects.ts'

@@ -154,8 +154,8 @@ export class GroupChecker {
       if (isOlder && own?.term === term && commit > own.index)
         yield `S4: ${node.id} leads term ${term} and commits index ${commit} of term ${last.term} by counting`
     }
-    // Committed entries are reported in batches, but the node's configuration already reflects all
-    // of them. So the configuration is checked only with the last batch.
+    // Committed entries reach the checker in batches, but the node's configuration already reflects
+    // all batches. So check the configuration only after the last batch.
     if (last.index === commit) yield* this.#checkConfState(node, commit, confState)
   }
 

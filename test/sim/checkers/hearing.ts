@@ -88,9 +88,9 @@ export class HearingChecker {
     let count = 0
     let lastMs = nowMs - DOWN_AFTER_MS
     for (const { atMs, instance } of heard) {
-      // Two hosts with the same node identity may send heartbeats simultaneously. A manager
-      // forwards both to the leader in one message, which can be lost. So nearly simultaneous
-      // heartbeats count only once.
+      // Count nearly simultaneous heartbeats only once. Two hosts with the same node identity may
+      // send them at the same moment. A manager forwards both to the leader in one message, so both
+      // can be lost together.
       const isCounted = count === 0 ? atMs > lastMs : atMs >= lastMs + APART_MS
       if (!isCounted || atMs >= nowMs - ON_ITS_WAY_MS || !wasPassedOn(instance)) continue
       count++

@@ -1,11 +1,12 @@
 /**
- * Records all client requests and responses in a run, in order. At the end of the run,
+ * Records all client requests and responses of a run, in order. At the end of the run,
  * `registers.ts` checks this history for linearizability.
  *
  * Each API object is treated as a register, identified by its kind and name. Each write stores a
- * unique label in the object, so a read shows which write it saw. The label's prefix identifies the
- * object's creation (`c7`, then `c7.12`), which distinguishes a recreated object from its
- * predecessor.
+ * unique label in the object, so a read shows which write it saw.
+ *
+ * An object created with the label `c7` gets labels such as `c7.12` from later writes. This shared
+ * prefix distinguishes it from an earlier object with the same name.
  */
 export type Kind = 'service' | 'node' | 'secret' | 'config' | 'network'
 
@@ -14,9 +15,8 @@ export type Request =
   | { readonly kind: 'update'; readonly from: string; readonly to: string }
   | { readonly kind: 'rollback'; readonly from: string }
   /**
-   * Removes an object. For a secret or config, `from` is the unique label of the write that the
-   * client last saw. Only that version is removed, because each version of a secret or config is a
-   * separate object.
+   * Removes an object. For a secret or config, each version is a separate object, so the request
+   * removes only the version that the client last saw. `from` is the unique label of that version.
    */
   | { readonly kind: 'remove'; readonly creation: string; readonly from?: string }
   /**
@@ -89,9 +89,9 @@ export class History {
   }
 
   /**
-   * Returns a unique label that lets the checker identify the next write to an object. `label` is
-   * the label of any earlier write to the same object. The new label keeps its prefix, which
-   * identifies the object's creation.
+   * Returns a unique label for the next write to an object, so that the checker can identify the
+   * write. Pass the label of any earlier write to the same object. All labels of an object share a
+   * prefix: for example, `c7.12` may follow `c7`.
    */
   nextLabel(label: string): string {
     return `${creationOf(label)}.${++this.#labelCount}`

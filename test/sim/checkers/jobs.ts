@@ -15,9 +15,9 @@ import type { Step, StepChecker } from './step.ts'
 import { isWanted, stateOf } from './task-facts.ts'
 
 /**
- * How long the leader has to shut down the old tasks when a job is rerun. The leader counts as late
- * only if it has also written `ENDING_ENTRIES` log entries since then, because a stalled leader
- * writes none while time passes.
+ * How long the leader has to shut down the old tasks when a job is rerun. A stalled leader cannot
+ * act and is not at fault. So a leader counts as late only if it has also written `ENDING_ENTRIES`
+ * log entries since the rerun.
  */
 const ENDING_MS = 5_000
 const ENDING_ENTRIES = 20

@@ -1,13 +1,13 @@
 /**
- * Decides whether one object's history is linearizable: whether each operation could have taken
- * effect atomically at some point between its invocation and its response.
+ * Decides whether one object's history is linearizable: each operation must appear to take effect
+ * atomically between its invocation and its response.
  *
  * The algorithm is just-in-time linearization. It processes the events in order and tracks all
- * possible configurations: an object state plus the pending operations that already took effect.
- * Operations are ordered only when a response requires it, and equal configurations are merged.
+ * possible configurations. A configuration is an object state plus the pending operations that
+ * already took effect. Operations are ordered only when a response requires it.
  *
- * An unanswered operation may take effect at any later time, or never. So a configuration is
- * dropped if an otherwise equal one applied only a subset of its unanswered operations.
+ * Equal configurations are merged. If two differ only in that one applied extra unanswered
+ * operations, that one is dropped. The other can still apply those operations later, or never.
  */
 export type Operation<S extends string> = {
   readonly invokedAt: number
@@ -79,9 +79,9 @@ export function judge<S extends string>(
 }
 
 /**
- * Advances the search past the answer to `operations[wanted]`, which must have taken effect by now.
- * Returns the object's possible states, each with the pending operations that must also have taken
- * effect. Returns undefined if there are too many possibilities.
+ * Advances the search past the response to `operations[wanted]`. Returns the configurations in
+ * which that operation has taken effect, or undefined if there are too many to search. A
+ * configuration is an object state plus the pending operations that produced it.
  */
 function demand<S extends string>(
   wanted: number,
@@ -95,9 +95,8 @@ function demand<S extends string>(
   const { operations, pending, configurationsMax } = search
   const seen = new Least<S>()
   const reached: Configuration<S>[] = []
-  // The search's work queue of possible object states, each with the pending operations that
-  // produced it. `open[n]` holds the states that applied `n` unanswered operations. The search
-  // starts at `n` = 0.
+  // The configurations that remain to be searched. `open[n]` holds those that have applied `n`
+  // unanswered operations. They are searched in ascending order of `n`.
   const open: Configuration<S>[][] = []
   const push = (one: Configuration<S>): void => {
     const alike = open[one.lost.length] ?? []
@@ -140,22 +139,22 @@ function after<S extends string>(
 }
 
 /**
- * A set of configurations with no redundant members. A configuration is a possible object state
- * plus the pending operations that produced it. It is redundant if an otherwise equal one applied
- * only a subset of its unanswered operations.
+ * A set of configurations, each an object state plus the pending operations that produced it. The
+ * set omits redundant configurations. A makes B redundant if they differ only in their unanswered
+ * operations, and B has applied all those that A has.
  */
 class Least<S extends string> {
   size = 0
   /**
-   * The set's members, grouped by their `state` and `early` fields. Each member is stored as its
-   * `lost` field: the unanswered operations that it applied.
+   * Maps each combination of `early` and `state` to the `lost` lists of the configurations that
+   * have it. A `lost` list holds the unanswered operations that a configuration applied.
    */
   #lost = new Map<string, (readonly number[])[]>()
 
   /**
-   * Adds a configuration and returns true, unless the set has an otherwise equal one that applied
-   * the same unanswered operations or a subset of them. Callers must add configurations with fewer
-   * unanswered operations first.
+   * Adds a configuration unless it is redundant, and returns whether it was added. It is redundant
+   * if a member has the same `state` and `early`, and the member's `lost` is a subset of this
+   * `lost`. Callers must add configurations in ascending order of `lost.length`.
    */
   add({ state, early, lost }: Configuration<S>): boolean {
     const key = `${early.join(',')} ${state}`

@@ -1,9 +1,11 @@
 /**
- * Records the last durable log index of one disk in each Raft term, to check that acknowledgements
- * are durable (rule S7 in docs/simulator.md). An acknowledgement applies only to its own term. On a
- * slow disk, a single sync may cover one leader's entries and also the next leader's entries that
- * overwrite them. The acknowledgement to the first leader is still valid, as if there had been two
- * syncs. Within a term, only the last recorded index counts.
+ * Records how far one disk's durable log reached in each Raft term. This is used to check that a
+ * node acknowledges only durable entries (rule S7 in docs/simulator.md). Within a term, only the
+ * last recorded index counts.
+ *
+ * Terms are tracked separately because an acknowledgement applies only to its own term. On a slow
+ * disk, one sync may cover both a leader's entries and the next leader's entries that overwrite
+ * them. The acknowledgement to the first leader is still valid, as if there had been two syncs.
  */
 import type { Persist } from '../../../manager/consensus/consensus-interface.ts'
 
@@ -35,9 +37,9 @@ export class LogEnds {
   }
 
   /**
-   * Whether an acknowledgement of `index` in `term` is backed by the disk. Either the log reached
-   * `index` after its last write in that term, or it reaches `index` now and the stored term is at
-   * least `term`.
+   * Whether the disk justifies acknowledging `index` in `term`. One of these must be true:
+   * - After the last write in that term, the log ended at or beyond `index`.
+   * - The log now ends at or beyond `index`, and the stored term is at least `term`.
    */
   reached(term: number, index: number): boolean {
     const isNow = term <= this.#term && index <= this.#index

@@ -1,11 +1,11 @@
 /**
- * Tracks tasks whose node assignment was lost along with the quorum. In the surviving manager's
- * log, such a task is still waiting for a node, but an agent may already be running it. The task is
- * missing from the agent's next task list, so the agent stops it. The checkers must accept this
- * stop even though the task should run.
+ * Tracks tasks whose node assignment was lost along with the quorum. According to the surviving
+ * manager's log, such a task is still waiting for a node. An agent may already be running it,
+ * though. That agent stops the task when it finds the task missing from its next task list. The
+ * checkers must accept this stop, even though the task's desired state is `running`.
  *
- * The exception ends once the managers reassign the task and the agent receives that assignment, so
- * this class records the log index of each reassignment.
+ * This exception ends when the managers reassign the task and the agent receives the new
+ * assignment. The class therefore records the log index of each reassignment.
  */
 
 import type { View } from '../../../manager/store/view.ts'

@@ -1,10 +1,12 @@
 /**
- * Checks affinities between services (rule T7 in docs/simulator.md; docs/scheduler.md). With an
- * affinity, a task is placed only on a node that has a task of the other service. If a service has
- * an affinity for itself, its first task may start anywhere. With an anti-affinity, tasks of the
- * two services are never placed on the same node. Services are identified by their current names.
- * Tasks that are shutting down or have no node yet are ignored. The rules apply only at placement
- * time: a task that already has a node may stay there.
+ * Checks affinities between services (rule T7 in docs/simulator.md; docs/scheduler.md).
+ * - Affinity: a task is placed only on a node that has a task of the other service. If a service
+ *   has an affinity for itself, its first task may start anywhere.
+ * - Anti-affinity: tasks of the two services are never placed on the same node.
+ *
+ * The rules apply only at placement time, so a task that already has a node may stay there.
+ * Services are identified by their current names. Tasks that are shutting down or have no node yet
+ * are ignored.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
@@ -37,9 +39,9 @@ function* checkFar(view: View, task: Task): Iterable<string> {
 }
 
 /**
- * Checks that a task with an affinity for another service was placed on a node that has a task of
- * that service. The check is skipped if the same log entry changed that service's tasks, because
- * one of them may have been on the node at scheduling time.
+ * Checks that a task with an affinity was placed on a node that has a task of the target service.
+ * The check is skipped if the same log entry changed the target service's tasks. One of those may
+ * have been on the node at the moment of placement.
  */
 function* checkNear({ before, after, tasks }: Step, task: Task): Iterable<string> {
   for (const { service, isAnti } of task.spec?.placement?.affinities ?? []) {

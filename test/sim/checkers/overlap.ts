@@ -33,8 +33,9 @@ type Running = { readonly host: Host; readonly task: Task }
 
 export class OverlapChecker {
   /**
-   * The tasks that should have stopped but still overlap with another task in their slot. Maps each
-   * task id to when its host became reachable.
+   * Tracks the tasks that should have stopped but still run alongside another task of their slot.
+   * Maps each task id to the start time of the overlap. The time is reset while the task's host is
+   * unreachable.
    */
   #sinceMs: ReadonlyMap<string, number> = new Map();
 

@@ -4,9 +4,9 @@
  * - T5: no host port is used twice on a node, and the per-node replica limit is respected.
  * - T7: hard constraints are satisfied when the task is assigned.
  *
- * A new task may be placed so that it takes over the resources of an old task in its slot. Only the
- * larger of the two counts toward the limits. The new task must not run until the old one has
- * ended, so the limits always hold for running tasks.
+ * A new task may take over the resources of an old task in its slot. The new task must not run
+ * until the old one has ended. So only the larger of their two reservations counts toward the
+ * limits.
  *
  * The checker has its own evaluator for the constraints that simulated clients use.
  */

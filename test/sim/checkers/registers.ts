@@ -66,8 +66,9 @@ function nextOf(register: Register, { request, answer }: Call, state: State): re
       if (!isDone) return [state]
       return label === request.from && previous !== '' ? [`${previous} ${label}`] : []
     case 'remove':
-      // The removed object must be the one that the client meant, so compare their creation labels.
-      // Clients never create nodes, so a node is matched by its id alone.
+      // The removed object must be the one that the client meant, not a later one with the same
+      // name. The label from the object's creation tells them apart. Clients never create nodes, so
+      // for a node the id is enough.
       if (isDone) return isSame(register, label, request.creation) ? [' '] : []
       return answer.kind === 'missing' && isThere(register, request, label) ? [] : [state]
     case 'read':
@@ -97,9 +98,9 @@ function isSame({ kind }: Register, label: string, creation: string): boolean {
 }
 
 /**
- * Whether the cluster could have returned this refusal while the object held the write identified
- * by `label`. Version conflicts are always possible for services and nodes, because the cluster
- * updates them too.
+ * Whether the cluster could have refused the request in this way while the object's label was
+ * `label`. A version conflict is always possible for services and nodes, because the cluster also
+ * updates them on its own.
  */
 function isRefusalPossible(
   register: Register,

@@ -1,8 +1,10 @@
 /**
  * Checks that a manager stores a task status only if the agent reported it in the node's current
- * session (rule T9 in docs/simulator.md). If two hosts have the same node identity, the leader
- * refuses one as a clone and must store none of its reports. The checker works out how long the
- * refusal lasts from the accepted host's heartbeats.
+ * session (rule T9 in docs/simulator.md).
+ *
+ * If two hosts have the same node identity, the leader accepts one and refuses the other as a
+ * clone. It must store none of the clone's reports. The checker uses the accepted host's heartbeats
+ * to compute how long the clone must stay refused.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import type { AgentMessage, SessionMessage } from '../../../proto/gen/dispatcher.ts'
@@ -19,9 +21,9 @@ import type { Step, TaskStep } from './step.ts'
  */
 const REFUSED_MS = 8_000
 /**
- * The leader forgets its refusal of a clone (a second host with the same identity) once the clone
- * has been silent for a minute. To leave a margin, the checker expects the refusal to last only
- * this long.
+ * The longest time for which the checker expects the leader to keep refusing a clone (a second host
+ * with the same identity). The leader forgets a clone that has been silent for a minute, so this
+ * value leaves a margin.
  */
 const REFUSAL_MAX_MS = 50_000
 
@@ -194,8 +196,8 @@ export class ReporterChecker {
   }
 
   /**
-   * Records when a heartbeat reaches any manager, on the leader's clock. The leader cannot receive
-   * the forwarded heartbeat any earlier.
+   * Records the time on the leader's clock when a heartbeat reaches any manager. This is the
+   * earliest time at which the leader could receive the heartbeat.
    */
   #heard(held: Held, sequence: number): void {
     if (this.#leader === undefined) return

@@ -1,7 +1,9 @@
 /**
  * Checks that the committed state converges after all faults end, with no work left to do (rules L1
- * to L7 in docs/simulator.md). Two kinds of waiting count as converged: a paused update, which may
- * leave tasks with two different specs, and a task that fits on no node and says so in its status.
+ * to L7 in docs/simulator.md). These two situations also count as converged:
+ * - An update is paused, which may leave tasks with two different specs.
+ * - A task fits on no node, and its status says so.
+ *
  * `converge.ts` also compares the state with the containers on the hosts.
  */
 import type { View } from '../../../manager/store/view.ts'
@@ -81,9 +83,11 @@ function findMissingSlots(survey: Survey, service: Service): string | undefined 
 }
 
 /**
- * Checks that a job has converged (rule L1). Each slot must be completed, out of attempts, or
- * waiting for a node. While a slot waits for a node, later slots do not have to start. No task may
- * still be running, and all tasks from earlier iterations must have been told to stop.
+ * Checks that a job has converged (rule L1):
+ * - Each slot is completed, out of attempts, or waiting for a node. If a slot is waiting, later
+ *   slots need not have started.
+ * - No task is still running.
+ * - All tasks from earlier iterations have been told to stop.
  */
 function findUnfinishedJob({ view, slots }: Survey, service: Service): string | undefined {
   const { iteration = 0 } = service.jobStatus ?? {}
@@ -160,8 +164,8 @@ function isFinished(view: View, tasks: readonly Task[]): boolean {
   if (!hasEnded(newest)) return false
   if (condition === 'on-failure' && stateOf(newest) === 'complete') return true
   if (maxAttempts === 0) return false
-  // A job's attempts are counted per run (iteration) and not per spec version, because replacing a
-  // secret changes the spec within the same run.
+  // Count a job's attempts per run (iteration), not per spec version. One run can span several spec
+  // versions, because replacing a secret changes the spec.
   const isOfSameRow = (task: Task): boolean =>
     newest.jobIteration > 0
       ? task.jobIteration === newest.jobIteration
@@ -263,8 +267,8 @@ function findUnsettled(view: View, task: Task): string | undefined {
 }
 
 /**
- * Whether the task has overstayed on a drained node. It may stay until the drain deadline if it
- * fits on no other node or the service's disruption budget is used up.
+ * Whether the task is still on a drained node after the drain deadline. Before the deadline, a task
+ * may stay if it fits on no other node or its service's disruption budget is used up.
  */
 function isOnDrained(view: View, task: Task): boolean {
   const node = view.nodes.get(task.nodeId)

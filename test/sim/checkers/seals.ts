@@ -1,10 +1,11 @@
 /**
- * Checks that a host never encrypts two different log records with the same key and nonce. Nonce
- * reuse would let anyone with two copies of the disk from different times recover both records. The
- * key is derived from the salt in a file's first sector, and the nonce from the record's sequence
- * number (docs/log.md). A nonce counts as used once it is written, even if a crash undoes the
- * write. The checker parses the salts and sequence numbers from the written bytes without using the
- * production code.
+ * Checks that a host never encrypts two different log records with the same key and nonce.
+ * Otherwise, anyone with two copies of the disk from different times could recover both records.
+ *
+ * The key is derived from the salt in a file's first sector. The nonce is derived from the record's
+ * sequence number (docs/log.md). The checker parses both values from the written bytes, without
+ * using the production code. A nonce counts as used once it is written, even if a crash undoes the
+ * write.
  */
 const HEADER_BYTES = 512
 const MAGIC_BYTES = 8

@@ -3,9 +3,9 @@
  * - A task starts only if no other task of its slot blocks it.
  * - Two tasks of a slot run at the same time only in a `start-first` update, or if one of them must
  *   leave its node.
- * - An update's parallelism limits both the slots without a running task and the slots with two
- *   tasks. If a new spec lowers the parallelism, slots that are already being replaced may exceed
- *   the new limit.
+ * - During an update, at most `parallelism` slots have no running task, and at most `parallelism`
+ *   slots have two tasks. If a new spec lowers the parallelism, slots that are already being
+ *   replaced may exceed the new limit.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Service, Task } from '../../../proto/gen/objects.ts'
@@ -68,8 +68,8 @@ export class SlotChecker implements StepChecker {
     }
     const before = this.#taken.get(id) ?? 0
     const now = this.#countTaken(view, service)
-    // Waiting tasks may all get a node in the next log entry, which legitimately raises the number
-    // of slots being replaced. So the limit for the next check includes them.
+    // Include the waiting tasks in the limit for the next check. They may all get a node in the
+    // next log entry, which would legitimately increase the number of slots being replaced.
     this.#taken.set(id, now + countWaiting(view, id))
     const { parallelism = 1, order = 'stop-first' } = configOf(service) ?? {}
     if (parallelism > 0 && now > Math.max(parallelism, before))
@@ -78,8 +78,10 @@ export class SlotChecker implements StepChecker {
 
   /**
    * Returns how many slots the update is replacing. A slot counts until its new task has run or
-   * failed. New tasks that fit on no node do not count. The parallelism applies separately to slots
-   * with no running task and slots with two tasks, so this returns the larger count.
+   * failed, unless that task fits on no node.
+   *
+   * Slots with no running task and slots with two tasks are counted separately, because the
+   * parallelism limits each kind on its own. The result is the larger count.
    */
   #countTaken(view: View, service: Service): number {
     const down = new Set<string>()
@@ -114,8 +116,10 @@ function countWaiting(view: View, id: string): number {
 }
 
 /**
- * Whether an update's new task is still waiting, which leaves its slot unchanged. This is the case
- * if no node has room for the task, or if it is not running yet and another task in the slot is.
+ * Whether an update's new task is still waiting and so has no effect on its slot yet. There are two
+ * cases:
+ * - No node has room for the task.
+ * - The task is not running yet, and another task in the slot is still running.
  */
 export function isWaiting(view: View, task: Task): boolean {
   const isNew = task.madeByUpdate && isWanted(task) && stateOf(task) !== 'running'
@@ -130,9 +134,9 @@ function isServed(view: View, task: Task): boolean {
 }
 
 /**
- * Whether an update starts replacing the task's slot in this log entry. Either the update created
- * `task` to replace one that could have kept running, or an existing `task` became part of the
- * update.
+ * Whether an update starts replacing the task's slot in this log entry. There are two cases:
+ * - The update created `task` to replace a task that could have kept running.
+ * - `task` already existed and has now become part of the update.
  */
 function isTaker({ before, after }: Step, was: Task | undefined, task: Task): boolean {
   if (!task.madeByUpdate || was?.madeByUpdate === true) return false
@@ -149,8 +153,8 @@ function isTaker({ before, after }: Step, was: Task | undefined, task: Task): bo
 }
 
 /**
- * Whether the task merely replaces another task that an update created with the current spec and
- * that never ran.
+ * Whether the task is only a substitute for an earlier task in its slot. An update must have
+ * created that earlier task with the current spec, and it must never have run.
  */
 function standsIn({ before, after }: Pick<Step, 'before' | 'after'>, task: Task): boolean {
   const service = after.services.get(task.serviceId)

@@ -25,9 +25,9 @@ export class StackChecker implements StepChecker {
   /** The images whose migration has completed. */
   readonly #migrated = new Set<string>()
   /**
-   * The images whose migration reported success before the job was rerun. Only these migrations
-   * must never run again. A late report from a lost node does not count, because a user may already
-   * have redeployed.
+   * The images whose migration must never run again, because it reported success before the job was
+   * rerun. A success that a lost node reports later does not count, because a user may have
+   * redeployed by then.
    */
   readonly #confirmed = new Set<string>()
   /** The images restored by a rollback. The start order rules do not apply to them. */

@@ -1,10 +1,10 @@
 /**
  * Checks that an agent stops or removes a container only if a committed state requires it (rule T9
- * in docs/simulator.md). An agent that stops a task that was reported as running and should keep
- * running must be acting on stale state. The exceptions are:
- * - tasks that this host's agent never reported as running, even if a clone of the host did;
- * - tasks that reached their limit of consecutive failed health checks;
- * - tasks whose assignment was lost with the quorum.
+ * in docs/simulator.md). If an agent stops a running task that should keep running, it has acted on
+ * stale state. These tasks are exempt:
+ * - tasks that this host's agent never reported as running, even if a clone of the host did
+ * - tasks that reached their limit of consecutive failed health checks
+ * - tasks whose assignment was lost with the quorum
  */
 import type { OperationKind } from '../../../agent/task.ts'
 import type { View } from '../../../manager/store/view.ts'

@@ -45,8 +45,8 @@ export function isFenced(task: Task): boolean {
 }
 
 /**
- * Returns how long the task's node can be down before the task can no longer reclaim its slot, in
- * milliseconds. 0 means that it never reclaims its slot.
+ * Returns the longest outage of the task's node, in milliseconds, after which the task can still
+ * reclaim its slot. Returns 0 if the task never reclaims its slot.
  */
 export function keepMsOf({ spec, jobIteration }: Task): number {
   const { disconnect } = spec ?? {}
@@ -55,8 +55,8 @@ export function keepMsOf({ spec, jobIteration }: Task): number {
 }
 
 /**
- * Returns how long after its node goes down a fenced task is guaranteed to have stopped, in
- * milliseconds. An agent stops its fenced tasks when it loses contact with the managers.
+ * Returns the maximum time from a node going down until this fenced task has stopped, in
+ * milliseconds. A task is fenced if its agent must stop it after losing contact with the managers.
  */
 export function fenceMsOf({ spec }: Task): number {
   const graceMs = spec?.container?.stopGraceMs ?? 10_000

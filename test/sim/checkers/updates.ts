@@ -89,8 +89,8 @@ function* checkStatus(before: Service, after: Service): Iterable<string> {
 }
 
 /**
- * Whether the transition to the update state `is` can be explained by a single log entry that both
- * completes a rollback and starts the next update.
+ * Whether one log entry could have completed a rollback and then moved on to the update state `is`.
+ * The checker would not see the `rollback-completed` state in between.
  */
 function isByCompletion(before: Service, is: State): boolean {
   const hasConverged = (before.updateStatus?.convergedClusterMs ?? 0) > 0
@@ -102,9 +102,9 @@ function isByCompletion(before: Service, is: State): boolean {
 }
 
 /**
- * Returns the update state for the service's current spec, ignoring any status left from an earlier
- * spec version. Waiting for other services is ignored too, because the update starts only after
- * that wait.
+ * Returns the state of the update to the service's current spec. Returns `none` if the status
+ * belongs to an earlier spec version. Also returns `none` while the update waits for other
+ * services, because it has not started yet.
  */
 function stateAt({ updateStatus, specVersion }: Service): State {
   if (updateStatus?.targetSpecVersion !== specVersion) return 'none'
@@ -126,8 +126,8 @@ function* checkEnd(
   if (after.specVersion !== before.specVersion || stateAt(before) === state) return
   const monitorMs = monitorOf(configOf(after))
   for (const task of view.tasks.by('service', after.id)) {
-    // Ignore tasks that fit on no node, because an update does not wait for them. Use each task's
-    // state from before the log entry, because the entry that completes the update may also place
+    // Ignore tasks that fit on no node, because an update does not wait for them. Check the task's
+    // state before the log entry as well, because one entry may complete the update and then place
     // the task.
     const was = earlier.tasks.get(task.id)
     const isLeftOut = isUnplaced(task) || (was !== undefined && isUnplaced(was))
@@ -198,8 +198,8 @@ function countSlots(view: View, id: string): number {
 }
 
 /**
- * Whether creating this task starts the update of its slot. It does not if the task only replaces
- * one created by this update or by an earlier update to the same spec.
+ * Whether creating this task starts the update of its slot. The slot's update has already started
+ * if the replaced task was itself created by an update to the same spec.
  */
 function isBegun({ before: view, after: now }: Step, { before, after }: TaskStep): boolean {
   if (before !== undefined || after?.madeByUpdate !== true) return false
@@ -224,8 +224,8 @@ function isRestarted(view: View, serviceId: string, slot: string): boolean {
 }
 
 /**
- * Checks that an update waits for its delay after each slot (rule U3). A slot counts toward the
- * update's parallelism until that delay has passed since its new task started.
+ * Checks that an update waits for its delay after each slot (rule U3). The delay begins when the
+ * slot's new task starts. Until it ends, the slot counts toward the update's parallelism.
  */
 function* checkDelay({ before, after }: Step, id: string): Iterable<string> {
   const [was, service] = [before.services.get(id), after.services.get(id)]
@@ -235,8 +235,8 @@ function* checkDelay({ before, after }: Step, id: string): Iterable<string> {
   if (parallelism === 0 || delayMs === 0) return
   const known = listBusy(before, was, { timeMs: after.timeMs, delayMs })
   const now = listBusy(after, service, { timeMs: after.timeMs, delayMs })
-  // The current update did not start the slots that an earlier update to the same spec was already
-  // replacing, so do not count them as new.
+  // An earlier update to the same spec may already have been replacing some slots. Do not count
+  // those as newly started by the current update.
   const begun = listBusy(before, was, { timeMs: after.timeMs, delayMs, isAnyVersion: true })
   const isNew = [...now].some((slot) => !begun.has(slot) && !isRestarted(after, id, slot))
   const waiting = [...after.tasks.by('service', id)].filter((task) => isWaiting(after, task))
@@ -248,9 +248,9 @@ function* checkDelay({ before, after }: Step, id: string): Iterable<string> {
 type Busy = { readonly timeMs: number; readonly delayMs: number; readonly isAnyVersion?: boolean }
 
 /**
- * Returns the slots that the update is currently replacing: those whose new task is not running yet
- * or is still within the update delay. With `isAnyVersion`, new tasks from an earlier update to the
- * same spec count too.
+ * Returns the slots that the update is currently replacing. In such a slot, the new task has not
+ * started yet or started less than `delayMs` ago. With `isAnyVersion`, tasks created by an earlier
+ * update to the same spec also count as new.
  */
 function listBusy(
   view: View,

@@ -92,8 +92,8 @@ function loseState({ world }: FaultContext, node: SimNode): boolean {
 
 /**
  * Rolls the agent's saved state back to just before a task started, so that the managers know more
- * than the agent. Half of the time, the host's containers are rolled back too, as when a VM is
- * restored from a snapshot.
+ * than the agent does. Half of the time, the host's containers are rolled back too. This simulates
+ * restoring a VM from a snapshot.
  */
 function setBack({ world, random, later }: FaultContext, node: SimNode): boolean {
   if (!node.isUp) return false

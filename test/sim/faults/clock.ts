@@ -64,8 +64,8 @@ function signWrong(context: FaultContext, node: SimNode): boolean {
   const { world, random } = context
   const leader = world.findLeader()
   if (leader === undefined || leader === node || !age(context, node)) return false
-  // The skewed clock is usually ahead, so nodes with the correct time see the new certificate as
-  // not yet valid.
+  // Usually set the signer's clock ahead. Nodes with the correct time then see the new certificate
+  // as not yet valid.
   const sizeMs = DAY_MS + random.integer(4 * DAY_MS)
   const offsetMs = random.integer(4) > 0 ? sizeMs : eitherWay(context, sizeMs)
   // Any manager can sign a node's certificate, so skewing only the leader's clock may have no
@@ -87,8 +87,10 @@ function drawJumpMs(context: FaultContext): number {
 
 /**
  * Returns a clock jump of the given size in a random direction. Backward jumps are capped at half
- * the certificate lifetime. After a longer jump, a lone manager could issue itself a certificate
- * that has already expired in real time and would be refused once the clock is corrected
+ * the certificate lifetime.
+ *
+ * After a longer jump back, a lone manager could issue itself a certificate that has already
+ * expired in real time. That certificate would be refused once the clock is corrected
  * (docs/certificates.md).
  */
 function eitherWay({ world, random }: FaultContext, sizeMs: number): number {

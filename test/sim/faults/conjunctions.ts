@@ -1,7 +1,8 @@
 /**
  * Combinations of faults that are harmful only together and would rarely coincide by chance. Each
- * one tests a safeguard in the design, for example that a proposal is valid only in its own term,
- * or that an agent's complete task list is never older than the committed state.
+ * combination tests a safeguard in the design, for example:
+ * - A proposal is valid only in its own term.
+ * - An agent's complete task list is never older than the committed state.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Message } from '../../../manager/raft/message.ts'
@@ -15,8 +16,8 @@ import type { World } from '../world.ts'
 import type { Fault, FaultContext } from './fault.ts'
 
 /**
- * How long the leader's main thread stalls while leadership moves to another manager and back. The
- * stall alone is too short to depose the leader.
+ * How long the leader's main thread stalls. During the stall, the fault transfers leadership to
+ * another manager and back. A stall this short would not depose the leader by itself.
  */
 const LONG_ROUND_MS = 2_800
 /**
@@ -31,13 +32,13 @@ const DISKS_HANG_MS = 13_000
 const DEPOSED_MS = 3_000
 const READ_EVERY_MS = 50
 /**
- * How long a manager is starved of log entries before an agent that lost its saved state is forced
- * to connect to it (the `forgetAtLaggard` fault).
+ * How long the `forgetAtLaggard` fault withholds log entries from a manager. After that, it forces
+ * an agent that lost its saved state to connect to this manager.
  */
 const LAG_MS = 8_000
 /**
- * How long a host with a fenced task (one that must never run twice) is partitioned. By then, the
- * node is marked as down, its agent must have stopped the task, and a replacement is running
+ * How long a fault partitions a host that runs a fenced task (one that must never run twice). This
+ * is long enough for the node to be marked as down, the task to stop, and a replacement to start
  * elsewhere.
  */
 const FENCED_MS = 80_000
@@ -47,8 +48,8 @@ const FENCED_MS = 80_000
  */
 const CUT_AGAIN_MS = 500
 /**
- * The polling interval and attempt limit for finding a host with a fenced task (one that the agent
- * stops when it loses contact with the managers).
+ * How often, and how many times, a fault looks for a host with a fenced task. A task is fenced if
+ * its agent must stop it after losing contact with the managers.
  */
 const FENCE_LOOK_MS = 10_000
 const FENCE_TRIES = 4
@@ -135,10 +136,9 @@ function forgetAtLaggard({ world, random, later }: FaultContext): boolean {
 }
 
 /**
- * Restarts the daemon on a host that is partitioned from the managers and runs a fenced task. A
- * fenced task must stop when its agent loses contact with the managers, even if the agent has
- * restarted since it received the task. If there is no such host, creates a service with a fenced
- * task.
+ * Restarts the daemon on a partitioned host that runs a fenced task. An agent must stop a fenced
+ * task when it loses contact with the managers, even if the agent restarts in the meantime. If no
+ * host runs a fenced task, this fault first creates a service with one.
  */
 function restartCutOff(context: FaultContext): boolean {
   if (restartFencedHost(context)) return true

@@ -90,9 +90,9 @@ function slowDown(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Damages a manager's log if the Raft group can survive without it. The manager is stopped first,
- * and the damage waits until the leader notices that it is down. Otherwise another member could be
- * demoted while the damaged one still counts toward the quorum.
+ * Damages a manager's log, if the Raft group can survive without it. First it stops the manager and
+ * waits for the leader to notice. Otherwise, the leader might count this manager toward the quorum
+ * and allow another member to be demoted.
  */
 function damageLog(
   context: FaultContext,
@@ -158,8 +158,8 @@ function cutOff(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Simulates a misdirected write by overwriting one block with another. All-zero blocks are not
- * used, because in the last record they look like a torn write (docs/log.md).
+ * Simulates a misdirected write by copying one block over another. An all-zero block is never
+ * copied, because zeros in the last record look like a torn write (docs/log.md).
  */
 function misdirect(context: FaultContext, node: SimNode): boolean {
   return damageLog(context, node, (path, bytes) => {
@@ -176,8 +176,8 @@ function misdirect(context: FaultContext, node: SimNode): boolean {
 
 /** Copies a manager's log so that the `restoreLog` fault can restore it later. */
 function copyLog(_: FaultContext, node: SimNode): boolean {
-  // Do not copy the log of a Raft group's only member. If that copy were restored after others had
-  // joined, the manager would not know about them and would lead alone again.
+  // Do not copy the log of a Raft group's only member. The copy might be restored after other
+  // members have joined. The manager would then not know about them and would lead alone again.
   const isAlone = (node.consensus?.confState.voters.length ?? 0) < 2
   if (node.manager === undefined || isAlone) return false
   copies.set(node, { raftId: node.raftId, copy: node.disk.snapshotDirectory(LOG) })

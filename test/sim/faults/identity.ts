@@ -43,8 +43,8 @@ function expire(context: FaultContext, node: SimNode): boolean {
     // Normally, the simulated operator replaces a node whose certificate has expired. If the fault
     // phase is over or quorum was lost, the node just gets a valid certificate instead.
     const isMissed = world.lost.size > 0 || world.checkers.epoch !== epoch
-    // If the quorum may depend on this manager, for example because another one was demoted in the
-    // meantime, give it a valid certificate instead of replacing it.
+    // The quorum may now depend on this manager, for example because another manager was demoted.
+    // In that case, give it a valid certificate instead of replacing it.
     const isSpared = (node.role === 'worker' && node.raftId === 0) || isWhole(world, node)
     if (isHealed() || isMissed || !isSpared) setAnew(world, node)
     else replace(world, node)
@@ -172,16 +172,16 @@ function clone({ world, random }: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * How long a host must be in contact with the managers to correct the task reports of its clone (a
- * second host with the same identity) after the clone is gone.
+ * A clone (a second host with the same identity) leaves wrong task reports behind. The original
+ * host needs this much contact with the managers to correct them.
  */
 const CLONE_SETTLES_MS = 30_000
 const LOOK_MS = 1_000
 
 /**
- * Clears a node's cloned flag after its clone (a second host with the same identity) is gone. It
- * first waits until the original host has been in contact with the managers long enough to correct
- * the clone's reports.
+ * Removes a node from `world.cloned` after its clone (a second host with the same identity) is
+ * gone. The clone may have left wrong task reports behind. So this first waits until the original
+ * host has had enough contact with the managers to correct them.
  */
 export function settleLater(world: World, node: SimNode, toldMs = 0): void {
   if (toldMs >= CLONE_SETTLES_MS) {

@@ -51,9 +51,9 @@ function loseLog(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Crashes the node, waits until the leader notices, and then calls `act` if all other members are
- * healthy. Without the wait, another member could be demoted while the leader still counts the
- * crashed node toward the quorum.
+ * Crashes the node and waits until the leader notices. Then it calls `act` if all other members are
+ * healthy. Without the wait, the leader might count the crashed node toward the quorum and allow
+ * another member to be demoted.
  */
 function whenMissed({ world, later }: FaultContext, node: SimNode, act: () => void): void {
   node.crash('none')

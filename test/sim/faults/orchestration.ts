@@ -74,8 +74,9 @@ function drainInUpdate(context: FaultContext): boolean {
 function drain(world: World, node: Node): void {
   if (node.spec === undefined) return
   const from = labelOf(node)
-  // Each write stores a unique label in the object, prefixed with the object's creation label.
-  // Clients do not create nodes, so the node id serves as the prefix.
+  // Each write stores a unique label in the object, prefixed with the label from the object's
+  // creation. A node has no such label because clients do not create nodes, so its id is the
+  // prefix.
   const to = world.history.nextLabel(from === '' ? node.id : from)
   const annotations = withLabel(node.spec.annotations, to)
   const spec = { ...node.spec, annotations, availability: 'drain' as const }

@@ -1,9 +1,12 @@
 /**
  * Simulates a permanent loss of quorum (fault M10 in docs/simulator.md). One survivor continues
- * alone as a new Raft group, and the other managers return later (docs/disasters.md). The simulated
- * operator brings them back one at a time, so that they never form a quorum of the old group. Each
- * one is then rebuilt, demoted to a worker, or demoted and promoted again. A node that does not
- * know any member of the new group is removed and rejoins.
+ * alone as a new Raft group (docs/disasters.md).
+ *
+ * The simulated operator later brings the other managers back one at a time, so that they never
+ * form a quorum of the old group. It then handles each one in one of these ways:
+ * - It rebuilds the manager's log.
+ * - It demotes the manager to a worker, and may promote it again.
+ * - If the manager knows no member of the new group, it removes the node and has the host rejoin.
  */
 import { findVoters } from '../core.ts'
 import { forceNewCluster } from '../force.ts'
@@ -93,8 +96,8 @@ function starve(world: World, node: SimNode, ms: number): void {
 }
 
 /**
- * Starts the next lost manager once no other member of the former Raft group is running or could
- * start on its own.
+ * Restarts the lost managers in `gone`, one at a time. Each one waits until no other member of the
+ * old Raft group is running or could restart on its own.
  */
 export function bringBack(world: World, gone: readonly SimNode[]): void {
   const [next, ...rest] = gone
@@ -113,9 +116,9 @@ export function bringBack(world: World, gone: readonly SimNode[]): void {
 }
 
 /**
- * Whether the node may still act as a manager of an old Raft group, now or after a restart. This is
- * possible until it learns that a newer group has excluded it. Nodes that stay down or unreachable
- * for the rest of the run do not count.
+ * Whether the node could still act as a manager of an old Raft group, now or after a restart. It
+ * could until it learns that a newer group has excluded it. Returns false for a node that stays
+ * down or unreachable for the rest of the run.
  */
 function mayReturn(world: World, node: SimNode): boolean {
   if (world.lost.has(node.id) || world.core?.has(node.id) === false) return false
@@ -161,8 +164,8 @@ function watchOver(world: World, node: SimNode, strangeMs = 0): void {
 }
 
 /**
- * Whether this running manager has no way to find the Raft group that was created after quorum was
- * lost, because neither its Raft log nor its agent has a member's address.
+ * Whether this running manager is unable to find the new Raft group that replaced the lost quorum.
+ * This happens if neither its Raft log nor its agent has the address of any new member.
  */
 function isStranger(world: World, node: SimNode): boolean {
   const { manager, shutOutBy } = node
@@ -185,8 +188,8 @@ function demote(world: World, node: SimNode): void {
     if (world.nodes.get(node.id) !== node) return
     if (isOld(world, node)) {
       world.schedule.after(LOOK_MS, look)
-      // A node deletes its log when it notices its demotion. If it is promoted before that, it
-      // keeps the log and must be demoted again.
+      // A node deletes its log only when it notices its demotion. It may be promoted again before
+      // it notices, so repeat the demotion until the log is gone.
       setRole(world, node.id, { role: 'worker', isWanted: () => asking === asked })
     } else if (isPromoted) setRole(world, node.id, { role: 'manager' })
   }

@@ -1,7 +1,7 @@
 /**
  * Faults that leave unusual tails in the members' logs, which random faults rarely produce. For
- * example, some entries exist on only one member, or exist on all members but none knows that they
- * are committed. These faults test four Raft rules:
+ * example, some entries exist on only one member. Others exist on all members, but no member knows
+ * that they are committed. These faults test four Raft rules:
  * - An append must match the preceding entry.
  * - A log write supersedes an earlier one that is still waiting for the disk.
  * - A new leader starts by appending an entry from its own term.
@@ -58,12 +58,12 @@ export const tailFaults: readonly Fault[] = [
 ]
 
 /**
- * Gives a follower with a slow disk some log entries that no other member will ever have, and that
- * a new leader then overwrites. This covers two cases:
- * - The new leader's log ends before these entries. The slow disk writes the old entries and their
- *   replacements together.
- * - The new leader has different entries at the same indexes. The follower rejects the leader's
- *   first append, and the rejection has to wait for the slow disk.
+ * Makes a new leader overwrite log entries that exist only on one follower, which has a slow disk.
+ * This covers two cases:
+ * - The new leader's log ends before these entries. The slow disk then writes the old entries and
+ *   their replacements together.
+ * - The new leader has different entries at the same indexes. The follower then rejects the
+ *   leader's first append, and the rejection has to wait for the slow disk.
  */
 function leaveTail(context: FaultContext): boolean {
   const { world, later } = context
@@ -91,8 +91,8 @@ function leaveTail(context: FaultContext): boolean {
 }
 
 /**
- * Calls `done` when one of the nodes becomes the leader. Half of the time, it also waits for that
- * leader to hand over to a second one. After a timeout of a few seconds, it calls `done` anyway.
+ * Calls `done` when one of the nodes becomes the leader, or after a timeout of a few seconds. Half
+ * of the time, it skips the first leader and waits for a second one.
  */
 function whenLed(
   { world, random, later }: FaultContext,
@@ -137,9 +137,9 @@ function dieUncommitted(context: FaultContext): boolean {
 }
 
 /**
- * Removes one member from the Raft group, then restarts another member that knows of the removal,
- * with a slow main thread and no contact with the others. Its election timer may expire before it
- * has applied its whole log.
+ * Removes one member from the Raft group, then restarts another member that knows of the removal.
+ * The restarted member has a slow main thread and cannot reach the others. Its election timer may
+ * therefore expire before it has applied the removal.
  */
 function returnBehindChange(context: FaultContext): boolean {
   const { world, random, later } = context

@@ -1,8 +1,10 @@
 /**
- * The agents for the simplified simulator, which has a single leader and no Raft (`solo.ts`). Each
- * one is the production agent (`agent/agent.ts`) on a simulated host. It connects to a stub
- * manager, which sends task lists, forwards reports and heartbeats to the leader, and acknowledges
- * committed reports. Messages are lost while the host is partitioned.
+ * The agents of the simplified simulator (`solo.ts`), which has a single leader and no Raft. Each
+ * one is the production agent (`agent/agent.ts`) on a simulated host. Its messages are lost while
+ * the host is partitioned.
+ *
+ * Each agent connects to a stub manager. The stub sends it task lists, forwards its reports and
+ * heartbeats to the leader, and acknowledges committed reports.
  */
 import { Agent, type AgentOutput } from '../../../agent/agent.ts'
 import type { Container } from '../../../agent/runtime/runtime.ts'

@@ -1,9 +1,11 @@
 /**
- * A simplified simulator that finds control loop bugs faster. It runs a single leader with its
- * store and control loops, plus simulated users and agents. There is no Raft, disk or network, so a
- * seed runs six times faster than in the full simulator. Services, updates, drains and disruption
- * budgets occur in many combinations. Leaders change and lose proposed entries, and nodes are
- * partitioned, reboot and return. It uses the full simulator's checkers for the committed state.
+ * A simplified simulator for finding control loop bugs. It runs a single leader with its store and
+ * control loops, plus simulated users and agents. There is no Raft, disk or network, so a seed runs
+ * six times faster than in the full simulator.
+ *
+ * Runs combine services, updates, drains and disruption budgets in many ways. Leader changes lose
+ * proposed entries, and nodes are partitioned or reboot. The full simulator's checkers verify the
+ * committed state.
  */
 import { SwarmError } from '../../../lib/errors.ts'
 import { type Log, silentLog } from '../../../lib/log.ts'
@@ -90,8 +92,8 @@ class Solo {
   readonly #onTrace: ((line: string) => void) | undefined
   readonly #moods: Moods
   /**
-   * Reports every error that the leader logs as a violation, because it always indicates a bug: a
-   * control loop skipped an object, or a request failed an assertion.
+   * Treats every error in the leader's log output as a violation. Such an error always indicates a
+   * bug: either a control loop skipped an object, or a request failed an assertion.
    */
   readonly #log: Log = {
     ...silentLog,
@@ -249,8 +251,8 @@ class Solo {
     const isShort = this.#random.integer(4) === 0
     let looks = 0
     const isOver = (): boolean => isShort && looks++ > 3
-    // Advances the leader's clock in small steps, because a single step of eight seconds would look
-    // like a stall.
+    // Advance the leader's clock in small steps. The leader would mistake a jump of eight seconds
+    // for a stall of its own process.
     while (this.#tickedMs < this.#nowMs) {
       this.#tickedMs = Math.min(this.#nowMs, this.#tickedMs + TICK_MS)
       this.#leadership.tick(this.#tickedMs, true)

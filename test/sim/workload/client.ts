@@ -97,8 +97,8 @@ export class Client {
       }
       this.counts.acknowledged++
       const id = outcome.id || write.seen?.id || ''
-      // Skip the version check when replacing a secret's data, because that creates a new object
-      // that the client has never seen.
+      // Replacing a secret's data creates a new object with a new id. The client has seen no
+      // version of that object, so skip the version check.
       const isSeen = request.kind !== 'remove' && id === write.seen?.id
       const seen = isSeen ? write.seen?.version : undefined
       this.#world.checkers.acknowledged(outcome.index, { table: TABLES[kind], id, name, seen })

@@ -1,8 +1,11 @@
 /**
  * Generates disconnect policies, which decide what happens to a service's tasks when their node is
- * partitioned (docs/disconnect.md). Most services have none. Others delay replacing a task, or keep
- * the original task when its node returns. Some are fenced, so the disconnected agent stops the
- * task itself. Fenced services never use the `start-first` update order.
+ * partitioned (docs/disconnect.md). Most services have no policy. A policy may:
+ * - delay the replacement of a task
+ * - keep the original task when its node returns
+ * - fence the task, so that a disconnected agent stops it
+ *
+ * Fenced services never use the `start-first` update order.
  */
 import type { SeededRandom } from '../../../lib/random.ts'
 import {
@@ -54,8 +57,9 @@ export function drawFencedSpec(name: string, label: string, random: SeededRandom
 }
 
 /**
- * Returns the spec with an update order that the managers accept. They refuse `start-first` for
- * fenced services, whose tasks stop when their agent loses contact.
+ * Switches a fenced service to the `stop-first` order, because the managers refuse `start-first`
+ * for it. A service is fenced if its tasks must stop when their agent loses contact with the
+ * managers.
  */
 export function fitted(spec: ServiceSpec): ServiceSpec {
   if ((spec.task?.disconnect?.stopAfterMs ?? 0) === 0) return spec

@@ -1,7 +1,8 @@
 /**
- * Generates jobs (services whose tasks run to completion, either a set number of times or once per
- * node) and user changes to them. A change reruns the job. The jobs have few tasks, so that they
- * can finish, fail and restart within one simulated run.
+ * Generates jobs, and the changes that users make to them. Each change reruns the job. A job is a
+ * service whose tasks run to completion, either a set number of times or once per node. The
+ * generated jobs have few tasks, so that they can finish, fail and restart within one simulated
+ * run.
  */
 import type { SeededRandom } from '../../../lib/random.ts'
 import {
