@@ -37,8 +37,9 @@ export function refuseOldVersion(view: View, nodeId: string): void {
 }
 
 /**
- * Returns why software of this version cannot be a manager in this cluster, or undefined if it can.
- * After a downgrade, it may be too old to read the cluster's existing data.
+ * Checks whether a manager running software `version` can read this cluster's data. After a
+ * downgrade, the software may be too old. Returns an error message in that case, and undefined
+ * otherwise.
  */
 export function findDowngrade(view: View, version: number = CLUSTER_VERSION): string | undefined {
   const [cluster] = view.clusters.list()
@@ -86,9 +87,9 @@ function findSpec(body: WriteRequest['body']): Spec | undefined {
 }
 
 /**
- * Returns the lowest version among current managers and nodes being promoted. The latter count
- * because they must still be able to join. Returns undefined if any of these nodes has not reported
- * its version.
+ * Returns the lowest version among the managers, or undefined if any of them has not reported its
+ * version. Nodes that are being promoted count as managers. Otherwise the cluster version could
+ * rise above theirs and keep them from joining.
  */
 function lowestVersion(view: View): number | undefined {
   let lowest: number | undefined

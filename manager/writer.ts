@@ -1,11 +1,11 @@
 /**
- * Writer is the leader's write queue. It evaluates requests and runs the control loops one at a
- * time, and each sees the changes of earlier ones, even uncommitted changes. All requests waiting
- * at the same time are batched into one proposal, and callers get their replies when it commits.
- * Refusals wait too, because they may be caused by another request's uncommitted change.
+ * Writer is the leader's write queue. It runs request handlers and control loops one at a time.
+ * Each run sees all earlier changes, even uncommitted ones. Waiting requests are batched into one
+ * proposal, and callers get their replies when it commits. Error replies wait too, because the
+ * error may be caused by another request's uncommitted change.
  *
  * The writer also sets the cluster time stored in log entries. If this manager loses leadership,
- * all uncommitted changes are discarded, and callers get an error saying that the outcome is
+ * all uncommitted changes are discarded. Their callers get an error saying that the outcome is
  * unknown.
  */
 import { assert } from '../lib/assert.ts'
@@ -50,9 +50,11 @@ const BATCH_OBJECTS_MAX = 250
 /** The maximum number of waiting requests. Further requests are refused immediately. */
 const QUEUE_MAX = 20_000
 /**
- * While a control loop has a timer pending, the leader logs the cluster time at least this often.
- * The actual interval is a quarter of the remaining wait. A new leader resumes from the last logged
- * time, so without these writes, frequent leader changes could keep a timer from ever expiring.
+ * The longest interval between writes of the cluster time to the log while a control loop's timer
+ * is pending. Up to this limit, the interval is a quarter of the timer's remaining time.
+ *
+ * A new leader's clock resumes from the last logged time. Without these writes, each leader change
+ * would set the clock back, and a timer might never expire.
  */
 const TIME_ENTRY_MAX_MS = 5_000
 const TIME_ENTRY_MIN_MS = 1_000
@@ -90,14 +92,15 @@ export type WriterRun = {
 type Answer = { readonly origin: Origin; readonly outcome: Omit<WriteReply, 'index'> | SwarmError }
 export type Waiting = { readonly origin: Origin; readonly request: WriteRequest }
 /**
- * Error responses that the leader is holding back. They are sent once a quorum has confirmed its
- * leadership and any earlier proposals that may have caused them have committed.
+ * Error replies that the leader is holding back. They are sent once both conditions hold:
+ * - A quorum has confirmed that this manager is still the leader.
+ * - All earlier proposals have committed, because the errors may depend on them.
  */
 type Confirming = {
   readonly answers: readonly Answer[]
   /**
-   * The number of the proposal that must be committed before these refusals are sent. It is the
-   * newest proposal that was in flight when the requests were refused, or 0 if there was none.
+   * These error replies wait until the proposal with this number commits. It is the newest proposal
+   * that was uncommitted when the requests were refused, or 0 if there was none.
    */
   readonly after: number
   /**
@@ -374,9 +377,9 @@ export class Writer {
   }
 
   /**
-   * Replies to refused requests when there is no new log entry to propose. A refusal may depend on
-   * earlier uncommitted proposals, so the replies wait until those commit and a quorum confirms
-   * that this manager is still the leader.
+   * Schedules the error replies for a batch of requests that changed nothing. The errors may depend
+   * on uncommitted proposals, so the replies wait until those commit. They also wait until a quorum
+   * confirms that this manager is still the leader.
    */
   #confirm(answers: readonly Answer[]): void {
     const id = ++this.#sequence

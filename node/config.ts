@@ -66,8 +66,8 @@ export type Config = {
    */
   readonly engineSocket: string | undefined
   /**
-   * Whether to replace this manager's Raft log with a copy from the other managers at startup. This
-   * applies to a single start, so it is not allowed in the configuration file.
+   * Whether to replace this manager's Raft log with a copy from the other managers at startup. The
+   * configuration file cannot set this, because the log would then be replaced on every start.
    */
   readonly isRebuild: boolean
 }

@@ -1,9 +1,11 @@
 /**
  * Releases an idle daemon's unused memory to the operating system. V8 runs with a large young
- * generation, which speeds up a busy manager. V8 never shrinks it on its own, so an idle daemon
- * would hold on to about 40 MB. Only a full garbage collection (`--expose-gc`, docs/cli.md) frees
- * this memory. That blocks the main thread for 60 to 120 ms, so it runs rarely. Daemons with a
- * large live heap skip it, because it would take longer and save relatively little.
+ * generation, which speeds up a busy manager. V8 never shrinks that space on its own, so an idle
+ * daemon would waste about 40 MB.
+ *
+ * Only a full garbage collection (`--expose-gc`, docs/cli.md) frees this memory. The collection
+ * blocks the main thread for 60 to 120 ms, so it runs rarely. It is skipped if the live heap is
+ * large, because it would then take longer and save relatively little.
  */
 import { systemClock } from './io/clock.ts'
 

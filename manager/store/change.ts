@@ -1,9 +1,10 @@
 /**
  * A Change creates, updates or removes one object. Reconcilers and request handlers return changes,
- * the leader writes them into log entries, and the store applies them. The store then sets the
- * object's `meta`, which contains its version and times. This file also converts changes to and
- * from their form in log entries, and checks the object version that a client has sent with an
- * update.
+ * and the leader writes them into log entries. When the store applies a change, it sets the
+ * object's `meta` (version and timestamps).
+ *
+ * This file also converts changes to and from their log format, and rejects client updates that are
+ * based on an outdated object.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -45,11 +46,11 @@ export function changedId(change: Change | Step): string {
 }
 
 /**
- * Throws if the object has changed since the client read it. `version` is the version the client
- * read, which is the index of the log entry that last changed the object.
+ * Throws if the object has changed since the client read it at `version`. An object's version is
+ * the index of the log entry that last changed it.
  *
- * An object with uncommitted changes on the leader has version 0. All updates to it are refused,
- * because no client can have seen those changes.
+ * On the leader, an object has version 0 while it has uncommitted changes. No client can have seen
+ * those changes, so this function always throws for such an object.
  */
 export function requireVersion(object: Tables[TableName], version: number): void {
   const current = object.meta?.version ?? 0

@@ -1,13 +1,13 @@
 /**
  * Computes a digest (a hash) of all objects in the store. Managers compare digests to detect
- * divergence. The digest is the sum of the objects' 128-bit hashes, added word by word modulo 2^32,
- * so it does not depend on the order of changes. Each object's hash is kept so that it can be
- * subtracted when the object changes. The digest is not designed to resist forgery.
+ * divergence. The digest is not designed to resist forgery. It is the sum of the objects' 128-bit
+ * hashes, so the order of changes does not matter. When an object changes, its old hash is
+ * subtracted and its new hash is added.
  *
- * Hashing is expensive, and objects often change several times in a row, so a change only marks its
- * object as *stale*. A request for the current digest is called a *cut*. After a cut, the stale
- * objects are hashed as they were at that moment, a few at a time, while the store continues to
- * change.
+ * Hashing is expensive, and objects often change several times in a row. So a change only marks its
+ * object as *stale*, and hashing waits until a digest is requested. Such a request is called a
+ * *cut*. The stale objects are then hashed a few at a time, as they were at the cut. Meanwhile, the
+ * store can keep changing.
  */
 import { defined } from '../../lib/assert.ts'
 import { sha256 } from '../../lib/crypto.ts'
@@ -92,8 +92,8 @@ export class Digest {
   }
 
   /**
-   * Requests a digest of the current state. `find` must keep returning objects as they are now,
-   * even after later changes. Do not call this while a log entry is only partly applied.
+   * Requests a digest of the current state. The hashing happens later, so `find` must read from a
+   * frozen copy of this state. Do not call this while a log entry is only partly applied.
    */
   cut(find: FindBody): Cut {
     const made = new Pending(this.#stale, find)

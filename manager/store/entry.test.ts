@@ -45,9 +45,9 @@ test('an entry carries changes of every table there and back, without meta', () 
 })
 
 test('a newer kind of change or object is refused with what to do', () => {
-  // Hand-written protobuf bytes of log entries that a newer version of the program could write.
-  // Field 3 of an entry holds its changes. In a change, field 1 is the kind, and field 15 is a type
-  // of object that this version does not know.
+  // Hand-written protobuf bytes for two log entries from a future version of tsswarm. Each entry
+  // has one change (field 3). The first change has an unknown kind (field 1). The second has an
+  // unknown object type (field 15).
   const newerKind = new Uint8Array([0x1a, 2, 0x08, 9])
   const newerObject = new Uint8Array([0x1a, 2, 0x7a, 0])
 

@@ -18,8 +18,8 @@ import { findValue, hashedKey, newEdit, newTree, orderedKey, walkTexts } from '.
 const KEYS = ['a', 'b', 'c']
 
 /**
- * The same index in both implementations: `late` is lazy and `prompt` is eager. `edit` is the
- * copy-on-write token, which allows in-place changes to the tree nodes created with it.
+ * Two implementations of the same index: `late` is updated lazily, and `prompt` eagerly. `edit` is
+ * their copy-on-write token. Tree nodes created with that token may be changed in place.
  */
 type Fork = { late: LateIndex; prompt: IndexTree; edit: ReturnType<typeof newEdit> }
 
@@ -76,8 +76,8 @@ function add(fork: Fork, link: Link): void {
 }
 
 /**
- * Returns the index changes that move an id from its current key to `key`. If the id is already
- * under `key`, it is just removed.
+ * Returns the index changes that toggle whether the id `text` is listed under `key`. If the id is
+ * listed there, it is removed. Otherwise it is added there and removed from any other key.
  */
 function toggle(tree: IndexTree, text: string, key: string): readonly Link[] {
   const content = contentOf(tree)

@@ -1,11 +1,11 @@
 /**
  * An index tree maps each key to the ids of the objects with that key. An eager index is updated on
- * every change. A lazy index (`LateIndex`) records changes in a list and applies them on the next
+ * every change. A lazy index (`LateIndex`) buffers changes in a list and applies them on the next
  * read. This is faster for indexes that change often and are rarely read, such as tasks by node
  * (see docs/store.md).
  *
- * Both kinds are persistent, like the trees in `tree.ts`: later changes do not affect a copy. A
- * lazy index therefore appends to its list in place only if no copy can share the list.
+ * As with the trees in `tree.ts`, changing an index never affects earlier copies of it. Copies of a
+ * lazy index can share its list, so a change is appended in place only while the list is unshared.
  */
 import { assert, defined } from '../../lib/assert.ts'
 import {
@@ -51,15 +51,15 @@ export function withLinks(tree: IndexTree, links: readonly Link[], edit: Edit): 
 /** A lazy index, which buffers changes and applies them to its tree only when it is read. */
 export type LateIndex = {
   /**
-   * The copy-on-write token that created this version of the index. Until the index is read,
-   * changes with the same token are appended to `links` in place. Any other change creates a new
-   * version.
+   * The copy-on-write token that created this version of the index. A change is appended to `links`
+   * in place if it has the same token and this version has not been read yet. Otherwise the change
+   * creates a new version.
    */
   readonly edit: Edit
   readonly links: Link[]
   /**
-   * The number of buffered changes not yet applied to a tree, including those of older versions in
-   * the `before` chain.
+   * How many changes are waiting to be applied to the tree. This includes the changes buffered in
+   * older versions of the index (see `before`).
    */
   count: number
   /**

@@ -1,11 +1,11 @@
 /**
- * PendingTable is one table of the working view, where the leader prepares changes. It overlays the
- * store's objects with changes that the store has not applied yet. A change is *open* until it is
- * proposed to Raft, and *proposed* until it is applied. The table keeps each object's intermediate
- * states so that open changes can be reverted.
+ * PendingTable is one table of the working view, where the leader prepares changes. It shows the
+ * store's objects with the leader's pending changes applied on top. A pending change is *open*
+ * until it is proposed to Raft. It is then *proposed* until the store applies it. The table keeps
+ * each object's intermediate states so that open changes can be reverted.
  *
- * Invariant: each object in `table` reflects its last pending change, or is the store's object if
- * no change is pending.
+ * Invariant: `table` holds each object as of its last pending change. For an object without pending
+ * changes, it holds the store's object.
  */
 import { assert, defined } from '../../lib/assert.ts'
 import { emptyMeta, type Meta } from '../../proto/gen/objects.ts'
@@ -92,8 +92,8 @@ export class PendingTable<K extends TableName> {
    */
   commit(ids: readonly string[]): void {
     for (const id of ids) this.#shift(id)
-    // With no changes pending, this table must equal the store's table. Copying that table is
-    // faster than updating objects one by one.
+    // If no changes are pending, this table must end up equal to the store's table. In that case,
+    // copy the store's table, which is faster than updating objects one by one.
     if (this.#proposed.size === 0 && this.#open.size === 0) this.table.adopt(this.#base, ids)
     else for (const id of ids) this.#settle(id)
   }

@@ -11,9 +11,8 @@ import type { AccessTableName, TableName, View } from './view.ts'
 export type Round = {
   readonly view: View
   /**
-   * The ids of objects that were created, changed or removed since this control loop last ran. They
-   * include objects that the loop itself has changed, unless it keeps track of its own changes
-   * (`Loop.knowsOwn`).
+   * The ids of objects that were created, changed or removed since this control loop last ran. The
+   * loop's own changes are included, unless the loop sets `Loop.knowsOwn` to track them itself.
    */
   readonly changed: Changed
   /**

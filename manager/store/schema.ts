@@ -230,8 +230,8 @@ function isSameSlot(before: Task, after: Task): boolean {
 }
 
 /**
- * Returns the indexes of secrets or configs. Several secrets or configs with the same name are
- * versions of one object.
+ * Returns the index definitions for the secrets table or the configs table. Names are not unique in
+ * these tables, because all versions of a secret or config share its name.
  */
 function versionIndexes<T extends Secret | Config>(): readonly Index<T>[] {
   return [

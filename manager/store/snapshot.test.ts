@@ -82,8 +82,8 @@ test('any changed byte of the objects is found', () => {
     damaged[i] = (damaged[i] ?? 0) ^ 1
     try {
       const store = restore(damaged, [1_000])
-      // The digest covers only the objects, so damage to the log index or the cluster time goes
-      // unnoticed here. In production, the checksum of the snapshot file detects it.
+      // Count the damage as missed only if the log index and cluster time are intact. The digest
+      // does not cover those two fields. In production, the snapshot file's checksum protects them.
       if (store.view().index === 3 && store.view().timeMs === 1_000) missed.push(i)
     } catch (error) {
       if (!(error instanceof Error)) throw error
@@ -126,7 +126,7 @@ function restore(bytes: Uint8Array, cuts: readonly number[]): Store {
 
 /**
  * Returns the end offset of the first record, which is the snapshot header. The header is shorter
- * than 128 bytes.
+ * than 128 bytes, so its length prefix is a single byte.
  */
 function recordEnd(bytes: Uint8Array): number {
   return 1 + (bytes[0] ?? 0)

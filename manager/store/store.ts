@@ -26,8 +26,8 @@ import { Working } from './working.ts'
  */
 export const DIGEST_INTERVAL = 1_024
 /**
- * How many recent digests (state hashes) the store keeps. It needs several, because the leader's
- * digest for a log index arrives in a later entry.
+ * How many recent digests (state hashes) the store keeps. The leader's digest for a log index
+ * arrives in a later entry. The store must keep its own digest until then to compare the two.
  */
 const DIGESTS_MAX = 8
 /**
@@ -74,8 +74,8 @@ export class Store {
   #view: View | undefined
   #working: Working | undefined
   /**
-   * The `meta` (version and timestamps) of the last changed object. To save memory, the next object
-   * reuses it if the values match.
+   * The most recently assigned `meta` (version and timestamps). To save memory, the next changed
+   * object shares it if that object needs the same values.
    */
   #meta: Meta = emptyMeta
   readonly #find: FindBody = (table, id) => bodyIn(this.#tables, table, id)
@@ -220,8 +220,8 @@ export class Store {
     const { before, after } = this.#tables.tasks.replace(step.id, (there) =>
       withMeta(takeTaskStep(there, step), this.#metaAfter(there, wallMs)),
     )
-    // Reuse the existing object's id string, so that the log entry's copy does not stay in memory
-    // as a duplicate.
+    // `step.id` has the same value as `before.id`, but is a separate string in memory. Use
+    // `before.id` so that the duplicate can be freed.
     return { kind: 'update', table: 'tasks', id: before.id, before, after }
   }
 

@@ -70,8 +70,8 @@ export function tablesOf(view: View): TableSet {
 function tableOf<K extends TableName>(view: TableViews, name: K): Table<K> {
   const table: unknown = view[name]
   if (table instanceof Table) return table
-  // A caller with restricted access has a filtered view instead of a real table. Build a table from
-  // the objects it may see.
+  // For a caller with restricted access, the view holds a filtered wrapper instead of a real Table.
+  // Copy the objects that the caller may see into a new Table.
   const copy = new Table<K>(SCHEMA[name])
   for (const object of view[name].list()) copy.create(object)
   return copy

@@ -38,8 +38,8 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
   #size = 0
   #rows: Node<Tables[K]> = newTree()
   /**
-   * A cache of every object read or written since `remember` was called, keyed by id. Lookups take
-   * about ten times as long without it. Undefined if the table does not need a cache.
+   * A lookup cache of every object read or written since `remember` was called, keyed by id. It
+   * makes lookups about ten times faster. Undefined until `remember` turns it on.
    */
   #recent: Map<string, Tables[K]> | undefined
   /**
@@ -122,8 +122,8 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
   }
 
   /**
-   * Makes this table equal to `other`. The two may differ only in the objects listed in `ids`, and
-   * each of those must exist in both tables or in neither.
+   * Makes this table equal to `other`. `ids` must list every object that differs between the two
+   * tables. No object may exist in only one of them.
    */
   adopt(other: Table<K>, ids: readonly string[]): void {
     other.#share()

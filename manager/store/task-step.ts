@@ -1,8 +1,8 @@
 /**
- * A task step is a delta encoding of a task update in a log entry. It contains only the new values,
- * since little besides the status changes after a task is created. Logging whole tasks, with their
- * specs and names, would triple the size of entries and make every manager decode the same strings
- * repeatedly.
+ * A task step is a delta encoding of a task update in a log entry. It contains only the changed
+ * fields, which usually means little more than the status. Logging whole tasks, with their specs
+ * and names, would triple the size of entries. Every manager would also have to decode the same
+ * strings repeatedly.
  */
 import { isEqual } from '../../lib/equal.ts'
 import { emptyTask, type Task } from '../../proto/gen/objects.ts'
@@ -33,9 +33,10 @@ export function findTaskStep(before: Task, after: Task): Task | undefined {
 }
 
 /**
- * Applies a delta (a step) to a task and returns the new task. Add a field here only once every
- * supported tsswarm version can read it from a step. Until then, a change to that field must log
- * the whole task.
+ * Applies a delta (a step) to a task and returns the new task.
+ *
+ * Do not add a field to this function until every supported tsswarm version can read that field
+ * from a step. Until then, the whole task must be logged when the field changes.
  */
 export function takeTaskStep(before: Task, step: Task): Task {
   return {

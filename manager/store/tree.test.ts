@@ -43,8 +43,9 @@ test('orderedKey() tells ids apart that differ in one of their first ten charact
 })
 
 /**
- * Random keys from a small set, so that operations often hit the same key. The tree compares keys
- * by prefix first, so many of these keys share a long prefix to force full string comparisons.
+ * Generates keys from a small set, so that operations often hit the same key. Many keys share a
+ * long prefix. This tests the full string comparison, which the tree uses only when prefixes are
+ * equal.
  */
 const text = fc.oneof(
   fc.integer({ min: 0, max: 400 }).map((i) => `prefixed${i}`),

@@ -10,8 +10,8 @@
 import { assert, defined } from '../../lib/assert.ts'
 
 /**
- * A tree key. Keys sort by numeric rank first, then by text. Ranks are faster to compare because
- * they are contiguous in memory, while strings are scattered.
+ * A tree key. Keys sort by `rank`, a number derived from the text, and then by `text`. Comparing
+ * ranks is faster because a node's ranks are contiguous in memory, while its strings are scattered.
  */
 export type Key = { readonly rank: number; readonly text: string }
 
@@ -37,8 +37,8 @@ export type Node<V> = {
    */
   readonly edit: Edit
   /**
-   * The copy-on-write token that owns this node's arrays `ranks` and `texts`. Only a change with
-   * the same token may modify them in place, because copies of the node may share them.
+   * The copy-on-write token that owns this node's arrays `ranks` and `texts`. Copies of the node
+   * may share these arrays, so a change with any other token must copy them before modifying them.
    */
   keysEdit: Edit
   ranks: number[]
@@ -56,7 +56,7 @@ const WIDTH = 32
 const SMALL = WIDTH / 4
 /**
  * How many leading characters of a key are packed into its rank, a number used for fast
- * comparisons. Any more could exceed the largest safe integer.
+ * comparisons. With more characters, the rank could exceed `Number.MAX_SAFE_INTEGER`.
  */
 const RANK_CHARACTERS = 10
 const CLASSES = 39
@@ -64,8 +64,10 @@ const CLASSES = 39
 /**
  * Returns a key that sorts like `text` but compares faster. The first ten characters are packed
  * into a number, the rank. The texts are compared only if the ranks are equal, which is rare for
- * ids. Each digit and lower-case letter has its own code. Other characters share a few codes, so
- * packing stops after the first of them.
+ * ids.
+ *
+ * Only digits and lower-case letters have unique codes in the rank. Packing stops after any other
+ * character, because its shared code could otherwise put keys in the wrong order.
  */
 export function orderedKey(text: string): Key {
   let rank = 0
@@ -79,9 +81,9 @@ export function orderedKey(text: string): Key {
 }
 
 /**
- * Character codes for packing a key's prefix into a number that is fast to compare. Ids use digits
- * and lower-case letters, so each of those has its own code. The ASCII characters between the two
- * ranges share BETWEEN, and those after `z` share ABOVE.
+ * The shared character codes in a key's numeric rank. BETWEEN stands for every character between
+ * `9` and `a`, and ABOVE for every character after `z`. Digits and lower-case letters have unique
+ * codes, because ids consist of them.
  */
 const BETWEEN = 11
 const ABOVE = 38
@@ -153,8 +155,8 @@ export type LeafPosition<V> = {
 }
 
 /**
- * Returns the position of an existing key, so that its value can be replaced in place. First copies
- * any nodes on the path that are shared with older versions of the tree.
+ * Returns the position of an existing key, so that its value can be replaced in place. Nodes on the
+ * path to the key are copied first if older versions of the tree share them.
  */
 export function ownPosition<V>(from: Node<V>, key: Key, edit: Edit): LeafPosition<V> {
   const root = owned(from, edit)
@@ -309,8 +311,8 @@ function insertOwnKey<V>(node: Node<V>, position: number, { rank, text }: Key): 
     insertAt(node.texts, position, text)
     return
   }
-  // `toSpliced` copies and inserts in one step. Copying first and inserting afterwards would
-  // allocate twice and leave unused capacity.
+  // The key arrays are shared, so they must be copied. `toSpliced` copies and inserts in one step.
+  // Doing this in two steps would allocate twice and leave unused capacity.
   node.keysEdit = node.edit
   node.ranks = node.ranks.toSpliced(position, 0, rank)
   node.texts = node.texts.toSpliced(position, 0, text)
@@ -345,8 +347,9 @@ function ownedChild<V>(parent: Node<V>, children: Node<V>[], position: number): 
 function splitChild<V>(parent: Node<V>, position: number, key: Key): void {
   const children = childrenOf(parent)
   const child = childAt(children, position)
-  // Detect keys arriving in ascending order, as they do from a snapshot. Splitting in the middle
-  // would then leave every left node permanently half empty.
+  // If the new key sorts after all existing keys, split near the end instead of in the middle. Keys
+  // from a snapshot arrive in ascending order, so the left node would never get another key and
+  // would stay half empty.
   const ascends = position === children.length - 1 && isBelow(child, WIDTH - 1, key)
   splitAt(parent, position, ascends ? WIDTH - 2 : WIDTH / 2)
 }

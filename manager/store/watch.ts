@@ -1,8 +1,8 @@
 /**
- * The store's change feed. Each subscriber has a queue that receives every applied log entry with
- * changes, in order and exactly once. If the queue overflows or a snapshot replaces the state, the
- * subscriber gets a `reset` instead. It must then reread everything from a current view, and the
- * feed continues with later entries.
+ * The store's change feed. Each subscriber has a queue. Every applied log entry that changes
+ * objects is added to it, in order and exactly once. If the queue overflows or a snapshot replaces
+ * the state, the subscriber gets a `reset` instead. The subscriber must then reread everything from
+ * a current view, and the feed continues with later entries.
  */
 import type { TableName, Tables } from './view.ts'
 
@@ -35,9 +35,9 @@ export type Delivery =
 
 export type SubscribeOptions = {
   /**
-   * The maximum number of changed objects in the queue. If there are more, even in a single log
-   * entry, the queue is replaced with a `reset`. This tells the subscriber to read the whole state
-   * again.
+   * The maximum number of object changes that the queue can hold. A single large log entry can
+   * exceed it. On overflow, the queued entries are replaced with a `reset`, which tells the
+   * subscriber to reread the whole state.
    */
   readonly eventsMax: number
 }

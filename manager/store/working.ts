@@ -1,12 +1,12 @@
 /**
- * Working is the view where the leader prepares changes. It combines the latest applied state with
- * the leader's own unapplied changes. The leader runs a request handler or the reconcilers on this
- * view, proposes the resulting changes, and continues without waiting.
+ * Working is the view where the leader prepares changes. It shows the latest applied state with the
+ * leader's unapplied changes on top. The leader runs request handlers and reconcilers on this view
+ * and proposes their changes without waiting for the commit. Other code decides when to propose and
+ * how to reply to clients.
  *
- * Once the store applies a proposal, the view switches to the store's new objects. Until then,
- * changed objects have `meta.version` 0 (docs/store.md). Other code decides when to propose and how
- * to reply to clients. If the manager loses leadership, the view is closed and its pending changes
- * are discarded without ever reaching the store.
+ * A changed object has `meta.version` 0 until the store applies the change (docs/store.md). The
+ * view then shows the store's object instead. If the manager loses leadership, the view is closed
+ * and its pending changes are discarded.
  */
 import { assert } from '../../lib/assert.ts'
 import { type Change, changedId, type Put } from './change.ts'

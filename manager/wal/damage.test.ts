@@ -66,8 +66,8 @@ class Member {
   }
 
   /**
-   * Opens the log and returns everything that a starting member reads from it. Afterwards, the disk
-   * is restored to its earlier state.
+   * Opens the log and returns everything that a Raft member would read from it at startup. Opening
+   * modifies files, so the disk is restored to its earlier state afterward.
    */
   look(): Found {
     const [copy, mark] = [DIRECTORY, 'identity'].map((name) => this.disk.snapshotDirectory(name))

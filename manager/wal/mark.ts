@@ -1,12 +1,12 @@
 /**
  * The mark is a small file that identifies the last log record known to be durable. If the log ends
- * before that record, acknowledged data has been lost: either the newest files are missing, or the
- * log directory was replaced with an older copy. Nothing inside the directory could reveal this, so
- * the mark is stored outside it.
+ * before that record, acknowledged data has been lost. Either the newest files are missing, or the
+ * log directory was replaced with an older copy. The mark is stored outside that directory, so that
+ * it is not replaced along with the log.
  *
- * The mark is updated after every log sync, but is itself synced only when a new segment starts.
- * After a crash it may lag behind the log, but it is never ahead. It is not encrypted, because it
- * guards against accidents, not attackers. docs/log.md describes the format.
+ * The mark is written after every log sync, but synced only when a new segment starts. After a
+ * crash it may lag behind the log, but it is never ahead. It is not encrypted, because it guards
+ * against accidents, not attackers. docs/log.md describes the format.
  */
 import { crc32c } from '../../lib/crc32c.ts'
 import { type Disk, isDiskError } from '../../lib/disk.ts'

@@ -66,8 +66,8 @@ type State = {
 }
 
 /**
- * All states that the log is allowed to have after a crash, from the last synced state to the last
- * written one.
+ * Tracks the states that the log is allowed to have after a crash. These are the last synced state
+ * and every state written since.
  */
 class Model {
   candidates: readonly State[] = [
@@ -306,9 +306,9 @@ class OracleRun {
       if (isDiskError(error, 'enospc')) this.#model.candidates = before
       throw error
     }
-    // The log syncs all earlier data before each write. So a crash can only leave the state just
-    // before or just after this write. A deferred write syncs nothing, so older states remain
-    // possible.
+    // Before each write, the log syncs all earlier data. A crash can then leave only two states:
+    // the one before this write and the one after it. A deferred write skips that sync, so older
+    // states remain possible.
     if (!isDeferred) this.#model.candidates = this.#model.candidates.slice(-2)
   }
 }

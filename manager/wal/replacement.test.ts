@@ -110,8 +110,8 @@ test('nothing of the old log is left once the new one has made a snapshot of its
   wal.setKeys(KEYS)
   wal.compact(11)
 
-  // Only the new log's first segment recorded the replacement. Compaction has removed that segment,
-  // so `findReplacement` must now find nothing.
+  // `findReplacement` reads the new log's first segment, the only one that names the replaced log.
+  // Compaction has removed that segment, so the call must find nothing.
   expect(findReplacement(made.disk, DIRECTORY, { keys: KEYS, raftId: 7 })).toBeUndefined()
   expect(made.open(NEW).snapshot?.index).toBe(11)
 })

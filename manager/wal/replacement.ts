@@ -1,12 +1,11 @@
 /**
- * Replaces a Raft member's log with a new member's log in the same directory. The new log starts
- * from a state derived from the old one. `--force-new-cluster` uses this to recover a cluster that
- * has lost quorum.
+ * Replaces a Raft member's log with a new member's log in the same directory. `--force-new-cluster`
+ * uses this to recover a cluster that has lost quorum. The caller derives the new log's initial
+ * state from the old log, and changes the node's Raft id (see docs/log.md).
  *
- * The replacement is atomic. The new snapshot is written first, followed by the new log's first
- * segment, which identifies the replaced log. Renaming that segment to its final name invalidates
- * all older segments. Callers compute the new state and change the node's Raft id (see
- * docs/log.md).
+ * The new snapshot is written first. Next comes the new log's first segment, which names the
+ * replaced log. Once that segment is renamed to its final name, all older segments are ignored.
+ * This makes the replacement atomic.
  */
 import { type Disk, isDiskError } from '../../lib/disk.ts'
 import type { SnapshotMeta } from '../../proto/gen/wal.ts'

@@ -1,7 +1,8 @@
 /**
  * Rebuilds a Raft member's state from the log files written by `wal.ts`. The log is a series of
  * batches, applied in order. A new entry replaces all earlier entries with the same or a higher
- * index. A snapshot replaces the entries it covers, or the whole log if it came from the leader.
+ * index. A local snapshot replaces the entries it covers. A snapshot from the leader replaces the
+ * whole log.
  *
  * This file also detects damage that no single file reveals: missing segments, missing entries, and
  * entries that do not line up with the snapshot.
@@ -105,8 +106,8 @@ class ReplayState {
 
   /**
    * Starts replaying a segment. Its first record names the snapshot that was current when the
-   * segment was created. For every segment but the oldest, that must be the latest snapshot
-   * replayed so far, or the log is damaged.
+   * segment was created. Throws a damage error if the preceding segments ended with a different
+   * snapshot. The oldest segment has no predecessor, so it is not checked.
    */
   enter(head: SegmentHead, isOldest: boolean): void {
     const { hardState, snapshot } = head.metadata
@@ -140,8 +141,8 @@ class ReplayState {
 
   finish(directory: string): Pick<Replayed, 'hardState' | 'snapshot' | 'entries'> {
     const index = this.#snapshot?.index ?? 0
-    // Drop the entries that the newest snapshot covers. Compaction may have removed some of them
-    // already, so only the entries after the snapshot must be complete.
+    // Drop the entries that the newest snapshot covers. Check for missing entries only after the
+    // snapshot, because compaction may have removed earlier ones.
     const entries = this.#entries.filter((entry) => entry.index > index)
     const first = entries[0]
     if (first !== undefined && first.index !== index + 1) {

@@ -1,12 +1,14 @@
 /**
- * A segment is one file of the log. Its first record holds the log's owner and the state at the
- * start of the segment. Batches of changes follow, which `replay.ts` turns into the current state.
+ * A segment is one file of the log. Its first record names the log's owner and holds the starting
+ * state. Batches of changes follow, which `replay.ts` turns into the current state.
  *
- * This file also distinguishes torn (interrupted) writes from damage. Invalid bytes count as torn
- * only if they follow the newest segment's last valid record, include an all-zero sector, and have
- * no record after them. Torn bytes are dropped, because they were never acknowledged. All other
- * invalid bytes are damage. In an older segment, bytes after the last record are ignored. The next
- * segment's first sequence number identifies that last record.
+ * A torn (interrupted) write was never acknowledged, so it is dropped. Invalid bytes count as a
+ * torn write if all of these hold, and as damage otherwise:
+ * - They follow the last valid record of the newest segment.
+ * - They include an all-zero sector.
+ * - No record comes after them.
+ *
+ * An older segment is read only up to the sequence number at which the next segment starts.
  */
 import { assert } from '../../lib/assert.ts'
 import { type Disk, readFile } from '../../lib/disk.ts'
@@ -118,8 +120,10 @@ export function checkIdentity(file: string, found: WalIdentity, expected: WalIde
 
 /**
  * Calls `visit` for each batch in a segment, in order. Throws if the segment is damaged.
- * `nextFirstSequence` is the next segment's first sequence number, used to detect batches missing
- * from the end. It is undefined for the newest segment, whose last record may be torn.
+ *
+ * `nextFirstSequence` is the sequence number at which the next segment starts. If this segment ends
+ * before that number, batches are missing. Pass undefined for the newest segment, whose last record
+ * may be torn.
  */
 export function readBatches(
   disk: Disk,
@@ -187,8 +191,8 @@ type Stop = {
 function judgeEnd(head: SegmentHead, bytes: Uint8Array, stop: Stop): SegmentEnd {
   const { at, lastAt, sequence, frame } = stop
   const { path, metadata } = head
-  // A segment is preallocated to its full length before it gets its final name, so a crash cannot
-  // leave a shorter file. Treat one as damage.
+  // A file of the wrong length is damaged. A crash cannot explain it, because a segment is
+  // preallocated to its full length before it gets its final name.
   if (bytes.length !== metadata.sizeBytes) {
     const reason = `it is cut off, its length is no longer ${metadata.sizeBytes}`
     throw newDamageError(path, bytes.length, reason)

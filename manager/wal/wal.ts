@@ -88,8 +88,10 @@ export type WalBatch = {
 /**
  * Opens or creates the log in `directory`. The log contains everything that was synced, and
  * possibly the last unsynced batch. Every open starts a new segment, so old segments are never
- * appended to. Throws if the files belong to another member (`failed-precondition`), if they are
- * damaged or an older copy (`data-loss`), or if the disk is full.
+ * appended to. Throws if:
+ * - The files belong to another member (`failed-precondition`).
+ * - The files are damaged or were replaced with an older copy (`data-loss`).
+ * - The disk is full.
  */
 export function openWal(disk: Disk, directory: string, options: WalOptions): OpenedWal {
   makeDirectory(disk, directory)
@@ -129,8 +131,8 @@ export class Wal {
   /** Whether writing the current commit index has been deferred to the next batch. */
   #isCommitDeferred = false
   /**
-   * The Raft id of the member whose log this one replaces. It is 0 if there is none, or once the id
-   * has been written to a new segment file.
+   * If this log replaces another member's log, that member's Raft id, and otherwise 0. It is
+   * written to the next new segment and then reset to 0.
    */
   #replacesRaftId: number
   readonly #mark: MarkWriter | undefined
@@ -163,11 +165,11 @@ export class Wal {
     this.#snapshot = replayed.snapshot
     this.#lastIndex = replayed.entries.at(-1)?.index ?? replayed.snapshot?.index ?? 0
     const last = replayed.last
-    // Overwrite the last segment if it has no batches. Each start creates a segment, so a daemon in
-    // a restart loop would otherwise fill the disk.
+    // Every daemon start creates a segment. Overwrite the last segment if it has no batches, so
+    // that a restart loop cannot fill the disk with empty segments.
     const isReplaced = last !== undefined && last.end.nextSequence === last.head.firstSequence + 1
-    // After `force-new-cluster`, the first segment records the Raft id of the member whose log was
-    // replaced. If that segment is overwritten now, the new one must inherit the id.
+    // After `force-new-cluster`, the new log's first segment holds the Raft id of the old log's
+    // owner. If that segment is about to be overwritten, carry the id over to its replacement.
     const inherited = isReplaced ? last.head.metadata.replacesRaftId : 0
     this.#replacesRaftId = replacesRaftId ?? inherited
     this.#segments = replayed.segments.slice(0, isReplaced ? -1 : undefined)
@@ -179,14 +181,15 @@ export class Wal {
     }
     const { path } = last.head
     const { lastAt, offset } = last.end
-    // Rewrite the last record so that the next sync makes it durable. After a killed process or a
-    // failed sync, the record may exist only in the page cache, where the kernel may have wrongly
-    // marked it clean.
+    // If the process was killed or a sync failed, the last record may exist only in the page cache.
+    // The kernel may even have marked its pages clean, so a sync alone could skip them. Rewrite the
+    // record before syncing.
     disk.write(path, lastAt, disk.read(path, lastAt, offset - lastAt))
     disk.sync(path)
     this.#writer = this.#beginSegment(0)
-    // Truncate the torn write only after the new segment exists. The new segment's first sequence
-    // number proves that those bytes were never acknowledged.
+    // Truncate any torn write only after the new segment exists. That segment's first sequence
+    // number shows where this one ends, which proves that the truncated bytes were never
+    // acknowledged.
     disk.truncate(path, offset)
   }
 
@@ -205,10 +208,12 @@ export class Wal {
   }
 
   /**
-   * Writes a batch atomically. It is durable only after `sync`. Any earlier unsynced batch is
-   * synced first. A change to just the commit index is deferred to the next batch, because losing
-   * it is harmless. On a full disk (`resource-exhausted`), nothing changes and the caller can
-   * retry. Any other error stops the log.
+   * Writes a batch atomically, after syncing any earlier batch. The new batch is durable only after
+   * `sync`. If only the commit index changed, it is written with the next batch instead, because
+   * losing it is harmless.
+   *
+   * On a full disk, throws `resource-exhausted` and changes nothing, so the caller can retry. Any
+   * other error stops the log permanently.
    */
   append(batch: WalBatch): void {
     const { hardState = this.#hardState, entries = [], snapshot } = batch
@@ -307,10 +312,12 @@ export class Wal {
   }
 
   /**
-   * Removes segment files that contain only entries up to `index` and are covered by the newest
-   * snapshot. Also removes old snapshot files, keeping the newest one and `oldSnapshots` older ones
-   * (at least one). If a removed snapshot was being sent to a follower, the transfer fails with
-   * `not-found` and restarts with a newer one.
+   * Removes segment files whose entries are all at or below `index` and covered by the newest
+   * snapshot.
+   *
+   * Also removes old snapshot files. It keeps the newest snapshot plus `oldSnapshots` older ones,
+   * and always at least one older snapshot. If a removed snapshot was being sent to a follower, the
+   * transfer fails with `not-found` and restarts with a newer snapshot.
    */
   compact(index: number, oldSnapshots = 0): void {
     this.sync()

@@ -240,7 +240,7 @@ export class AgentShell implements LoopPart {
       this.#options.log.warn({ error }, 'networks could not be set up')
     }
     // Report the networks as configured even after an error. Managers wait for this report from
-    // every node before they stop a task, and one broken node must not delay them.
+    // every node before they stop a task. A node that withheld it would delay those stops.
     this.#agent.step({ kind: 'networks-held', mark })
     this.#options.loop.wake()
   }

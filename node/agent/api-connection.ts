@@ -1,6 +1,6 @@
 /**
- * Proxies a stream from a manager to this node's API socket, so that the manager's clients can also
- * reach this node. Bytes are forwarded unchanged.
+ * Lets a manager's clients reach this node's API. A stream from the manager is proxied to the local
+ * API socket, and its bytes are forwarded unchanged.
  */
 import { once } from 'node:events'
 import { createConnection } from 'node:net'

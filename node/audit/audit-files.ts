@@ -18,8 +18,9 @@ import type { AuditSettings } from './audit-settings.ts'
 /** The audit log's name on a remote log server. It takes the place of the container name. */
 const NAME = 'audit'
 /**
- * A file is rotated when it reaches this fraction of the audit log's maximum size or age, because
- * old entries can only be deleted as whole files.
+ * An audit file is rotated when it reaches this fraction of the whole log's size limit or age
+ * limit. Old entries can be deleted only as whole files, so each file must be a small part of the
+ * log.
  */
 const FILE_SHARE = 1 / 10
 const PRUNE_MS = 600_000

@@ -42,8 +42,8 @@ export class BuildArgs {
   }
 
   /**
-   * Declares a build argument in the current build stage. If no default is given, the default from
-   * before the first FROM applies.
+   * Declares a build argument in the current build stage. If `value` is undefined, the argument
+   * takes its default from the global ARG of the same name (one before the first FROM).
    */
   declare(name: string, value: string | undefined): void {
     this.#used.add(name)

@@ -294,8 +294,8 @@ export class Build {
       : [text, ...documents.map((each) => `${each.content}${each.name}`)].join('\n')
     const command = parseArray(text) ?? parseCommand(config, line)
     const { all, keyed } = this.#args.listFor(envOf(stage))
-    // Put the command into the cache key as JSON. The text in the image's history joins the
-    // arguments with spaces, which is ambiguous.
+    // Use JSON for the command in the cache key. The image history's format joins arguments with
+    // spaces, so two different commands could get the same key.
     const exact = JSON.stringify([keyed, command])
     const sources = [exact, ...options, ...mounts.map((mount) => mount.key)]
     const prefix = keyed.length === 0 ? [] : [`|${keyed.length}`, ...keyed]

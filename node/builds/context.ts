@@ -82,8 +82,9 @@ export class Context {
   }
 
   /**
-   * Removes the Dockerfile and `.dockerignore` if `.dockerignore` excludes them. Clients always
-   * send both files, because the builder needs them.
+   * Removes the Dockerfile and `.dockerignore` from the build context if the ignore rules match
+   * them. Clients send these two files even when they are ignored, because the builder needs to
+   * read them.
    */
   async removeIgnored(dockerfile: string): Promise<void> {
     const { excludes } = parseIgnoreRules((await findText(this.root, '.dockerignore')) ?? '')

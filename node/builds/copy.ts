@@ -106,9 +106,9 @@ export function isFolderPath(path: string): boolean {
 }
 
 /**
- * Returns the string that identifies the sources in the image history: their kind, and a digest of
- * their names, modes and contents. A folder's own name is excluded, because only its contents are
- * copied.
+ * Returns the string that identifies the source files in the image history, such as `file:DIGEST`
+ * or `dir:DIGEST`. The digest covers their names, modes and contents. A source folder's own name is
+ * left out, because only its contents are copied.
  */
 export async function digestSources(sources: readonly Source[]): Promise<string> {
   const digests: string[] = []
@@ -152,8 +152,8 @@ export async function copySources(
 }
 
 /**
- * Returns the host path of a folder in the image, creating it and its parents if needed. No process
- * can modify the image at this point, so the resolved path stays valid.
+ * Returns the host path of a folder in the image, creating the folder and its parents if needed.
+ * The path is safe to use later, because no running process can modify the image in the meantime.
  */
 export async function makeFolder(
   root: string,
@@ -211,9 +211,9 @@ async function copyFolder(
 }
 
 /**
- * Copies one entry of a folder, or all entries if `name` is empty. It uses `tar`, which preserves
- * symlinks, hard links and file capabilities, and replaces a symlink at the target instead of
- * following it.
+ * Copies the entry `name` from the folder `from`, or all entries if `name` is empty. It uses `tar`,
+ * which preserves symlinks, hard links and file capabilities. If the destination is a symlink,
+ * `tar` replaces it instead of following it.
  */
 async function copyEntries(
   from: string,
@@ -256,8 +256,8 @@ async function addArchive(
   const { host } = tools
   const test = await host.run(['tar', '--list', `--file=${source.path}`], { timeoutMs: FILES_MS })
   if (test.exitCode !== 0) return false
-  // An empty image has no symlinks that could point outside its folder, so `tar` is safe to use. It
-  // is faster than `unpack` but does not guard against symlink escapes.
+  // Use `tar` only if the image is empty. It is faster than `unpack`, but it can follow an existing
+  // symlink out of the image's folder. An empty image has no symlinks.
   const isEmpty = (await readdir(root)).length === 0
   const folder = await makeFolder(root, path, target)
   if (isEmpty) {

@@ -1,6 +1,7 @@
 /**
- * Splits a Dockerfile into build stages. Like Docker's classic builder, it drops the stages after
- * the target stage. BuildKit also drops the stages that the target does not depend on.
+ * Splits a Dockerfile into build stages. As in Docker's classic builder, the stages after the
+ * target stage are dropped. `withoutUnusedStages` also drops the stages that the target does not
+ * depend on, as BuildKit does.
  */
 import { type Dockerfile, type Instruction, parseInstruction } from '../../lib/dockerfile/parse.ts'
 import { expandWord } from '../../lib/dockerfile/words.ts'

@@ -27,8 +27,9 @@ export type RunMount = {
   /** Environment variables for the command, as `NAME=value`. */
   readonly env?: readonly string[]
   /**
-   * Calls `run` with the mount, in Docker's `HostConfig.Mounts` format. The mounted files exist
-   * until `run` resolves. The mount is undefined for a secret that is not exposed as a file.
+   * Prepares the mount and passes it to `run`, in Docker's `HostConfig.Mounts` format. The mounted
+   * files exist until `run` resolves. For a secret that is not exposed as a file, `run` receives
+   * undefined.
    */
   readonly use: <T>(run: (mount: JsonObject | undefined) => Promise<T>) => Promise<T>
 }

@@ -32,9 +32,9 @@ export class ConfigNetworks implements LocalNetworks {
   #networks: readonly ConfigNetwork[]
 
   /**
-   * Set if the file of config-only networks is damaged, and says why it cannot be read. The stored
-   * networks are then unavailable, and new ones are refused because saving them would overwrite the
-   * file.
+   * Describes why the file of config-only networks cannot be read, or is undefined if the file is
+   * intact. While it is set, the stored networks are unavailable. New networks are refused too,
+   * because saving them would overwrite the damaged file.
    */
   readonly damage: Damage | undefined
 

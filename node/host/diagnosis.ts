@@ -37,9 +37,9 @@ export type HostDiagnosisOptions = {
 
 const PROBE_ID = 'doctor'
 /**
- * The sysctl that rate-limits ICMP errors, by default to a burst of six and then one per second.
- * `tsswarm doctor` disables it on its temporary test endpoint, so that every test packet gets an
- * answer.
+ * The sysctl that rate-limits ICMP errors. Its default allows a burst of six and then one per
+ * second. `tsswarm doctor` disables the limit on its temporary test endpoint, so that every test
+ * packet gets an answer.
  */
 const RATE_LIMIT = 'ipv4/icmp_ratelimit'
 const here = fileURLToPath(import.meta.url)

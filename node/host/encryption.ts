@@ -64,13 +64,13 @@ export class Encryption {
   readonly #lock = new KeyedLock()
   #paths: Paths | undefined
   /**
-   * Whether this daemon has received the node's networks from a manager. Until it has, it leaves
-   * the previous daemon's WireGuard interfaces unchanged.
+   * Whether a manager has sent this node's networks since the daemon started. Until then, WireGuard
+   * interfaces left by the previous daemon are not changed.
    */
   #isTold = false
   /**
-   * Whether any of this node's WireGuard interfaces may exist in the kernel, including those of a
-   * previous daemon.
+   * False only if the kernel is known to have none of this node's WireGuard interfaces. It starts
+   * as true, because a previous daemon may have left some behind.
    */
   #isThere = true
   #keys: readonly PathKey[] = []
@@ -176,8 +176,8 @@ export class Encryption {
     await this.#apply(formatPathLinkRemoval(hash, name))
     const made = await keeper.run(['ip', 'link', 'add', name, 'type', 'wireguard'])
     if (made.exitCode !== 0) {
-      // Run `wireguard-go` directly first, so that the error names it if it is not installed. The
-      // error from `setsid` on the next line would not.
+      // Check that `wireguard-go` is installed by running it directly. If it is missing, this gives
+      // an error that names it, which the `setsid` call below would not.
       await this.#run(['wireguard-go', '--version'])
       await this.#run(['setsid', 'wireguard-go', name])
     }

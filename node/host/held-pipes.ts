@@ -1,8 +1,10 @@
 /**
- * Keeps the tasks' output FIFOs open without reading them. A FIFO loses its contents when no
- * process has it open. If a task exited while the keeper (the helper process that reads the FIFOs)
- * was down, up to 64 KiB of its final output would be lost, and that output often explains the
- * exit. This costs two file descriptors per task.
+ * Keeps the tasks' output FIFOs open without reading them, at a cost of two file descriptors per
+ * task.
+ *
+ * The keeper, a helper process, normally reads these FIFOs. A FIFO loses its contents when no
+ * process has it open. So a task that exited while the keeper was down would lose up to 64 KiB of
+ * its final output. That output often explains the exit.
  */
 import { closeSync, constants, existsSync, openSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'

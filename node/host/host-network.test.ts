@@ -274,8 +274,8 @@ class SlowKernel extends SimKernel {
     const { links, hostTable } = await super.read()
     await this.whileReading()
     const later = await super.read()
-    // Simulate a race: a network link that is created during the read is missing from the result,
-    // but its namespace is listed. The namespace then looks like a leftover of a crash.
+    // Simulate a race with links created during the read. Such a link is missing from the result,
+    // but its namespace is listed. The namespace then looks as if a crash had left it behind.
     const halves = later.links.filter((link) => !links.some(({ taskId }) => taskId === link.taskId))
     const remains = halves.map(({ taskId }) => ({
       ...({ kind: 'remove-link', link: '', namespace: `ts-abc1234-${taskId}` } as const),

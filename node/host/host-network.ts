@@ -1,12 +1,11 @@
 /**
- * HostNetwork manages networking for this node's tasks. It tracks each task's network links
- * (interfaces) and published ports, and keeps the kernel in sync with them and with the networks
- * sent by the managers. `agent/network` computes the desired state, and `known-kernel.ts` applies
- * the changes in batches.
+ * HostNetwork manages networking for this node's tasks. It configures the kernel from three inputs:
+ * the tasks' links (interfaces), their published ports, and the networks sent by the managers.
+ * `agent/network` computes the desired state, and `known-kernel.ts` applies the changes in batches.
+ * `mend` restores anything that other programs removed.
  *
- * After a daemon restart, links are read back from the kernel and published ports from the keeper.
- * Those of exited tasks are removed only once the daemon knows which tasks are still running
- * (`retain`). `mend` restores anything that other programs removed.
+ * After a daemon restart, links are read back from the kernel, and published ports from the keeper.
+ * The links and ports of exited tasks stay until `retain` reports which tasks are still running.
  */
 import { formatMark } from '../../agent/network/commands.ts'
 import {
@@ -47,8 +46,8 @@ export type HostNetworkOptions = {
   readonly kernel: Kernel
   readonly hash: string
   /**
-   * The node's state directory. A file there stores the task address pool and the interfaces that
-   * the host must not forward packets between.
+   * The node's state directory. `stored-network.ts` saves the task address pool and the packet
+   * forwarding restrictions there.
    */
   readonly stateDirectory: string
   /** The ports that the keeper has open for each task. */
@@ -111,8 +110,8 @@ export async function openHostNetwork(options: HostNetworkOptions): Promise<Host
   const stored = findStored(options, view) ?? (await createStored(options, view))
   const network = new HostNetwork(options, view, stored)
   // Start the DNS resolver before changing anything else. Tasks may have kept running through the
-  // daemon restart, and the firewall rules that redirect their DNS queries must stay in place
-  // throughout.
+  // daemon restart. Without a resolver, `settle` would remove the firewall rules that redirect
+  // their DNS queries.
   if (network.listDnsClients().length > 0)
     await network.redirectDns(await options.openResolver(network.gateway))
   throwFirst(await network.settle())
@@ -129,8 +128,8 @@ export class HostNetwork {
   readonly #rounds: Rounds<readonly FailedChange[]> = new Rounds(() => this.#carryOut())
   #segments: readonly Segment[]
   /**
-   * The latest description of the swarm's networks from a manager. Undefined until the first one
-   * arrives, and until then the kernel's existing networks are left alone.
+   * The latest description of the swarm's networks from a manager, or undefined if none has arrived
+   * yet. While it is undefined, existing networks in the kernel are left alone.
    */
   #told: Told | undefined
   /** The networks that users created on this node with `docker network create`. */
@@ -138,8 +137,8 @@ export class HostNetwork {
   /** The temporary test network for `tsswarm doctor`. Undefined unless a check is running. */
   #probe: NetworkTable | undefined
   /**
-   * The ids of the running tasks. The interfaces and ports of all other tasks get removed.
-   * Undefined until the daemon knows which tasks are running, and nothing is removed until then.
+   * The ids of the running tasks. The interfaces and ports of all other tasks get removed. While
+   * this is undefined, the daemon does not yet know which tasks are running, so nothing is removed.
    */
   #live: Set<string> | undefined
   #lastAddress: string | undefined
@@ -166,18 +165,20 @@ export class HostNetwork {
   }
 
   /**
-   * Connects a task to the host and to each of its networks, creating any missing interfaces, and
-   * returns the task's addresses. The networks must already be known from the managers.
-   * `isOnBridge` is true for standalone containers on the default network. If an interface cannot
-   * be created, removes the task's other interfaces and throws a SwarmError.
+   * Connects a task to the host and to each of its networks, and returns the task's addresses.
+   * Missing interfaces are created. If that fails, removes the task's other interfaces and throws a
+   * SwarmError.
+   *
+   * A manager must already have sent the networks. `isOnBridge` is true for standalone containers
+   * on the default network.
    */
   async attach(
     taskId: string,
     networks: readonly NetworkAddress[] = [],
     isOnBridge: boolean = false,
   ): Promise<Attached> {
-    // If the parent interface of a macvlan network is missing from the cached kernel state, read
-    // the kernel again, because the interface may have just been created.
+    // A macvlan network's parent interface may have been created since the kernel state was cached.
+    // If the cache lacks it, read the kernel again.
     if (this.#lacksParent(networks)) await this.#kernel.refresh()
     const link = this.#links.get(taskId) ?? withBridge(this.#newLink(taskId, networks), isOnBridge)
     this.#links.set(taskId, link)
@@ -282,9 +283,9 @@ export class HostNetwork {
   }
 
   /**
-   * Configures those networks in `tables` (sent by the managers) that local tasks use. `nodeId`
-   * identifies this node's own endpoint in the ingress network. Throws a SwarmError if anything
-   * cannot be created, and retries it on the next call.
+   * Takes the networks sent by the managers (`told`), and configures the ones that local tasks use.
+   * `nodeId` identifies this node's own endpoint in the ingress network. Throws a SwarmError if
+   * anything cannot be created. The next call tries again.
    */
   async setTables(
     told: readonly NetworkTable[],
@@ -394,8 +395,8 @@ export class HostNetwork {
   }
 
   /**
-   * Returns the tasks that are attached to networks, with the IP addresses that identify them to
-   * the DNS resolver.
+   * Returns the tasks that are attached to networks. Each comes with its IP address, which the DNS
+   * resolver uses to tell which task sent a query.
    */
   listDnsClients(): readonly {
     readonly taskId: string
@@ -570,8 +571,8 @@ export class HostNetwork {
 
   #newNetworkLink(network: Network | undefined, on: NetworkAddress, place: number): SegmentLink {
     if (network?.spec?.driver !== 'macvlan') return { ...on, place }
-    // A node-local macvlan network has no `configFrom`. It carries its own settings, and the
-    // container's address is already assigned.
+    // Without `configFrom`, this is a node-local macvlan network. Its settings are in its own spec
+    // instead of a config-only network, and the container's address is already assigned.
     if (network.spec.configFrom === '') {
       const gateway = network.ipam[0]?.gateway ?? ''
       return { ...on, place, lan: { ...parseMacvlanOptions(network.spec.options), gateway } }

@@ -1,9 +1,10 @@
 /**
  * Opens published ports on this host. The keeper (the daemon's helper process) reserves each port,
- * and firewall rules forward its traffic. If either step fails, the other is undone. Ports that the
- * node itself needs are refused, as are protocols that this host cannot publish. A port published
- * on a network interface listens on that interface's current addresses. `ingress-ports.ts` decides
- * which of the swarm's ingress ports are open on this node.
+ * and firewall rules forward its traffic. If either step fails, the other is undone.
+ *
+ * A port is refused if the node itself needs it or the host does not support its protocol. A port
+ * published on a network interface listens on that interface's current addresses.
+ * `ingress-ports.ts` decides which of the swarm's ingress ports are open on this node.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { isIngressPortId } from '../../agent/network/ingress.ts'
@@ -47,8 +48,9 @@ export class HostPorts {
   }
 
   /**
-   * Opens ports and forwards them to their tasks, replacing any opened earlier for `id`, which
-   * identifies a task or an ingress port. Returns the ports with their assigned numbers.
+   * Opens ports and forwards them to their tasks. `id` identifies a task or an ingress port. The
+   * new ports replace any that were opened earlier for that `id`. Returns the ports with their
+   * assigned numbers.
    */
   open(id: string, ports: readonly PublishedPort[]): Promise<readonly PublishedPort[]> {
     return this.#lock.run(id, async () => {

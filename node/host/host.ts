@@ -133,8 +133,8 @@ export class KeeperHost implements Host {
   #onChange: () => void = () => undefined
   #mendCount = 0
   /**
-   * The swarm's network tables as last applied to the kernel. Tasks on unreachable nodes are marked
-   * in them as not accepting connections.
+   * The swarm's network tables as last applied to the kernel. In these tables, tasks on unreachable
+   * nodes are marked as not accepting connections.
    */
   #tables: readonly NetworkTable[] = []
 

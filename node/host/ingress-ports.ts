@@ -1,10 +1,10 @@
 /**
- * Opens this node's side of the swarm's ingress ports, which are published on every node. The
- * keeper reserves and forwards each one, just like a single task's port. Traffic goes to a
- * load-balancing namespace or directly to local tasks (`agent/network/ingress.ts`).
+ * Opens the swarm's ingress ports, which are published on every node. The keeper reserves and
+ * forwards each one, just like a single task's port. Traffic goes to a load-balancing namespace or
+ * directly to local tasks (`agent/network/ingress.ts`).
  *
- * If another program is using a port, or the host does not have its address, the port stays closed
- * on this node. The failure is logged once, and every call to `settle` retries. The name of the
+ * A port stays closed on this node if another program is using it, or if the host lacks the address
+ * it is bound to. The failure is logged once, and every call to `settle` retries. The name of the
  * conflicting program is reported to the managers.
  */
 import { isDeepStrictEqual } from 'node:util'
@@ -91,8 +91,8 @@ export class IngressPorts {
   }
 
   /**
-   * Opens the port. Returns `elsewhere` if the port is bound to an address that only other hosts
-   * have, or a SwarmError for any other failure.
+   * Opens the port. Returns `elsewhere` if the port is published on an address or interface that
+   * this host does not have. Any other failure is returned as a SwarmError.
    */
   async #open(id: string, port: PublishedPort): Promise<'open' | 'elsewhere' | SwarmError> {
     const { network, ports, log } = this.#options

@@ -166,9 +166,9 @@ export class KeeperClient {
   }
 
   /**
-   * Replaces the DNS resolver's name table. The resolver keeps answering while the daemon is down.
-   * A newly started daemon must wait until it has received all its networks, or it would replace
-   * the previous daemon's complete table with a partial one.
+   * Replaces the DNS resolver's name table. The resolver keeps answering from this table while the
+   * daemon is down. A newly started daemon must not call this until it has received all its
+   * networks. Otherwise it would replace a complete table with a partial one.
    */
   async setNames(table: NameTable): Promise<void> {
     await this.#connection.call({ kind: 'set-names', names: JSON.stringify(table) })

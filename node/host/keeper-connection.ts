@@ -1,9 +1,11 @@
 /**
  * The daemon's connection to its helper process, the keeper. A broken connection is re-established
- * within a second, and if no keeper responds, the daemon starts a new one. Requests wait for a
- * connection. A request that is in flight when the connection breaks fails with `unavailable`, and
- * can be retried because all requests are idempotent. A keeper with a different protocol version is
- * replaced. Its containers, processes and ports survive the replacement.
+ * within a second. If no keeper responds, the daemon starts a new one. The daemon also replaces a
+ * keeper that has a different protocol version. Containers, processes and ports survive the
+ * replacement.
+ *
+ * Requests wait until there is a connection. If the connection breaks, requests in flight fail with
+ * `unavailable`. They can be retried, because all requests are idempotent.
  */
 import type { Socket } from 'node:net'
 import type { ProcessStatus } from '../../agent/runtime/process.ts'
@@ -24,8 +26,9 @@ import { tryConnect } from '../keeper/try-connect.ts'
 
 const ATTEMPT_MS = 50
 /**
- * The daemon starts a new keeper after this long without a response. The keeper's supervisor would
- * have restarted it by then, so the supervisor must have died too.
+ * How long the daemon waits for the keeper to respond before starting a new one. The keeper's
+ * supervisor restarts a crashed keeper sooner than this, so a longer silence means that the
+ * supervisor is gone too.
  */
 const LAUNCH_AFTER_MS = 500
 /** How long to wait for a newly launched keeper to respond before launching another. */

@@ -1,8 +1,10 @@
 /**
  * Reads the host's network state from the kernel: interfaces, routes, and the namespaces of tasks
  * and overlay networks. It parses the JSON output of `ip`, `bridge` and `nft`, and changes nothing.
- * Each interface and namespace is given an alias once it is fully configured, so a missing alias
- * means that a crash interrupted its setup (`agent/network/commands.ts`, `segment-commands.ts`).
+ *
+ * The last step in setting up an interface or namespace is to set an interface alias
+ * (`agent/network/commands.ts`, `segment-commands.ts`). A missing alias therefore means that a
+ * crash interrupted the setup.
  */
 import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
@@ -268,9 +270,9 @@ async function readSegment(
 }
 
 /**
- * Parses the neighbour table into a map from IP address to MAC address. An overlay network keeps
- * each entry on two interfaces. If they disagree, the MAC address is left empty, so that the entry
- * gets replaced or removed.
+ * Parses the neighbor table into a map from IP address to MAC address. An overlay network stores
+ * each entry on two interfaces. If the two copies differ, the IP address maps to an empty string,
+ * so that the entry later gets replaced or removed.
  */
 function readNeighbours(stdout: string): ReadonlyMap<string, string> {
   const entries = parseList(stdout).filter((fields) => fields.has('dst') && fields.has('lladdr'))
@@ -287,8 +289,8 @@ function readNeighbours(stdout: string): ReadonlyMap<string, string> {
 }
 
 /**
- * Parses the entries that a command printed into a map from their `key` field to their `value`
- * field. The map is empty if the queried VXLAN interface does not exist.
+ * Parses a command's JSON list into a map. `key` and `value` name the two fields to take from each
+ * entry. The map is empty if the queried VXLAN interface does not exist.
  */
 function readPairs(
   stdout: string,

@@ -76,7 +76,8 @@ async function applyGroup(
 
 /**
  * Creates the veth pairs for several tasks with one command. If one pair fails, the rest are still
- * created. The failure surfaces later, when the task's end of that pair is configured.
+ * created. A missing pair is detected in the next step, which configures the task's end of each
+ * pair.
  */
 async function addLinks(
   keeper: KeeperClient,

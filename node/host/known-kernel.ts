@@ -1,9 +1,10 @@
 /**
  * KnownKernel caches the kernel's network configuration for this node's tasks, to avoid rereading
  * it before each change. The cache holds the result of the last read plus all changes since. Reads
- * are slow on a host with many networks, so they run concurrently with changes. Changes are applied
- * in rounds, which must not overlap. `host-network.ts` starts the rounds and holds the desired
- * state.
+ * are slow on a host with many networks, so changes do not wait for them.
+ *
+ * Changes are applied in batches called rounds, one round at a time. `host-network.ts` starts the
+ * rounds and holds the desired state.
  */
 import { isTouched, joinKnown, listTouched } from '../../agent/network/concurrent-changes.ts'
 import {
@@ -33,8 +34,8 @@ type Reading = {
   readonly view: KernelView
   readonly taskTables: ReadonlyMap<string, string>
   /**
-   * The network changes made after the read of `view` and `taskTables` began. The read may or may
-   * not have seen them.
+   * The network changes made since this read of the kernel began. `view` and `taskTables` may or
+   * may not reflect them.
    */
   readonly missed: readonly NetworkChange[]
 }
@@ -125,9 +126,10 @@ export class KnownKernel {
   }
 
   /**
-   * Updates the cached kernel state from the latest read by `check`. Call it before each round of
-   * network changes. If the cache is suspect and that read is missing or outdated, it rereads the
-   * kernel.
+   * Prepares the cached kernel state for a round of network changes. Call it before each round. If
+   * `check` has read the kernel since the last round, that result is merged into the cache. A cache
+   * that may be wrong needs a read that no change has raced with. If there is no such read, this
+   * method reads the kernel again.
    */
   async begin(): Promise<void> {
     const reading = this.#reading
@@ -246,8 +248,9 @@ export class KnownKernel {
   }
 
   /**
-   * Whether a half-configured interface or namespace left by a crash can be removed now. A
-   * namespace is removed only if its task has exited or is about to get a new one.
+   * Whether a half-configured interface or namespace left by a crash can be removed now. A task's
+   * namespace can be removed only if the task has exited or the plan creates a new namespace for
+   * it.
    */
   #isDue(part: NetworkChange, plan: NetworkPlan, live: ReadonlySet<string> | undefined): boolean {
     if (part.kind !== 'remove-link' || part.namespace === '') return true
@@ -271,9 +274,10 @@ function withNetworksOf(view: KernelView, link: Omit<TaskLink, 'networks'>): Tas
 }
 
 /**
- * Omits a task's lost macvlan interfaces, so that they get recreated. The kernel removes such an
- * interface when its parent interface disappears. It can be recreated only after the parent is
- * back, so it stays in the result until then.
+ * Returns the task's cached link without the macvlan interfaces that are missing from the kernel,
+ * so that they get recreated. The kernel deletes a macvlan interface when its parent interface
+ * disappears. While the parent is still missing, recreating it would fail, so it stays in the
+ * result.
  */
 function withoutLost(view: KernelView, link: TaskLink): TaskLink {
   const lost = view.lostLans.get(link.taskId) ?? []
@@ -288,8 +292,9 @@ function withoutLost(view: KernelView, link: TaskLink): TaskLink {
 }
 
 /**
- * Fills in a task's macvlan interfaces from the daemon's cache. The kernel no longer has this
- * information, because it was stored in the alias of the task's host link, which has been removed.
+ * Returns the task's link with its networks. The macvlan networks come from the daemon's cache
+ * instead of the kernel. The kernel stored them in the alias of the task's host link, and that link
+ * has been removed.
  */
 function withBareNetworks(view: KernelView, link: TaskLink): TaskLink {
   const { networks } = withNetworksOf(view, link)

@@ -78,8 +78,8 @@ async function findUsers(
   const [bound, others] = [true, false].map((isBound) =>
     sockets.filter((socket) => socket.isBound === isBound),
   )
-  // If several sockets use the same port, a listening one must win. A Map keeps the last value for
-  // each key, so the list is reversed to put the listening sockets last.
+  // If several sockets use the same port, report the program that listens on it. A Map keeps the
+  // last value for each key, so reverse the list to put the listening sockets last.
   return new Map(
     [...(bound ?? []), ...(others ?? [])].toReversed().map(({ port, user }) => [port, user]),
   )

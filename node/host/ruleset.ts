@@ -84,8 +84,8 @@ function readMatches(statement: Json): readonly Match[] {
   if (textAt(module, 'type') === 'match') {
     const name = textAt(module, 'name')
     if (name === 'comment') return []
-    // nft does not print the arguments of these iptables modules. Assume `RELATED,ESTABLISHED`,
-    // which nearly all rules use.
+    // nft does not print the arguments of the iptables modules `conntrack` and `state`. Assume that
+    // they match `RELATED,ESTABLISHED`, as nearly all such rules do.
     const isState = name === 'conntrack' || name === 'state'
     return [isState ? { key: 'state', isNegated: false, values: ['established'] } : UNKNOWN]
   }
@@ -98,9 +98,9 @@ function readMatches(statement: Json): readonly Match[] {
 }
 
 /**
- * Converts the left side of an nftables comparison to a list of conditions. For example, matching a
- * TCP port also implies the TCP protocol, so it yields two conditions. The caller adds the right
- * side to the last one.
+ * Converts the left side of an nftables comparison to a list of conditions. For example, `tcp
+ * dport` yields two conditions: one on the protocol and one on the port. The caller fills in the
+ * last condition's values from the right side of the comparison.
  */
 function readKey(left: Json): readonly Match[] {
   const key = KEYS.get(textAt(left, 'meta', 'key') || textAt(left, 'ct', 'key'))

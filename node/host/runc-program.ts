@@ -10,9 +10,11 @@ import type { HostPaths } from '../keeper/host-paths.ts'
 import type { KeeperClient } from './keeper-client.ts'
 
 /**
- * The runc wrapper script. The task id is the last argument of `runc create`. The script opens the
- * output pipes read-write, so the container itself holds a read end. Otherwise SIGPIPE would kill a
- * container that wrote output while both the daemon and the keeper (its helper process) were down.
+ * The runc wrapper script. For `runc create`, it redirects stdout and stderr to the task's pipes.
+ * The task id is that command's last argument.
+ *
+ * The pipes are opened read-write, so they always have a reader: the container itself. Otherwise a
+ * write would raise SIGPIPE whenever both the daemon and the keeper (its helper process) were down.
  */
 const PROGRAM = `#!/bin/sh
 case " $* " in

@@ -1,7 +1,8 @@
 /**
- * Stores the two network settings that must survive a daemon restart. One is the task address pool.
- * The other lists the interfaces that packets must not be forwarded between, because the host did
- * not route between them before tsswarm enabled forwarding.
+ * Stores the two network settings that must survive a daemon restart:
+ * - The address pool for tasks.
+ * - The interfaces that had IP forwarding turned off before tsswarm enabled it. The host must still
+ *   not forward packets between them.
  */
 import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -16,9 +17,10 @@ export type StoredNetwork = { readonly pool: string; readonly closedLinks: Close
 type StoreOptions = { readonly kernel: Kernel; readonly stateDirectory: string }
 
 /**
- * Returns the address pool that this node is already using for task interfaces. It is derived from
- * the existing interfaces, or loaded from disk if there are none. Returns undefined if no pool is
- * stored, or if it conflicts with another host network after a reboot.
+ * Returns this node's existing network settings, including the address pool for task interfaces.
+ * The pool is derived from the existing task interfaces, or loaded from disk if there are none.
+ * Returns undefined if there is no pool to reuse: either none is stored, or another network took
+ * its addresses after a reboot.
  */
 export function findStored(options: StoreOptions, view: KernelView): StoredNetwork | undefined {
   const remembered = readStored(options)
@@ -37,8 +39,9 @@ export function findStored(options: StoreOptions, view: KernelView): StoredNetwo
 
 /**
  * Chooses a free address pool, adds its gateway address to the kernel, and stores the pool. Adding
- * the address claims the pool, in case other nodes are starting on the same machine. If two nodes
- * shared a pool, the first to leave would remove the other's gateway.
+ * the address acts as a lock: it fails if another node on this machine has just chosen the same
+ * pool. Nodes must not share a pool, because the first one to leave would remove the gateway that
+ * both use.
  */
 export async function createStored(
   options: StoreOptions,

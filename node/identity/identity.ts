@@ -32,8 +32,8 @@ export type NodeRecord = {
    */
   readonly epoch: number
   /**
-   * If a `force-new-cluster` on another manager has replaced this manager's Raft group, this is the
-   * new group's epoch, and this manager must stop using its log. Otherwise 0.
+   * Nonzero if `force-new-cluster` on another manager has replaced this manager's Raft group. The
+   * value is the new group's epoch. This manager must then stop using its log.
    */
   readonly shutOutBy: number
   readonly listenAddr: string
@@ -45,9 +45,9 @@ export type NodeRecord = {
    */
   readonly advertiseLink: string
   /**
-   * The daemon's `advertise-addr` setting at the time that `init` or `join` was given an explicit
-   * address. The explicit address takes precedence until the setting changes. Undefined in records
-   * written by version 0.1.0.
+   * The value of the daemon's `advertise-addr` setting when `init` or `join` overrode it with an
+   * explicit address. The override lasts only as long as the setting keeps this value. Undefined in
+   * records written by version 0.1.0.
    */
   readonly overriddenSetting?: string
   /**
@@ -167,8 +167,8 @@ function splitPair(
   folder: string,
 ): { readonly keyPem: string; readonly certificatePem: string } {
   const blocks = text.match(/-----BEGIN ([A-Z ]+)-----[^-]+-----END \1-----\n?/g) ?? []
-  // The file contains the node's own certificate, followed by intermediate certificates up to a
-  // root that other nodes may trust.
+  // Keep all certificates in the file. The node's own certificate may be followed by intermediates,
+  // which link it to a root that other nodes trust.
   const certificatePem = blocks.filter((block) => block.includes('BEGIN CERTIFICATE')).join('')
   const keyPem = blocks.find((block) => block.includes('PRIVATE KEY'))
   if (certificatePem === '' || keyPem === undefined)

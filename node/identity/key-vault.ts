@@ -20,9 +20,9 @@ import { newStateSeal } from '../io/state-seal.ts'
 export type SecretName = 'node.pem' | 'raft.key' | 'agent.key'
 
 /**
- * This secret's file is the commit marker for switching between locked and unlocked storage. If it
- * exists, the plaintext files are authoritative. Otherwise the encrypted file is. It is therefore
- * written last and removed first.
+ * This secret's file decides which form of the vault is valid after a crash. If it exists, the
+ * plaintext files are valid. Otherwise the encrypted file is valid. So it is written last when
+ * decrypting the vault, and removed first when encrypting it.
  */
 const FIRST: SecretName = 'node.pem'
 const NAMES: readonly SecretName[] = [FIRST, 'raft.key', 'agent.key']

@@ -110,8 +110,8 @@ async function withReader<T>(
   )
   await listener.listen()
   const reader = new ImageReader({
-    // The fake manager's certificate is signed by the swarm's root, so the node must trust that
-    // root even if its own certificate has a different issuer.
+    // Always trust the swarm's root, because it signed the fake manager's certificate. The node's
+    // own certificate may come from a different root.
     identity: () => ({ ...identity, rootPem: root.certificatePem }),
     listManagers: () => [`${HOST}:${MANAGER_PORT}`],
     log: silentLog,
@@ -256,8 +256,8 @@ test('the port stays free after a node has left its swarm', async () => {
   await exchange.open()
   await expect(requirePorts([{ host: HOST, port: PORT }])).rejects.toThrow('in use')
 
-  // A node calls `open` periodically to open its port for sending images, so the call can race with
-  // `close` when the node leaves the swarm.
+  // Simulate a race: the node calls `open` periodically, so a call can overlap with `close` when
+  // the node leaves the swarm.
   await Promise.all([exchange.close(), exchange.open()])
 
   await requirePorts([{ host: HOST, port: PORT }])
@@ -277,8 +277,8 @@ test('a node serves a limited number of others at a time', async () => {
       }
     }
     const chunks = slow()
-    // Read the first chunk at once to start the generator, just as a real image's file is opened at
-    // the first read.
+    // Start the generator now by consuming its empty first chunk. This mimics a real image, whose
+    // file is open once the first read has happened.
     await chunks.next()
     yield { kind: 'found', digest: request.digest, mediaType: '', chunks }
   })

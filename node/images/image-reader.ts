@@ -48,8 +48,9 @@ const FIND_MS = 5_000
 const WINDOW_BYTES: number = 4 * 1024 * 1024
 const KEEPALIVE_MS = 10_000
 /**
- * How long an unreachable node is avoided as an image source, unless the registry also fails. A
- * firewall may block its port permanently, and later pulls should not wait for it again.
+ * How long to avoid fetching images from a node after it was unreachable. A firewall may block its
+ * port permanently, and each pull would otherwise wait for it again. The node is still tried if the
+ * registry also fails.
  */
 const SILENT_MS = 300_000
 

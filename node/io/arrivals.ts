@@ -1,10 +1,12 @@
 /**
- * Arrivals is the admission control for handshakes on a TLS port. A new connection goes through
- * three stages: silent until its ClientHello arrives, waiting for a turn, and handshaking. Each
- * stage has a limit. When a stage is full, the address with the most connections loses its oldest
- * one, so idle connections and unfinished handshakes cannot lock out the cluster's nodes. Those
- * nodes send a manager's server name (SNI), and half of the turns are reserved for connections that
- * do. `tls-gate.ts` handles sockets and TLS.
+ * Arrivals is the admission control for handshakes on a TLS port. It keeps idle connections and
+ * unfinished handshakes from locking out the cluster's nodes. `tls-gate.ts` handles sockets and
+ * TLS.
+ *
+ * A new connection goes through three stages: silent (no ClientHello yet), waiting for a handshake
+ * slot (a *turn*), and handshaking. Each stage has a size limit. When a stage is full, the client
+ * address with the most connections loses its oldest one. Half of the turns are reserved for
+ * connections that request a manager's server name (SNI), as the cluster's nodes do.
  */
 
 /** A connection that sends nothing is closed after this time. */
@@ -19,8 +21,8 @@ const HANDSHAKE_MS = 5_000
 const SILENT_MAX = 1_024
 const WAITING_MAX = 4_096
 /**
- * The maximum number of unfinished TLS handshakes. It is higher than the concurrency limit
- * `TURNS_MAX`, because a slow handshake stops counting towards that limit but may continue.
+ * The maximum number of unfinished TLS handshakes. A slow handshake gives up its slot (its turn)
+ * but keeps running, so this limit is higher than the number of slots, `TURNS_MAX`.
  */
 const HANDSHAKES_MAX = 512
 /**
@@ -96,9 +98,10 @@ export class Arrivals<T> {
 
   /**
    * Returns the connection that may start its handshake now, or undefined if too many handshakes
-   * are running. Connections with a manager's server name (SNI) come first. Ties go to the address
-   * with the fewest running handshakes, and then to the newest connection, whose client is most
-   * likely still waiting.
+   * are running. It picks by these criteria, in order:
+   * - The connection requests a manager's server name (SNI).
+   * - Its client address has the fewest running handshakes.
+   * - It is the newest, so its client is the most likely to still be waiting.
    */
   next(nowMs: number): { arrival: Arrival<T>; given: Arrival<T>[] } | undefined {
     if (this.#turns.size >= TURNS_MAX) return undefined
@@ -122,8 +125,11 @@ export class Arrivals<T> {
 
   /**
    * Frees the slots (turns) held by slow TLS handshakes, so that other connections can proceed.
-   * Returns the timed-out connections, which the caller must close: those that sent nothing, waited
-   * too long for a slot, or did not finish their handshake in time.
+   * Also returns the connections that have timed out, which the caller must close. A connection
+   * times out if it:
+   * - sends nothing,
+   * - waits too long for a slot, or
+   * - does not finish its handshake in time.
    */
   expire(nowMs: number): Arrival<T>[] {
     for (const arrival of this.#turns) {

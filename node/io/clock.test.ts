@@ -22,8 +22,8 @@ test('the fine wall clock stays within 6 ms of the wall clock and does not go ba
     last = time
   }
 
-  // The process can be preempted between reading the two clocks, so check only the smallest of many
-  // differences.
+  // If the process is preempted between reading the two clocks, their difference looks too large.
+  // So take many samples and check only the smallest.
   const differences = Array.from({ length: 100 }, () => Math.abs(now() - Date.now()))
   expect(Math.min(...differences)).toBeLessThan(6)
 })

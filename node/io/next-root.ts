@@ -1,10 +1,11 @@
 /**
- * Creates or validates the cluster's next root certificate before it signs any node certificates. A
- * valid root can still be unsuitable: it may restrict names, usages or path lengths, or have the
- * same name as the current root, which confuses OpenSSL. Nodes would then reject each other's
- * connections, and that could not be repaired over the network. To rule this out, this file runs
- * in-memory TLS handshakes with every combination of roots and certificates that occurs during a
- * root rotation.
+ * Creates or validates the cluster's next root certificate before it signs any node certificates.
+ *
+ * Even a valid root can make nodes reject each other's connections, which cannot be repaired over
+ * the network. For example, it may restrict names, usages or path lengths. It may also have the
+ * same name as the current root, which confuses OpenSSL. To catch such roots, this file runs
+ * in-memory TLS handshakes. They cover every combination of roots and certificates that occurs
+ * during a root rotation.
  */
 import { duplexPair } from 'node:stream'
 import { connect, createServer } from 'node:tls'

@@ -338,8 +338,8 @@ test('a member of a replaced group learns that, and its messages are ignored', a
   const old = await newEnd(1)
   const survivor = await new End(20, await identityOf('n2'), { epoch: 2 }).listen()
   survivor.transport.setMembers([survivor.member()])
-  // This manager leads the new Raft group and knows all of its members. So it must refuse managers
-  // that are not members.
+  // Make the survivor refuse non-members, as a real leader would. It leads the new Raft group, so
+  // it knows all of the members.
   survivor.isAdmitting = false
 
   // The old Raft group contains the same node at the same address, but with its former Raft id.

@@ -33,8 +33,8 @@ const PING_MS = 500
 const SILENCE_MS = 2_000
 const HELLO_BYTES_MAX = 1_024
 /**
- * How long one TLS handshake may hold up the next queued connection. The limit is short, because
- * managers are few and close together.
+ * How long a TLS handshake may keep queued connections waiting before the next one is allowed to
+ * start. The limit is short, because there are few managers and the latency between them is low.
  */
 const TURN_MS = 250
 /** The TLS server name (SNI) that managers request. Every manager's certificate contains it. */
@@ -69,8 +69,8 @@ export type TransportConfig = {
   readonly readClaims: (certificate: Uint8Array) => CertificateClaims
   readonly log: Log
   /**
-   * Returns whether to accept messages from a Raft id that is not a known member. They are accepted
-   * only while this manager has no known leader, because the sender may be the leader.
+   * Returns whether to accept messages from a Raft id that is not a known member. This is allowed
+   * only while this manager has no known leader, because the unknown sender may be that leader.
    */
   readonly admits: (raftId: number) => boolean
   readonly onMessage: (message: Message) => void
@@ -126,7 +126,7 @@ export class RaftTransport {
   #removed = new Set<number>()
   /**
    * The deny list of removed or demoted nodes. It maps a node id to a cutoff time in milliseconds.
-   * That node's certificates are refused if they expire before the cutoff.
+   * A certificate of that node is refused if its expiration time is before the cutoff.
    */
   #barred = new Map<string, number>()
   /** Incoming connections from other managers, oldest first. */
@@ -187,8 +187,9 @@ export class RaftTransport {
   }
 
   /**
-   * Updates the deny list of former managers. A node's certificates are refused if they expire
-   * before the time given for it. A time of 0 removes the node from the list.
+   * Updates the deny list of former managers. Each entry has a node id and a cutoff time. A
+   * certificate of that node is refused if its expiration time is before the cutoff. A cutoff of 0
+   * removes the node from the list.
    */
   bar(untilMs: Iterable<readonly [nodeId: string, untilMs: number]>): void {
     for (const [nodeId, until] of untilMs)
@@ -439,8 +440,8 @@ export class RaftTransport {
     socket.setTimeout(SILENCE_MS * 5, () => socket.destroy())
     socket.on('error', () => socket.destroy())
     // Close the connection when the peer's certificate expires, so that the peer reconnects with a
-    // renewed one. If TLS accepted the certificate but it already looks expired here, this host's
-    // clock is wrong. In that case leave the connection open, because reconnecting would not help.
+    // renewed one. Skip this if the certificate already looks expired. TLS has just accepted it, so
+    // this host's clock must be wrong, and reconnecting would not help.
     const leftMs = claims.notAfterMs - Date.now()
     const expiry =
       leftMs > 0 ? setTimeout(() => socket.destroy(), Math.min(leftMs, 2 ** 31 - 1)) : undefined
@@ -499,9 +500,9 @@ export class RaftTransport {
       from === undefined
         ? 'not a greeting of this cluster'
         : (this.#refusalOf(socket, from) ??
-          // Compare the epochs (generation numbers) of the Raft groups before checking the
-          // membership. Managers of a replaced group are not members, but must still learn that
-          // their group was replaced.
+          // Compare the Raft groups' epochs (generation numbers) first, because that step tells a
+          // manager that its group was replaced. Such a manager is not a member, so the membership
+          // check would refuse it without telling it.
           this.#compareEpochs(socket, hello?.epoch ?? 0) ??
           this.#unknownRefusal(from))
     if (refusal === undefined) return from
@@ -515,8 +516,8 @@ export class RaftTransport {
 
   /**
    * Returns a refusal reason if the peer's epoch differs from this manager's, or undefined if they
-   * match. The epoch increases whenever a new Raft group replaces the old one. A peer with an older
-   * epoch is sent the new one before being refused.
+   * match. The epoch increases whenever a new Raft group replaces the old one. If the peer's epoch
+   * is older, this manager first sends it the current epoch.
    */
   #compareEpochs(socket: TLSSocket, epoch: number): string | undefined {
     this.#noteEpoch(epoch)

@@ -102,9 +102,9 @@ function isOwnIssuer(root: x509.X509Certificate): boolean {
 }
 
 /**
- * Re-signs a root certificate without its authority key identifier. In certificates from `openssl
- * req -x509 -addext subjectKeyIdentifier=…`, that identifier differs from the subject key
- * identifier, so OpenSSL would reject them as roots.
+ * Re-signs a root certificate without its authority key identifier. OpenSSL rejects a root whose
+ * authority key identifier differs from its subject key identifier. `openssl req -x509 -addext
+ * subjectKeyIdentifier=…` produces such certificates.
  */
 async function signAnew({ certificatePem, keyPem }: KeyAndCertificate): Promise<KeyAndCertificate> {
   if (keyPem === '')
@@ -241,8 +241,9 @@ async function issue(
 
 /**
  * Returns the CA's key identifier, which goes into each certificate that the CA signs (RFC 5280,
- * 4.2.1.2). OpenSSL requires it to match the subject key identifier in the CA's certificate. If
- * that certificate has none, the result is the usual SHA-1 hash of the CA's key.
+ * 4.2.1.2). It is the subject key identifier from the CA's certificate, because OpenSSL requires
+ * the two to match. If that certificate has no such identifier, the usual SHA-1 hash of the CA's
+ * public key is used.
  */
 async function keyIdOf(authority: x509.X509Certificate): Promise<string> {
   const own = authority.getExtension(x509.SubjectKeyIdentifierExtension)

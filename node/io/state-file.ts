@@ -1,7 +1,8 @@
 /**
- * StateFile stores the agent's state in one encrypted file, which every save rewrites. The
- * simulated agents in the benchmarks (`bench/load/agents.ts`) do not use it. They stand in for
- * other machines, so they must not load the disk being measured.
+ * StateFile stores the agent's state in one encrypted file, which every save rewrites.
+ *
+ * The simulated agents in the benchmarks (`bench/load/agents.ts`) do not use it. Real agents run on
+ * other machines, so writes by simulated ones would distort the disk measurements.
  */
 import { existsSync, mkdirSync, readFileSync, renameSync } from 'node:fs'
 import { dirname } from 'node:path'

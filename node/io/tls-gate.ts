@@ -54,8 +54,9 @@ export class TlsGate {
    */
   readonly #byEnd: Map<string, Waiting> = new Map()
   /**
-   * For each connection, a function that stops reading and pushes back the bytes read so far, so
-   * that the TLS server sees the stream from the beginning.
+   * Maps each connection to a function that prepares it for the TLS server. The function stops the
+   * gate's reading and pushes the bytes already read back into the socket. The TLS server then sees
+   * the stream from the beginning.
    */
   readonly #hearings: WeakMap<Socket, () => void> = new WeakMap()
   #sweepTimer: NodeJS.Timeout | undefined

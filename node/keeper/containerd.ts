@@ -202,8 +202,9 @@ function rest(): Promise<void> {
 }
 
 /**
- * Returns the contents of containerd's configuration file. It disables the Kubernetes plugins and
- * the use of /opt, which multiple instances on one machine would share.
+ * Returns the contents of containerd's configuration file. It disables the Kubernetes plugins. It
+ * also disables the `opt` plugin, because all containerd instances on a machine would share its
+ * directory under /opt.
  */
 function formatConfig(paths: HostPaths): string {
   return `version = 2

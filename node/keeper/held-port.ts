@@ -42,9 +42,10 @@ export class HeldPort {
 
   /**
    * Opens the port on the addresses in `port`, and forwards new connections to `backends`. Existing
-   * connections stay open unless the port no longer listens on their address. Throws a SwarmError
-   * if an address is unavailable. The port is then unchanged, except that a failed switch to or
-   * from the wildcard address leaves it closed.
+   * connections are closed only if their address is no longer in the list.
+   *
+   * Throws a SwarmError if an address is unavailable. Normally the port then stays as it was. But
+   * if it was switching to or from the wildcard address, it ends up closed.
    */
   async set(port: HostPort, backends: readonly string[]): Promise<void> {
     const addresses = port.protocol === 'sctp' ? [] : (port.openOn ?? [EVERYWHERE])
@@ -87,9 +88,10 @@ export class HeldPort {
   }
 
   /**
-   * Picks the task that receives a client's UDP datagram. A client sticks to its previous task as
-   * long as that task exists. Otherwise tasks are picked round-robin. Returns undefined if the task
-   * must see the client's source address, which the proxy would hide.
+   * Picks the task that receives a client's UDP datagram. A client sticks to its previous task
+   * (`known`) as long as that task exists. Otherwise tasks are picked round-robin. Returns
+   * undefined if there is no task. Also returns undefined if `preserveSource` is set, because the
+   * proxy would hide the client's address.
    */
   #chooseFor(
     known: string | undefined,
@@ -106,8 +108,9 @@ export class HeldPort {
    */
   #passOn(socket: Socket): Socket | undefined {
     const { preserveSource, targetPort } = this.#port
-    // With `preserveSource`, the task must see the client's source address, which the proxy would
-    // hide. So proxy only connections from this host, which have equal local and remote addresses.
+    // With `preserveSource`, the task must see the client's address, but the proxy would hide it.
+    // So refuse remote clients. Clients on this host are still proxied. They are recognized by
+    // having the same local and remote address.
     if (preserveSource && socket.remoteAddress !== socket.localAddress) return undefined
     const host = this.#backends[this.#count++ % this.#backends.length]
     if (host === undefined) return undefined

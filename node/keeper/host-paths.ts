@@ -1,9 +1,11 @@
 /**
  * Defines the paths outside the state directory that are shared by the daemon and the keeper (its
- * helper process). It also computes a short hash of the state directory's path, which appears in
- * every host-wide name: the run directory, network namespaces, interfaces, the nftables table and
- * cgroups. This lets several daemons with different state directories share a machine, and shows
- * who owns each name.
+ * helper process).
+ *
+ * This file also computes a short hash of the state directory's path. The hash is part of the names
+ * of the run directory, network namespaces, interfaces, the nftables table and cgroups. Several
+ * daemons with different state directories can therefore share a machine, and each name shows which
+ * daemon owns it.
  */
 import { mkdirSync, realpathSync } from 'node:fs'
 import { dirname, join } from 'node:path'

@@ -3,9 +3,11 @@
  * keeper is always needed while a task's container or process is running. Otherwise it may exit in
  * two cases:
  * - The state directory was deleted.
- * - No daemon has been connected for a minute, and the keeper holds nothing for the next one: no
- *   unread exit code, no published port, and no output pipe for a container in an external
- *   containerd.
+ * - No daemon has been connected for a minute, and the keeper holds nothing that the next daemon
+ *   needs.
+ *
+ * The next daemon needs unread exit codes, published ports, and the output pipes of containers in
+ * an external containerd.
  */
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'

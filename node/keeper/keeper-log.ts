@@ -35,8 +35,8 @@ function append(path: string, line: LogFields): void {
   try {
     rotateLog({ path, bytesMax: FILE_BYTES_MAX })
   } catch {
-    // A failed log rotation, for example on a full disk, is ignored. Writing the message will fail
-    // too, and that error is handled.
+    // Ignore a failed log rotation. If the cause is a full disk, the write below fails too and
+    // handles the error.
   }
   try {
     appendFileSync(path, text, { mode: 0o600 })

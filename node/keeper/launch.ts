@@ -1,12 +1,12 @@
 /**
- * Starts the keeper in its own session, so that it outlives the daemon. A shell script supervises
- * the keeper and restarts it after a crash, because a shell needs the least memory. The script
- * stops when the keeper exits normally (status 0), or finds the state directory locked by another
- * keeper (status 75). The kernel releases that lock when its owner dies.
+ * Starts the keeper in its own session, so that it outlives the daemon. A supervisor restarts the
+ * keeper after a crash. The supervisor is a shell script, to save memory. It stops if the keeper
+ * exits normally (status 0), or if another keeper has locked the state directory (status 75). The
+ * kernel releases that lock when its owner dies.
  *
  * Forking blocks the daemon while the kernel copies its page tables. The daemon therefore starts
- * the keeper early, while it still uses little memory. It starts another one only if both the
- * keeper and the script have died.
+ * the keeper early, while its own memory use is still low. It starts another keeper only if both
+ * the keeper and the supervisor have died.
  */
 import { spawn } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
@@ -25,10 +25,10 @@ export const LOCKED_STATUS = 75
  * Node.js does not pass the descriptor on to child processes. If flock is unavailable, the first
  * keeper to open the socket wins.
  *
- * When run as root, the keeper's main thread gets real-time priority, which helper threads and
- * child processes do not inherit. Reading a container's output pipe wakes the blocked writer, which
- * must not preempt the keeper before the output is saved. A nice value is not enough, because it
- * has no effect across sessions or cgroups (`docs/keeper.md`).
+ * When run as root, the keeper's main thread gets real-time priority. Other threads and child
+ * processes do not inherit it. Reading a container's pipe can wake the container. If it then
+ * preempted the keeper, the output just read would stay unsaved, and a crash would lose it. A nice
+ * value is not enough, because it has no effect across sessions or cgroups (`docs/keeper.md`).
  */
 export const SUPERVISOR: string = `
 ulimit -n "$(ulimit -Hn)" 2>/dev/null

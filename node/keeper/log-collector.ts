@@ -1,13 +1,13 @@
 /**
  * Copies the output of containers from named pipes (FIFOs) to their log files. Each task has its
- * pipes in a subfolder of `pipes/`. If the keeper is killed, the containers keep the pipes open,
- * and the next keeper takes them over. It also recovers the most recently read output from a
- * journal (`log-journal.ts`).
+ * pipes in a subfolder of `pipes/`. Output is not split into lines: each log record holds the data
+ * of one read (`agent/runtime/log-file.ts`).
  *
- * Output is not split into lines: each log record holds the data of one read
- * (`agent/runtime/log-file.ts`). Pipes are opened for reading *and* writing, so that reads never
- * return EOF. They are read through `net.Socket`, because `fs` streams would block libuv's small
- * thread pool.
+ * If the keeper is killed, the containers keep the pipes open, and the next keeper takes them over.
+ * The new keeper also recovers the most recently read output from a journal (`log-journal.ts`).
+ *
+ * Pipes are opened for reading *and* writing, so that reads never return EOF. They are read through
+ * `net.Socket`, because `fs` streams would block libuv's small thread pool.
  */
 import {
   closeSync,
@@ -45,10 +45,12 @@ import { LogJournal, type LogPlace, type LogStream, readJournal, stampOf } from 
 import { type CommandResult, readLogLimits } from './protocol.ts'
 
 /**
- * The pause between reads of a container's output pipe. It batches small writes, giving 50 reads a
- * second instead of 10,000. The pause shrinks for a busy container, so that its pipe does not fill
- * up and block it. It is never shorter than the previous read took, which limits the real-time
- * keeper process (`launch.ts`) to half a CPU.
+ * The pause between reads of a container's output pipe. Small writes accumulate during the pause,
+ * so the keeper reads 50 times a second instead of 10,000. For a busy container the pause shrinks,
+ * because a full pipe would block the container.
+ *
+ * The pause always lasts at least as long as the previous read. This limits the keeper to half a
+ * CPU, which matters because it runs at real-time priority (`launch.ts`).
  */
 const REST_MS = 20
 const BUSY_REST_MS = 1
@@ -104,9 +106,9 @@ type TaskLog = {
   /** Whether the last write to the log file failed. Consecutive failures are logged only once. */
   isFailing: boolean
   /**
-   * Whether the task's log file could not be opened, so that `file` points to `/dev/null`.
-   * `fileIndex` and `offset` still mark the end of the log on disk. Each write first tries to open
-   * the next log file.
+   * True if the task's log file could not be opened. `file` then points to `/dev/null`, while
+   * `fileIndex` and `offset` still mark the end of the log on disk. In this state, each write first
+   * tries to open the next log file.
    */
   isClosed: boolean
 }
@@ -217,9 +219,9 @@ export class LogCollector {
   }
 
   /**
-   * Runs the code path for container output once with dummy data, so that V8 compiles it in
-   * advance. Lazy compilation would otherwise widen the window in which the first output is read
-   * but not yet saved.
+   * Runs the code that saves container output once with dummy data, so that V8 compiles it in
+   * advance. Otherwise V8 would compile it between reading the first output and saving it. A crash
+   * during that delay would lose the output.
    */
   #warmUp(): void {
     const file = openSync('/dev/null', constants.O_RDWR)
@@ -252,9 +254,9 @@ export class LogCollector {
   }
 
   /**
-   * Takes over a task's output pipes from the previous keeper. If the task's log cannot be opened,
-   * for example on a full disk, its output is dropped until a new log file can be created. This
-   * keeps the task from blocking and the keeper from failing.
+   * Takes over a task's output pipes from the previous keeper. The task's log may fail to open, for
+   * example on a full disk. Its output is then read and discarded until a new log file can be
+   * created. This way the task does not block, and the keeper keeps running.
    */
   #adopt(taskId: string): void {
     try {
@@ -280,8 +282,8 @@ export class LogCollector {
     const limits = this.#readLimits(taskId)
     const task: TaskLog = {
       ...{ taskId, pipes, limits, fileIndex, file, offset },
-      // If the log could not be opened, start in the failing state, because `#adopt` has already
-      // logged the error.
+      // If the log could not be opened, `#adopt` has already logged the error. Set `isFailing` so
+      // that it is not logged again.
       ...{ isFailing: isClosed, isClosed },
     }
     for (const stream of STREAMS) pipes.push(this.#openPipe(task, stream))
@@ -320,9 +322,9 @@ export class LogCollector {
 
   /**
    * Pauses reading from a container's output pipe. After the pause, the keeper reads the file
-   * descriptor directly. Going through `net.Socket` takes four times as long to get data into the
-   * journal, and a crash in that window loses it. The socket is used only to wake the keeper when
-   * an idle pipe has new output.
+   * descriptor directly instead of using `net.Socket`. Data read through the socket takes four
+   * times as long to reach the journal, and is lost if the keeper crashes before then. The socket
+   * is used only to wake the keeper when an idle pipe has new output.
    */
   #rest(task: TaskLog, pipe: Pipe, sizeBytes: number): void {
     beginRest(pipe, sizeBytes)
@@ -413,8 +415,8 @@ export class LogCollector {
       this.#journal.put(sizeBytes)
       if (task.isClosed) this.#rotate(task)
       task.offset += writeAll(task.file, task.offset, this.#journal.record(place, sizeBytes))
-      // Rotate a full log file right after a write, not just before the next one. Rotating between
-      // reading output and journaling it would widen the window in which a crash loses output.
+      // Rotate a full log file now instead of before the next write. By then, new output would have
+      // been read but not yet journaled, and a crash during the rotation would lose it.
       if (task.offset + RECORD_BYTES_MAX > task.limits.fileBytes) this.#rotate(task)
       task.isFailing = false
     } catch (error) {

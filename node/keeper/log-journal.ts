@@ -1,10 +1,10 @@
 /**
- * A journal that protects container output between its pipe and its log file. Reading a pipe
- * consumes the bytes, so they go straight into this journal, an in-memory file. If the keeper is
- * killed, the next keeper replays them to their recorded position in the log file. Each read is
- * saved before the next one, so the journal holds only one block. A crash in the microseconds
- * between the read and the journal write still loses output, because Node.js cannot peek into a
- * pipe (`docs/keeper.md`). The layout of the block:
+ * A journal that keeps container output from being lost if the keeper is killed. Reading a pipe
+ * consumes the bytes, so each read is first saved to this journal, an in-memory file. After a
+ * crash, the next keeper copies the saved bytes to their recorded position in the log file. Output
+ * is still lost if the crash comes in the microseconds between the read and the journal write.
+ * Avoiding that would require peeking into the pipe, which Node.js cannot do (`docs/keeper.md`).
+ * Each read reaches the log file before the next begins, so the journal holds only one block:
  *
  *   number f64 · timestamp f64 · offset f64 · file u32 · size u32 · stream u8 · length of id u8 · id
  *   … data, from byte 128 · number f64 (little endian)
@@ -20,8 +20,8 @@ import {
 } from '../../agent/runtime/log-file.ts'
 
 /**
- * The size of a journal block's header. Its tail is left unused, so that `record` can put a log
- * record header directly in front of the data.
+ * The size of a journal block's header. The last bytes of the header are unused, so that `record`
+ * can put a log record's header there, directly in front of the data.
  */
 const HEAD_BYTES = 128
 const ID_OFFSET = 34
@@ -67,9 +67,9 @@ export class LogJournal {
   }
 
   /**
-   * Records where in the log file a container's next output will go. Call it before reading the
-   * container's pipe, and call `put` immediately after the read, because a crash before `put` loses
-   * the output.
+   * Records where in the log file a container's next output will go. Call `begin`, read the
+   * container's pipe, and then call `put` immediately. A crash between the read and `put` loses the
+   * output.
    */
   begin(place: LogPlace): void {
     this.#number += 1

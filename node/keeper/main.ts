@@ -161,8 +161,9 @@ async function keep(paths: HostPaths): Promise<void> {
     log.info({ why }, 'the keeper is no longer needed and ends')
     server.close()
     await containerd.stop()
-    // Under systemd, an unneeded keeper exits with `LOCKED_STATUS`, because systemd would restart
-    // it after status 0. The daemon's unit starts a keeper again when one is needed.
+    // Under systemd, exit with `LOCKED_STATUS` even though the keeper is just no longer needed.
+    // With status 0, systemd would restart it. The daemon's unit starts a new keeper when one is
+    // needed.
     await end(why === 'abandoned', values.supervised ? 0 : LOCKED_STATUS)
   }
 

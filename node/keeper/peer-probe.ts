@@ -1,9 +1,10 @@
 /**
- * Probes whether other nodes are reachable. It probes only the nodes whose tasks are used by local
- * tasks. A probe is a one-byte UDP datagram to a closed port. A running host's kernel replies with
- * ICMP "port unreachable", even if its daemon is stopped, busy or a different version.
- * `agent/network/reachability.ts` decides which nodes to probe and when a node counts as
+ * Probes whether other nodes are reachable. A node is probed only if local tasks use a task on that
+ * node. `agent/network/reachability.ts` picks these nodes and decides when one counts as
  * unreachable.
+ *
+ * A probe is a one-byte UDP datagram to a closed port. The remote kernel replies with ICMP "port
+ * unreachable". This works even if the remote daemon is stopped, busy or a different version.
  */
 import { createSocket, type Socket } from 'node:dgram'
 import { isIPv6 } from 'node:net'
@@ -52,8 +53,8 @@ export class PeerProbe {
     for (const address of addresses)
       if (!this.#sockets.has(address)) this.#sockets.set(address, this.#open(address))
     this.#reachability.setPeers(peers, performance.now())
-    // New peers may change the set of unreachable nodes. Do not call `onChange` for that, because
-    // the caller of `setPeers` reads the set afterwards anyway.
+    // Changing the peers may change the set of unreachable nodes. Record the new set so that it
+    // does not trigger `onChange`. The caller of `setPeers` reads the set afterward anyway.
     this.#known = this.#reachability.unreachable
     this.#wait()
   }

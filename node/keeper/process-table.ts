@@ -39,10 +39,12 @@ const LOOK_MS = 250
 const KILLED_CODE = 137
 
 /**
- * The wrapper script that runs a task's command in its own process group and waits for it. Empty
- * traps let the wrapper survive signals to the group, and the command does not inherit them. The
- * wrapper writes the exit code to a file atomically. It then kills the rest of the group, as
- * happens when a container's main process exits.
+ * The wrapper script that runs a task's command and waits for it. The two have their own process
+ * group. No-op traps let the wrapper survive signals sent to that group, while the command still
+ * receives them.
+ *
+ * When the command exits, the wrapper writes its exit code to a file atomically. It then kills the
+ * rest of the group, as happens when a container's main process exits.
  */
 const WAITER = `
 [ -w /proc/self/oom_score_adj ] && echo 0 2>/dev/null >/proc/self/oom_score_adj
@@ -245,9 +247,9 @@ export class ProcessTable {
   }
 
   /**
-   * Returns the saved identity of a task's process. If a keeper crashed while starting the process,
-   * nothing was saved. In that case this returns a placeholder that matches no process, so the task
-   * counts as exited.
+   * Returns the saved identity of a task's process. The identity is missing if a keeper crashed
+   * while starting the process. The result is then a placeholder that matches no process, so the
+   * task counts as exited.
    */
   #readRecord(taskId: string): ProcessRecord {
     const path = this.#path(taskId, 'process.json')

@@ -70,8 +70,8 @@ export type KeeperRequest =
   | { readonly kind: 'end-probe'; readonly taskId: string }
   | { readonly kind: 'list-processes' }
   /**
-   * Shuts down the keeper. If `forget` is true, it also stops its containerd and all task
-   * processes, and removes all its data. Otherwise they keep running.
+   * Shuts down the keeper. Its containerd and the task processes keep running, unless `forget` is
+   * true. With `forget`, the keeper stops them and removes all its data.
    */
   | { readonly kind: 'end'; readonly forget: boolean }
 

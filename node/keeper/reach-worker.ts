@@ -1,8 +1,10 @@
 /**
  * Measures reachability and path MTU to other nodes for `tsswarm doctor` (docs/doctor.md). It runs
  * in the test network's namespace and sends UDP datagrams to a closed port on each node. The remote
- * kernel refuses them, so no program has to run there. Usage: `node reach-worker.ts MTU ADDRESS…`.
- * For each address, it prints the size of the largest packet that got a response.
+ * kernel responds with ICMP "port unreachable", so no program has to listen there.
+ *
+ * Usage: `node reach-worker.ts MTU ADDRESS…`. For each address, it prints the size of the largest
+ * packet that got a response.
  */
 import { createSocket } from 'node:dgram'
 

@@ -1,10 +1,11 @@
 /**
  * Runs commands for the keeper, one at a time, in a small long-lived `sh` process. Spawning a
- * program from Node.js takes 9 ms and blocks the main thread, which also forwards packets, for 6
- * ms. Through the shell it takes 2 ms and blocks for 0.2 ms. The shell expands nothing: each
- * program has its full path, and every word is quoted. The shell exits with the keeper, because its
- * input closes. A command that leaves a background process must detach it (`setsid`) and redirect
- * its output.
+ * program from Node.js takes 9 ms and blocks the main thread for 6 ms, which delays packet
+ * forwarding. Through the shell, it takes 2 ms and blocks for 0.2 ms.
+ *
+ * Programs are called by full path and every word is quoted, so the shell expands nothing. When the
+ * keeper exits, the shell's input closes and the shell exits too. A command that starts a
+ * background process must detach it (`setsid`) and redirect its output.
  */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -97,8 +98,8 @@ export class Shell {
   }
 
   /**
-   * Returns a line of shell script that runs the command and then prints its exit code to both
-   * stdout and stderr, marking the end of each.
+   * Returns a line of shell script that runs the command. The script then prints a marker and the
+   * exit code to both stdout and stderr. This shows where the command's output ends in each stream.
    */
   #format([name = '', ...rest]: readonly string[], input: string): string {
     const command = [findProgram(name), ...rest].map(quote).join(' ')

@@ -74,8 +74,8 @@ export class ConnectionSender implements LogSender {
     const fail = (error: Error): void => {
       if (this.#socket === socket) {
         this.#socket = undefined
-        // A connection reset means that the log server may not have read the last batch, so it is
-        // marked for resending. A server that has read everything closes without a reset.
+        // After a connection reset, mark the last batch for resending, because the log server may
+        // not have read it. A server that has read everything closes the connection normally.
         if ('code' in error && RESETS.includes(String(error.code))) this.#lost = this.#last
       }
       end.reject(error)

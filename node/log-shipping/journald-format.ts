@@ -14,8 +14,9 @@ import {
 } from './shipped-line.ts'
 
 /**
- * Returns a function that formats the log lines of one container and gives each a sequence number.
- * The numbers restart with the daemon, so `epoch` must be unique for each run of the daemon.
+ * Returns a function that formats the log lines of one container and gives each line a sequence
+ * number. Numbering starts over when the daemon restarts. `epoch` tells the runs apart, so it must
+ * be different for each run of the daemon.
  */
 export function newJournaldFormat(source: ShippedSource, epoch: string): LineFormat {
   const { containerId, containerName, imageName, tag, attributes } = source

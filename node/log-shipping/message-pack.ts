@@ -5,9 +5,11 @@
  */
 
 /**
- * The type bytes of one MessagePack type. A value with a size up to `shortMax` starts with the
- * single byte `short` + size. A larger value starts with one of the three `codes`, followed by its
- * size in 8, 16 or 32 bits. The first code is undefined if the type has no 8-bit form.
+ * Describes how a MessagePack type's header encodes the size of a value:
+ * - Up to `shortMax`, the header is the single byte `short + size`.
+ * - Above that, it is one of the three `codes`, followed by the size in 8, 16 or 32 bits.
+ *
+ * The first code is undefined if the type has no 8-bit form.
  */
 type Kind = {
   readonly short: number

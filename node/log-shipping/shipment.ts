@@ -142,8 +142,8 @@ export class Shipment {
     const { folder, signal } = this.#options
     const start = await findStart(folder, { ...everything, stdout: true, stderr: true, signal })
     if (!(await this.#files.begin(start))) return false
-    // The log file that held the checkpoint was removed, so reading restarts at the oldest
-    // remaining file. None of its lines have been sent, so skip nothing.
+    // The log file where sending left off has been removed, so reading restarts at the oldest
+    // remaining file. No lines from that file have been sent, so skip none.
     this.#skipLines = 0
     const first = this.#files.position.index
     this.#save({ index: first, offset: 0, lines: 0 })
@@ -170,8 +170,9 @@ export class Shipment {
   }
 
   /**
-   * Adds to the dropped line count when log files were removed before being read. The number of
-   * lines is estimated from the file size and the average length of the lines that follow.
+   * Adds the lines of log files that were removed unread to the dropped line count. The number of
+   * lines is an estimate: the lost bytes divided by the average line length in `pieces`, the data
+   * read after the gap.
    */
   #noteGap(files: number, { pieces }: ReadPieces): void {
     let [bytes, lines] = [0, 0]
@@ -270,9 +271,9 @@ export class Shipment {
   }
 
   /**
-   * Whether to stop retrying and drop the current log lines. This happens if the backlog of unsent
-   * bytes is too large, or if sending still fails `FAREWELL_MS` after the container's log files
-   * were removed.
+   * Whether to stop retrying and drop the current log lines. This happens in two cases:
+   * - The backlog of unsent bytes is too large.
+   * - The container's log files were removed more than `FAREWELL_MS` ago, and sending still fails.
    */
   #isTooLate(): boolean {
     const { folder } = this.#options
@@ -328,8 +329,8 @@ export class Shipment {
 }
 
 /**
- * Returns the message of an error. For an unreachable host with several addresses, Node.js throws
- * an AggregateError without a message, so the messages of the inner errors are used.
+ * Returns the message of an error. If a host has several addresses and all of them fail, Node.js
+ * throws an AggregateError with no message. In that case, returns the messages of the inner errors.
  */
 function describe(error: unknown): string {
   if (error instanceof AggregateError) return error.errors.map(describe).join(', ')

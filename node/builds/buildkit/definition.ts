@@ -1,6 +1,7 @@
 /**
- * Describes an image in LLB, BuildKit's low-level build format. When one build uses the result of
- * another, buildx fetches this description from the first build and sends it back with the second.
+ * Describes an image in LLB, BuildKit's low-level build format. buildx needs this when one build
+ * uses the result of another. It fetches the description from the first build and includes it in
+ * the request for the second.
  */
 import { hash } from 'node:crypto'
 import {

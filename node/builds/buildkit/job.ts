@@ -104,8 +104,9 @@ export class Job {
     const settings = { ...readSettings(frontend), names: readNames(this.#request) }
     const session = await sessions.get(this.#request.session, signal)
     const count = (bytes: number): void => progress.countTransfer(bytes)
-    // If several builds share a client folder, buildx serves it through a separate session, whose
-    // id is in the option `local-sessionid`.
+    // Returns a function that fetches files from the named client folder. If several builds share
+    // the folder, buildx serves it through a separate session. The option `local-sessionid:NAME`
+    // then holds that session's id.
     const folderOf =
       (name: string): ClientFolder =>
       async (wanted) => {

@@ -32,9 +32,9 @@ const CAPABILITIES = [
   ...['frontend.inputs', 'gateway.solve.evaluate', 'gateway.evaluate'],
 ].map((id) => ({ id, enabled: true }))
 /**
- * LLB capabilities that are advertised only for buildx's policy check. If the context is a URL,
- * buildx first sends an LLB request to look for a policy file there. It then builds without a
- * policy if nothing is found.
+ * These LLB capabilities are advertised only to get past buildx's policy check. If the context is a
+ * URL, buildx first sends an LLB request to look for a policy file at that URL. If it finds none,
+ * it builds without a policy.
  */
 const LLB_CAPABILITIES = [
   ...['file.base', 'source.http', 'source.git', 'source.git.fullurl', 'source.git.subdir'],

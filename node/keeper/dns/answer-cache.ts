@@ -1,7 +1,7 @@
 /**
  * A size-limited LRU cache for responses from external name servers. Each response is kept until
- * its TTL expires. It is reused only for an identical query to the same name servers, so a task
- * never gets a response from servers that only another task uses.
+ * its TTL expires. Tasks can use different name servers, so a response is reused only for an
+ * identical query to the same servers.
  */
 import { readLifetime } from './packet.ts'
 

@@ -102,8 +102,8 @@ function askOverUdp(query: Buffer, { server, port }: Destination, onEnd: OnEnd):
   socket.on('connect', () => {
     if (isOpen) socket.send(query)
   })
-  // Pass no callback to `connect`, because Node.js would call it even on failure. If there is no
-  // route to the name server, the socket emits `error`.
+  // Wait for the `connect` event instead of passing a callback, because Node.js calls the callback
+  // even on failure. If there is no route to the name server, the socket emits `error`.
   socket.connect(port, server)
   return close
 }

@@ -1,12 +1,12 @@
 /**
  * Parses and encodes DNS messages (RFC 1035, 6891) for the resolver. It also checks whether a
- * server's answer matches a query, and how long it may be cached. Forwarded messages are left
- * unchanged, because they may contain unknown records and the question must be echoed exactly. No
- * input causes an exception.
+ * server's answer matches a query, and how long the answer may be cached. Malformed input never
+ * causes an exception. Forwarded messages are not re-encoded, because they may contain unknown
+ * record types and the question must be echoed exactly.
  *
  * The dns-packet library is too slow for the keeper, which runs without a JIT compiler. Filling a
- * message from a list of 2,000 records takes the library 56 ms and this code 1 ms. The tests
- * compare the two implementations.
+ * message from a list of 2,000 records takes 56 ms with the library and 1 ms with this code. The
+ * tests compare the two implementations.
  */
 import type { NameRecord, Question } from '../../../agent/network/name-answer.ts'
 import { defined } from '../../../lib/assert.ts'
@@ -22,8 +22,9 @@ const UDP_BYTES = 512
 const UDP_BYTES_MAX = 1_232
 export const TCP_BYTES_MAX = 65_535
 /**
- * The TTL of the resolver's DNS answers, in seconds. A stopping task keeps running at least this
- * long after its DNS name is removed, so a cached answer never points to a stopped task.
+ * The TTL of the resolver's DNS answers, in seconds. Before a task is stopped, its DNS name is
+ * removed, and the task keeps running at least this long. So a cached answer never points to a
+ * stopped task.
  */
 const TTL_S = 2
 
