@@ -398,9 +398,9 @@ export class Agent {
   }
 
   #hear({ sequence, mark, ready }: HeartbeatAck): void {
-    // The heartbeat reply contains the version (`mark`) of the last task list that the manager
-    // sent. If that version is newer than the agent's, a message was lost. The agent then opens a
-    // new session to get the full list.
+    // Detect a lost task list. The heartbeat reply contains the version (`mark`) of the last list
+    // that the manager sent. If the agent has only an older version, it opens a new session to get
+    // the full list.
     if (mark !== undefined && compareMarks(mark, this.#worker.mark) > 0)
       this.#session.reopen('assignments were lost on the way', 'good')
     else if (ready) this.#contact.answered(sequence, this.#worker.isSynced)

@@ -1,8 +1,8 @@
 /**
  * Connects standalone containers (those that are not part of a service) to swarm networks
- * (docs/overlay.md). A node reports these containers in the node description that it sends to the
- * managers. The managers allocate the addresses and send them back in each network's endpoint
- * table.
+ * (docs/overlay.md). Each node lists these containers in the description that it sends to the
+ * managers. The managers allocate an address for each container and return it in the network's
+ * endpoint table.
  */
 import { findAddress, findSubnet, isInSubnet } from '../lib/cidr.ts'
 import type { Attachment, Network, NetworkAddress, Task } from '../proto/gen/objects.ts'
@@ -56,8 +56,8 @@ export function withAddresses(
   const ids = new Map(wanted.map((id, at) => [id, given[at]]))
   return {
     ...container,
-    // Replace network names with ids. The container's record may refer to a network by name,
-    // because a worker does not learn the id until it gets its first address on that network.
+    // Replace network names with ids. A worker learns a network's id only when it gets its first
+    // address on that network. Until then, the container's record may use the network's name.
     endpoints: endpoints.map((endpoint) => {
       return {
         ...endpoint,

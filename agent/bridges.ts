@@ -166,8 +166,8 @@ function chooseAddress(ipam: IpamConfig, used: ReadonlySet<string>): string {
   const range = getSubnet(ipam.range || ipam.subnet)
   const reserved = listReserved(ipam)
   const subnet = getSubnet(ipam.subnet)
-  // Never allocate the first or last address of the subnet. If addresses come from a smaller range
-  // inside the subnet, the ends of that range may be used.
+  // Never allocate the first or last address of the subnet. This rule does not apply to the first
+  // and last address of a smaller `range` inside the subnet.
   const ends = [0, sizeOf(subnet) - 1].map((at) => formatAddress(addressAt(subnet, at)))
   for (let at = 0; at < sizeOf(range); at++) {
     const address = formatAddress(addressAt(range, at))

@@ -1,9 +1,9 @@
 /**
- * Holds the contents of the secrets and configs ("dependencies") of tasks that have not started
- * yet. Managers send each secret or config in its own message, before the list of tasks that need
- * it. The agent removes a secret or config when the managers no longer list it and no task on this
- * node waits for it (docs/secrets.md). The contents are kept only in memory, so managers send them
- * again after a restart of the daemon.
+ * Holds the contents of secrets and configs ("dependencies") for tasks that have not started yet.
+ * The manager sends each dependency in its own message, and then the list of tasks. The agent
+ * removes a dependency once the managers stop listing it and no local task is waiting for it
+ * (docs/secrets.md). The contents are kept only in memory, so the manager sends them again after
+ * the daemon restarts.
  */
 import { referencesOf } from '../proto/file-target.ts'
 import type { Assignments, Dependency } from '../proto/gen/dispatcher.ts'
@@ -18,10 +18,9 @@ export class Dependencies {
    */
   #arrived = new Map<string, Content>()
   /**
-   * Ids of secrets and configs that the managers have withdrawn, but that a task on this node still
-   * needs in order to start. Managers withdraw them once they believe that the task has started.
-   * That belief can be wrong, for example if a clone of this node's virtual machine started the
-   * task.
+   * Ids of secrets and configs that the managers have withdrawn, but that a local task still needs
+   * in order to start. The managers withdraw them when the task is reported as started. That report
+   * can be wrong, for example if it came from a clone of this node's virtual machine.
    */
   #unwanted: Set<string> = new Set()
 

@@ -58,8 +58,8 @@ test('only a limited task is stopped when the last answered heartbeat is too old
   live(host, 10_000, (each) => each.answer())
   const { nowMs } = host
 
-  // The agent's disconnect timer starts when the last answered heartbeat was sent, which can be up
-  // to one heartbeat period ago.
+  // The disconnect timer may already be running for up to one heartbeat period. It started when the
+  // agent sent the last heartbeat that got an answer.
   live(host, STOP_AFTER_MS - 3_000)
   const before = host.underway()
   live(host, 3_000)

@@ -1,12 +1,12 @@
 /**
- * ManagerContact: records when the managers last confirmed that this node is ready, using the
- * host's clock. When the leader answers a heartbeat, the heartbeat's send time becomes the last
- * contact time. Answers count only after the node has received its current task list, because until
- * then it cannot know whether its tasks have been replaced.
+ * ManagerContact: records when the managers last confirmed that this node is ready. When the leader
+ * answers a heartbeat, the heartbeat's send time (on the host's clock) becomes the last contact
+ * time. Answers count only after the node has received its current task list. Before that, the node
+ * cannot know whether its tasks have been replaced.
  *
- * The agent uses this time to stop tasks whose spec limits how long they may run without contact
- * (`Disconnect.stop_after_ms`). The managers wait longer than that before they start replacements
- * (docs/disconnect.md).
+ * A task's spec can limit how long the task may run without contact (`Disconnect.stop_after_ms`).
+ * The agent stops the task at that limit. The managers wait longer than the limit before they start
+ * a replacement (docs/disconnect.md).
  */
 import type { Contact as SavedContact } from '../proto/gen/agent.ts'
 
@@ -16,8 +16,9 @@ import type { Contact as SavedContact } from '../proto/gen/agent.ts'
  */
 const WAITING_MAX = 16
 /**
- * To limit disk writes, the last contact time on disk may lag behind the one in memory. The maximum
- * lag is one sixth of the shortest disconnect timeout (`stop_after_ms`) among the node's tasks.
+ * Limits how far the last contact time on disk may lag behind the one in memory. Allowing a lag
+ * saves disk writes. The limit is the shortest disconnect timeout (`stop_after_ms`) of any local
+ * task, divided by this number.
  */
 const SAVED_PART = 6
 
@@ -36,8 +37,8 @@ export class ManagerContact {
   /** The send time of each heartbeat in the current session, keyed by sequence number. */
   #sent = new Map<number, number>()
   /**
-   * A provisional manager contact time, held until the session delivers the node's task list. It
-   * then becomes the last contact time.
+   * The time of a manager contact that does not count yet. It becomes the last contact time when
+   * the node receives its task list in this session.
    */
   #pendingMs: number | undefined
 
@@ -54,8 +55,8 @@ export class ManagerContact {
 
   /**
    * Records the start of a manager session and discards the previous session's heartbeats. `bootMs`
-   * is the current time since boot. It becomes the last contact time once the node's task list
-   * arrives, because the list proves that the leader registered the node.
+   * is the current time since boot. This time counts as a contact once the node's task list
+   * arrives. The list proves that the leader has registered the node.
    */
   restart(bootMs: number): void {
     this.#sent.clear()

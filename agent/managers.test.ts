@@ -84,8 +84,8 @@ test('each manager is dialled once in a round', () => {
 })
 
 /**
- * Simulates failed connection attempts at `nowMs` and returns the managers tried, in order. A `|`
- * in the result marks the end of a round, in which each known manager fails once.
+ * Simulates failed connection attempts at `nowMs` and returns the managers tried, in order. A round
+ * ends when every known manager has failed once. The last entry of each round ends in `|`.
  */
 function dialInVain(managers: Managers, rounds: number, nowMs: number): readonly string[] {
   const random = newSeededRandom(3)

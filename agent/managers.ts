@@ -1,19 +1,19 @@
 /**
  * Managers: keeps an agent's list of known managers and picks the next one to connect to. Each
- * manager has a weight, a moving average of past connection results (as in SwarmKit). The choice is
- * random but favors high weights, which spreads the agents across the managers.
+ * manager has a weight, a moving average of past connection results (as in SwarmKit). The choice
+ * favors high weights, but is random in order to spread the agents across the managers.
  *
  * Attempts are made in rounds: no manager is retried until all the others have failed. So even if
  * only one manager is left, the agent finds it before the node is declared down. If no current
- * manager answers, each round ends by trying a former manager, which may have been promoted again
- * or may know the current managers.
+ * manager answers, the agent ends each round by trying a former manager. That node may have been
+ * promoted again, or may know the current managers.
  */
 import type { Random } from '../lib/random.ts'
 import type { ManagerAddress } from '../proto/gen/dispatcher.ts'
 
 /**
- * The score of a successful connection attempt. After each attempt, the manager's weight (how much
- * the agent prefers it) becomes the average of its old weight and the attempt's score.
+ * The score of a successful connection attempt. The agent prefers managers with a high weight.
+ * After each attempt, it sets the manager's weight to the average of the old weight and the score.
  */
 const GOOD_WEIGHT = 10
 const BAD_WEIGHT = -10
@@ -22,10 +22,9 @@ const MANAGERS_MAX = 64
 /** The maximum number of former managers to remember. The most recent ones are kept. */
 const FORMER_MAX = 16
 /**
- * The agent falls back to former managers only after all current managers have been failing for
- * this long. By then the node has been declared down, so a wasted attempt does no harm. The limit
- * is a duration rather than an attempt count, because dialing a powered-off host takes many
- * seconds.
+ * How long all current managers must be unreachable before the agent also tries former managers. By
+ * then the node has been declared down, so a wasted attempt does no harm. An attempt count would be
+ * a poor limit, because one attempt to reach a powered-off host takes many seconds.
  */
 const FORMER_AFTER_MS = 20_000
 

@@ -1,9 +1,9 @@
 /**
- * Networks: holds the table (tasks and services with their addresses) for every network that this
- * node needs. Managers send the tables along with the node's task list (docs/overlay.md). After
- * each change, the agent outputs the full set of tables to be applied to the kernel. It outputs
- * nothing until the managers have sent a complete list, so until then the kernel keeps the previous
- * daemon's configuration.
+ * Networks: holds a table for every network that this node needs. A table lists the network's tasks
+ * and services with their addresses. Managers send the tables along with the node's task list
+ * (docs/overlay.md). After each change, the agent outputs all tables, so that they can be applied
+ * to the kernel. The first output waits for a complete task list from the managers. Until then, the
+ * kernel keeps the previous daemon's configuration.
  */
 import { ZERO_MARK } from '../proto/assignment-mark.ts'
 import type { AssignmentMark, Assignments } from '../proto/gen/dispatcher.ts'
@@ -14,8 +14,8 @@ import { changeTable } from './network/network-table.ts'
 import type { ToldNetworks } from './runtime/runtime.ts'
 
 /**
- * An update to the desired set of networks in the kernel (`told`). `mark` is the version of the
- * manager message that caused the update. Newer messages have higher marks.
+ * An update to the networks that the kernel should have. `told` is the new set of networks. `mark`
+ * is the version of the manager message that caused the update. Newer messages have higher marks.
  */
 export type NetworkNews = { readonly told: ToldNetworks; readonly mark: AssignmentMark }
 
@@ -57,8 +57,8 @@ export class Networks {
 
   /**
    * Returns the networks that the kernel should have, or undefined if no network table has changed
-   * since the last call. New tasks need no separate check, because each new task also changes the
-   * tables of its networks.
+   * since the last call. The result also depends on `tasks`. A new task is never missed, because it
+   * always changes the tables of its networks.
    */
   take(tasks: () => Iterable<Task>): NetworkNews | undefined {
     const mark = this.#news

@@ -136,8 +136,8 @@ function fitsMatch(
 ): 'yes' | 'no' | 'maybe' {
   const known = findValue(key, packet)
   const isInterface = key === 'iifname' || key === 'oifname'
-  // A sample packet without an interface name stands for traffic to or from another machine. So it
-  // never matches a rule that names only the loopback interface or the tasks' interfaces (`ts…`).
+  // If a sample packet has no interface name, it travels to or from another machine. Such a packet
+  // uses neither loopback nor a task's interface (`ts…`), so it cannot match those names.
   const isElsewhere = isInterface && values.every((value) => /^(?:lo$|ts)/.test(value))
   if (known === undefined && !isElsewhere) return 'maybe'
   const isThere = known !== undefined && values.some((value) => includes(value, known))

@@ -1,9 +1,9 @@
 /**
  * Selects the host interfaces that must not forward packets to each other. Tasks need the
  * `ip_forward` sysctl, which turns the host into a router for every machine that can reach it. If
- * forwarding was off before, tsswarm keeps it blocked between the existing interfaces. If it was
- * already on, nothing is blocked. Interfaces added later, for example by Docker or a VPN, are never
- * restricted.
+ * `ip_forward` was off before tsswarm needed it, firewall rules block forwarding between the
+ * existing interfaces. If it was already on, nothing is blocked. Interfaces added later, for
+ * example by Docker or a VPN, are never restricted.
  */
 import type { KernelView } from './kernel.ts'
 import { formatSet } from './nft-table.ts'
@@ -17,9 +17,9 @@ export type ClosedLinks = {
 export const NONE_CLOSED: ClosedLinks = { links: [], bridges: [] }
 
 /**
- * Returns the interfaces that do not currently forward packets to each other, so that they can stay
- * isolated after tsswarm turns on `ip_forward`. Must be called before tsswarm configures its first
- * network.
+ * Returns the interfaces that must stay isolated from each other after tsswarm turns on
+ * `ip_forward`. Returns none if `ip_forward` is already on. Must be called before tsswarm
+ * configures its first network.
  */
 export function findClosedLinks({
   isForwarding,
@@ -34,9 +34,9 @@ export function findClosedLinks({
 }
 
 /**
- * Returns the rules for the `forward` chain that drop packets routed from one of these interfaces
- * to another. Packets between two ports of the same bridge are let through: they are not routed,
- * but on some kernels they pass this chain too.
+ * Returns the rules for the `forward` chain that block routing between these interfaces. On some
+ * kernels, packets between two ports of the same bridge also pass through this chain. The rules let
+ * those packets through, because they are bridged and not routed.
  */
 export function formatClosedLinks({ links, bridges }: ClosedLinks): readonly string[] {
   const all = formatNames(links)

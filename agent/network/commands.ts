@@ -1,12 +1,14 @@
 /**
  * Converts network changes into host commands: `ip -batch`, `nft -f`, `conntrack`, `iptables` and
- * sysctl writes. The keeper, a helper process, runs them in order. Links are created in batches:
- * twenty links take 150 ms in three batched steps, but 600 ms one by one.
+ * sysctl writes. The keeper, a helper process, runs them in order. Links are created in three
+ * batched steps. For twenty links, this takes 150 ms instead of 600 ms.
  *
- * The task's end of a link has a /32 address and reaches the gateway through a link route. The
- * host's end has a route to that address and rejects all other source addresses. Each end has a
- * static neighbor entry for the other, so ARP is not needed. MACs are set at link creation, or udev
- * would replace them. IPv6 is off, because it would bypass the rules.
+ * Each task has a link to the host, configured as follows:
+ * - The task's end has a /32 address and reaches the gateway through a link route.
+ * - The host's end has a route to that address and rejects all other source addresses.
+ * - Each end has a static neighbor entry for the other, so ARP is not needed.
+ * - MACs are set when the link is created, because udev would otherwise replace them.
+ * - IPv6 is off, because IPv6 packets would bypass the firewall rules.
  */
 import { bridgeMacOf } from '../../lib/mac.ts'
 import { isStandaloneId } from '../../proto/standalone-id.ts'
@@ -41,9 +43,9 @@ const CONFINED = 'confined'
  */
 const ON_BRIDGE = 'bridge'
 /**
- * The id of a second routing table in a task's namespace. If the task's default route bypasses the
- * host, as on a macvlan network, this table routes replies back to the host for traffic that came
- * from there.
+ * The id of a second routing table in a task's namespace. A task on a macvlan network needs it,
+ * because that task's default route bypasses the host. If a request came through the host, this
+ * table sends the reply back the same way.
  */
 const ROUTES = '100'
 
@@ -166,9 +168,9 @@ export function formatTaskSide(change: LinkChange): readonly NetworkCommand[] {
 function formatWayOut(change: LinkChange, taskLink: string): readonly string[] {
   const { address, gateway, isConfined, lans } = change
   const route = `default via ${gateway} dev ${taskLink} src ${address}`
-  // A task that is only on internal networks may send nothing but DNS queries to the host, so it
-  // gets no default route. A standalone container always gets one, because it can join another
-  // network later. Until then, the host's firewall restricts it.
+  // A task whose networks are all internal gets no default route, because it is allowed to send
+  // only DNS queries to the host. A standalone container always gets the route, because it can join
+  // a non-internal network later. Until it does, the host's firewall restricts its traffic.
   if (isConfined && !isStandaloneId(change.taskId)) return []
   if (lans.length === 0) return [`route add ${route}`]
   return [`rule add from ${address} lookup ${ROUTES}`, `route add ${route} table ${ROUTES}`]

@@ -24,9 +24,8 @@ export function listTouched(changes: readonly NetworkChange[]): ReadonlySet<stri
 }
 
 /**
- * Merges the network state that was read from the kernel (`read`) with the state that the agent has
- * configured (`changed`). The agent's state wins for objects that it changed while the kernel was
- * being read.
+ * Merges the result of a kernel scan (`read`) with the network state that the agent has configured
+ * (`changed`). If the agent changed an object during the scan, the state in `changed` wins.
  */
 export function joinKnown(
   read: KnownNetwork,
@@ -50,9 +49,9 @@ export function joinKnown(
 }
 
 /**
- * Whether the daemon changed a network object during a scan of the kernel. `part` is the change
- * that would remove the object, which looked half-created in the scan. If the daemon did change the
- * object, it may be complete by now and must be kept.
+ * Whether the daemon changed a network object during a scan of the kernel. The scan found the
+ * object half-created, and `part` is the change that would remove it. An object that changed during
+ * the scan may be complete by now, so it must be kept.
  */
 export function isTouched(part: NetworkChange, touched: ReadonlySet<string>): boolean {
   return [...listTouched([part])].some((name) => name !== '' && touched.has(name))

@@ -103,8 +103,8 @@ export type NetworkChange =
       readonly isWanted: boolean
     }
   /**
-   * Flushes the conntrack entries of a published UDP port. Without the flush, packets from clients
-   * that have received no reply yet would keep going to the old backend.
+   * Flushes the conntrack entries of a published UDP port. An entry ties a client to the old
+   * backend, even if that client has never received a reply.
    */
   | { readonly kind: 'flush-udp'; readonly publishedPort: number }
   /**
@@ -119,8 +119,8 @@ export type NetworkChange =
   /** Creates a network namespace with a bridge for one swarm network. */
   | { readonly kind: 'add-segment'; readonly namespace: string }
   /**
-   * Configures the routing and the bridge's firewall rules in a network's namespace. An existing
-   * namespace is reconfigured if another version of tsswarm created it.
+   * Configures the routing and the bridge's firewall rules in a network's namespace. This change
+   * also applies to an existing namespace if another version of tsswarm configured it.
    */
   | {
       readonly kind: 'set-up-segment'
@@ -222,8 +222,8 @@ export type EndpointsChange = {
 }
 
 /**
- * Connects a task to a network's namespace. Inside that namespace, the link has the same name as
- * the task's link to the host.
+ * Creates a link between a task and a network's namespace. The end in the network's namespace
+ * reuses the name of the task's link to the host.
  */
 export type SegmentLinkChange = {
   readonly kind: 'add-segment-link'
@@ -240,8 +240,8 @@ export type LanLinkChange = {
   readonly namespace: string
   readonly network: LanLink
   /**
-   * The interface group (`ip link … group`) for the parent of the macvlan link. It is used only if
-   * the parent is a VLAN link that must be created first.
+   * The interface group (`ip link … group`) to put the macvlan link's parent in. It is used only if
+   * the parent is a VLAN link that does not exist yet.
    */
   readonly group: number
   readonly isWayOut: boolean
@@ -323,9 +323,9 @@ export function removeNetwork(
 }
 
 /**
- * Whether tsswarm may turn off packet forwarding on the host. Forwarding must stay on if it was
- * enabled before tsswarm needed it, or if other programs have since added interfaces and may rely
- * on it.
+ * Whether tsswarm may turn off packet forwarding on the host. Forwarding must stay on in two cases:
+ * - It was already on before tsswarm needed it.
+ * - Other programs have added interfaces since tsswarm turned it on, and might rely on it.
  */
 function isForwardingOurs({ hash, closedLinks }: NetworkPlan, names: readonly string[]): boolean {
   const known = new Set(['lo', ...closedLinks.links])
@@ -487,8 +487,8 @@ function removeVlans(known: readonly number[], plan: NetworkPlan): readonly Netw
 }
 
 /**
- * Returns the interface group id (`ip link … group`) for each VLAN that tasks use. Only VLAN links
- * that tsswarm itself created are in these groups.
+ * Returns an interface group id (`ip link … group`) for each VLAN that tasks use. A VLAN link is a
+ * member of its group only if tsswarm created the link.
  */
 function listVlanGroups({ hash, links }: NetworkPlan): readonly number[] {
   const parents = new Set(listLans(links).map(({ lan }) => lan.parent))
@@ -607,9 +607,9 @@ function setFirewallRules(
 }
 
 /**
- * Returns the changes that flush the conntrack entries of a published UDP port if its destination
- * has changed or one of its tasks is gone. Without the flush, packets of existing clients would
- * keep going to the old destination.
+ * Returns the changes that flush outdated conntrack entries of a published UDP port. Entries become
+ * outdated when the port's destination changes or one of its tasks is gone. Without the flush,
+ * existing clients would keep sending to the old destination.
  */
 function flushPort(before: NetworkPlan | undefined, port: PublishedPort): readonly NetworkChange[] {
   const { protocol, publishedPort, backends, openOn } = port

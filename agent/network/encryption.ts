@@ -1,12 +1,12 @@
 /**
- * Manages the WireGuard tunnels ("paths") that carry the packets of encrypted networks between
- * nodes (docs/encryption.md). The WireGuard links are in a separate namespace, which can be reached
- * only through them. Each node has one address in this namespace, and a route to each other node.
+ * Computes the commands that set up WireGuard tunnels ("paths") between nodes. The tunnels carry
+ * the packets of encrypted networks (docs/encryption.md). The WireGuard links live in a separate
+ * namespace, and packets from outside can enter it only through these links. In this namespace,
+ * each node has one address and a route to every other node.
  *
- * A link has only one private key, so a key rotation creates a second link. A route moves to the
- * new link once both nodes have exchanged packets over it. The old link is removed when no route
- * uses it, so no packet is lost. This file computes the commands that bring the kernel to the
- * desired state.
+ * A link has only one private key, so a key rotation creates a second link. The route to a node
+ * moves to the new link once the two nodes have exchanged packets over it. The old link is removed
+ * only when no route uses it, so no packet is lost.
  */
 import { isEncrypted, pathAddressOf } from '../../proto/encryption.ts'
 import type { PathKey } from '../../proto/gen/objects.ts'
@@ -105,9 +105,9 @@ export function planPaths(tables: readonly NetworkTable[], nodeId: string): Path
 }
 
 /**
- * Chooses the UDP port for the new WireGuard link in a key rotation. Successive links normally
- * alternate between ports `first` and `first` + 1, and fall back to another port if theirs is in
- * use. Returns undefined if no port is free.
+ * Chooses the UDP port for the new WireGuard link in a key rotation. Successive links alternate
+ * between ports `first` and `first` + 1. If the preferred port is in use, the link gets another one
+ * from the range. Returns undefined if no port is free.
  */
 export function choosePathPort(
   first: number,
@@ -139,10 +139,10 @@ export function formatPathsRemoval(hash: string): readonly NetworkCommand[] {
 }
 
 /**
- * Returns commands that configure a new WireGuard link and move it to the namespace for encrypted
- * traffic. The link's UDP socket stays in the host's namespace, where the link was created. The
- * last command writes the key generation to the link's alias (`ip link … alias`), so a link without
- * an alias is incomplete.
+ * Returns commands that configure a new WireGuard link and move it to the WireGuard namespace. The
+ * link's UDP socket stays in the host's namespace, where the link was created. The last command
+ * writes the key generation to the link's alias (`ip link … alias`). A link without an alias is
+ * therefore incomplete.
  */
 export function formatPathLink(
   hash: string,
@@ -152,8 +152,9 @@ export function formatPathLink(
   const namespace = pathsName(hash)
   const link = pathLinkName(hash, generation)
   return [
-    // A userspace WireGuard implementation must pick up the new link before the link moves to
-    // another namespace. A successful `wg set` confirms that it has.
+    // Run `wg set` before moving the link. If WireGuard runs in userspace, it must take over the
+    // link while the link is still in the host's namespace. A successful `wg set` proves that it
+    // has done so.
     runWireGuard('', ['set', link, 'listen-port', String(port), 'private-key', STDIN], privateKey),
     run(['ip', 'link', 'set', link, 'netns', namespace]),
     run(['ip', '-n', namespace, 'link', 'set', link, 'addrgenmode', 'none']),
@@ -216,9 +217,9 @@ export function isMoving(found: FoundPaths, { nodes, generation }: Paths): boole
 }
 
 /**
- * Chooses the WireGuard link for each node's route, preferring the newest link that has carried
- * packets between the two nodes. The fallback is the newest link that has a key for the peer.
- * WireGuard queues packets on that link until the handshake completes.
+ * Chooses the WireGuard link for the route to each node. The first choice is the newest link that
+ * has carried packets to and from that node. The fallback is the newest link that has a key for the
+ * node. WireGuard queues packets on that link until the handshake completes.
  */
 function planRoutes(
   { links }: FoundPaths,

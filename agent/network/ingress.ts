@@ -1,13 +1,13 @@
 /**
  * Ingress: forwards connections from a published port on any node to the service's tasks. The host
- * forwards them to a sandbox, a network namespace that is attached to the ingress network like a
- * task. The sandbox forwards them to a task that accepts connections. A separate namespace is
- * needed because the ingress subnet may overlap one of the host's LANs, and would shadow that LAN
- * in the host's routing table.
+ * forwards each connection to the sandbox, a namespace that is attached to the ingress network like
+ * a task. The sandbox then forwards it to a task that accepts connections. The sandbox exists
+ * because the ingress subnet may overlap one of the host's LANs. In the host's own routing table, a
+ * route to that subnet would hide the LAN.
  *
- * The sandbox applies source NAT, so that replies return through it. Packet marks route replies to
- * clients whose address is inside the ingress subnet. If tasks must see the client's address, the
- * port bypasses the sandbox, and the host forwards it only to local tasks.
+ * The sandbox applies source NAT, so that replies return through it. A client's address may lie
+ * inside the ingress subnet, so replies are routed by packet mark. If tasks must see the client's
+ * address, the host bypasses the sandbox and forwards the port only to local tasks.
  */
 import { findAddress, findSubnet, isInSubnet } from '../../lib/cidr.ts'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
@@ -66,8 +66,8 @@ export function planIngress(tables: readonly NetworkTable[], nodeId: string): In
 
 /**
  * Returns the ingress ports (ports published on every node) that this host must open, keyed by port
- * reservation id. `addresses` holds the addresses that the host uses to reach its local tasks and
- * its ingress sandbox, the namespace that forwards connections to tasks on any node.
+ * reservation id. `addresses` holds the addresses of the local tasks and of the ingress sandbox, as
+ * seen from the host. The sandbox is the namespace that forwards connections to tasks on any node.
  */
 export function planIngressPorts(
   tables: readonly NetworkTable[],

@@ -1,9 +1,12 @@
 /**
  * Creates the `ip` commands for macvlan links, which connect tasks directly to the host's LAN. A
- * macvlan link has a parent link on the host, but is created inside the task's namespace, where the
- * host cannot see it. Its settings are therefore recorded in the alias of the task's link to the
- * host (`commands.ts`). VLAN parent links that tsswarm creates are put in a dedicated interface
- * group, so that they can be recognised and removed safely.
+ * macvlan link is created inside the task's namespace, so it is not visible from the host. Its
+ * settings are therefore recorded on a link that is visible: in the alias of the task's link to the
+ * host (`commands.ts`).
+ *
+ * Each macvlan link has a parent link on the host. If tsswarm creates a VLAN link as the parent, it
+ * puts that link in a dedicated interface group. The group shows which VLAN links tsswarm can
+ * safely remove.
  */
 import { defined } from '../../lib/assert.ts'
 import { sha256 } from '../../lib/crypto.ts'
@@ -78,8 +81,8 @@ export function findLanMark(text: string): LanLink | undefined {
 
 /**
  * Returns commands that create a VLAN link. Failures are ignored, because the link may already
- * exist. If it is in fact missing, the next step (creating the task's macvlan link on top of it)
- * fails and reports the error.
+ * exist. A real failure still shows up in the next step, which creates the task's macvlan link on
+ * top of this link.
  */
 function addVlan(parent: string, group: number): readonly NetworkCommand[] {
   const vlan = findVlan(parent)

@@ -172,7 +172,7 @@ test('answerName() returns only names on the task’s own networks', () => {
 
 /**
  * Two stacks have services with the same names. Each stack has its own network, and both also use a
- * shared network, whose name sorts first.
+ * shared network. The shared network comes first when the networks are sorted by name.
  */
 const stacks = newNames(
   planNames(

@@ -61,8 +61,8 @@ type NamedNetwork = {
 type Found = { readonly network: NamedNetwork; readonly name: string }
 
 /**
- * The maximum number of addresses to shuffle at the start of a DNS answer. Any more would not fit
- * in a UDP reply.
+ * Only this many addresses at the start of a DNS answer are shuffled. A UDP reply has no room for
+ * more.
  */
 const DRAWN_MAX = 80
 /**
@@ -119,10 +119,10 @@ function answerHost(
 }
 
 /**
- * Resolves `tasks.web` to the tasks of service `web` that accept connections. If the name is
- * `started.web`, or if the query comes from one of `web`'s own tasks, the reply includes all
- * started tasks. This lets the members of a database cluster find each other before they are
- * healthy.
+ * Resolves `tasks.web` and `started.web` for a service `web`. `tasks.web` normally returns only the
+ * tasks that accept connections. `started.web` returns all started tasks, and so does `tasks.web`
+ * if one of `web`'s own tasks asks. This lets the members of a database cluster find each other
+ * before they are healthy.
  */
 function answerTasks(
   networks: readonly NamedNetwork[],

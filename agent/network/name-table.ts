@@ -151,9 +151,9 @@ function nameNetwork(
 }
 
 /**
- * Returns each service's ports by service id, merged across all network tables. The merge is needed
- * because ingress ports appear only in the ingress network's table, although a service accepts
- * connections to them on all of its networks.
+ * Returns each service's ports by service id, merged across all network tables. A service accepts
+ * connections to its ingress ports on all of its networks. But only the ingress network's table
+ * lists these ports, so the tables must be merged.
  */
 function collectPorts(tables: readonly NetworkTable[]): ReadonlyMap<string, readonly NamedPort[]> {
   const found = new Map<string, readonly NamedPort[]>()

@@ -1,8 +1,8 @@
 /**
  * Represents an nftables table as text for `nft -f`. A table is always replaced as a whole in one
  * transaction. Existing connections survive this, because conntrack remembers their NAT mappings.
- * The table's `comment` attribute holds a digest of its rules, which reveals whether the rules are
- * outdated or another program has deleted them.
+ * The table's `comment` attribute holds a digest of its rules. tsswarm checks the digest to detect
+ * rules that are outdated or that another program has deleted.
  */
 import { sha256 } from '../../lib/crypto.ts'
 

@@ -1,9 +1,10 @@
 /**
  * Lets task traffic through the Docker, ufw and firewalld firewalls, which drop unknown forwarded
  * packets. An accept rule in tsswarm's own nftables table is not enough, because a packet must pass
- * every table. So tsswarm inserts accept rules into the Docker and ufw chains, and adds the tasks'
- * interfaces to firewalld's `trusted` zone. Reloading Docker or ufw removes these rules, but the
- * daemon restores them the next time it checks the kernel. firewalld stores the change permanently.
+ * every table. So tsswarm changes the other firewalls:
+ * - Docker and ufw: it inserts accept rules into their chains. A reload of either program removes
+ *   the rules, and the daemon restores them at its next check of the kernel.
+ * - firewalld: it adds the tasks' interfaces to the `trusted` zone. This change is permanent.
  */
 import { type NetworkCommand, tryRun } from './command.ts'
 
@@ -47,9 +48,9 @@ export function readFirewalls(rulesets: Rulesets, linkPrefix: string): FirewallV
 }
 
 /**
- * Returns whether firewalld drops task traffic, and whether the tasks' interfaces are already in
- * one of its zones. firewalld may use either nftables or iptables as its backend. If a user put the
- * interfaces in a zone other than `trusted`, they stay there.
+ * Returns whether firewalld drops task traffic, and whether the tasks' interfaces are already in a
+ * firewalld zone. Any zone counts, not only `trusted`, so that tsswarm does not override a zone
+ * that a user chose. Works with both firewalld backends, nftables and iptables.
  */
 function readFirewalld(
   { iptables, firewalld }: Rulesets,
@@ -73,8 +74,9 @@ export function formatFirewallRules(
 ): readonly NetworkCommand[] {
   if (firewall === 'firewalld') {
     const change = `--${isWanted ? 'add' : 'remove'}-interface=${linkPrefix}+`
-    // Update both the runtime and the permanent configuration of firewalld. Both commands fail if
-    // firewalld was stopped but left its nftables table in the kernel.
+    // Update both the runtime and the permanent configuration of firewalld. Ignore failures,
+    // because firewalld might not be running: it can leave its nftables table in the kernel when it
+    // stops.
     return [[], ['--permanent']].map((scope) =>
       tryRun(['firewall-cmd', ...scope, '--zone=trusted', change]),
     )

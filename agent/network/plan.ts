@@ -1,10 +1,13 @@
 /**
- * Computes the desired state of a host's kernel networking, so that tasks can reach each other and
- * the outside world, and clients can reach published ports. Each task has a routed point-to-point
- * link to the host. For each of its networks, it also has a link to a bridge in that network's own
- * namespace (a "segment"). The plan includes the nftables tables, and the same input always
- * produces the same plan. `diff.ts` computes the changes between two plans, and `commands.ts` and
- * `segment-commands.ts` convert them into commands.
+ * Computes the plan: the desired state of a host's kernel networking, including the nftables
+ * tables. The plan lets tasks reach each other and the outside world, and lets clients reach
+ * published ports. The same input always produces the same plan.
+ *
+ * Each task has a routed point-to-point link to the host. It also has one link for each of its
+ * networks. That link leads to a bridge in the network's own namespace (a "segment").
+ *
+ * `diff.ts` computes the changes between two plans. `commands.ts` and `segment-commands.ts` convert
+ * the changes into commands.
  */
 import type { LinkOptions } from '../../proto/link-options.ts'
 import type { ClosedLinks } from './closed-links.ts'

@@ -1,10 +1,11 @@
 /**
  * Detects other nodes that have become unreachable on the overlay network. The managers take
- * several seconds to declare a silent node down, and meanwhile some new connections would still go
- * to its tasks. So this node probes the nodes whose tasks it uses, and sends no new connections to
- * those that stop answering. A node that has never answered is assumed to be reachable, because a
- * firewall may drop the probes. This file schedules the probes, and `node/keeper/peer-probe.ts`
- * sends them.
+ * several seconds to declare a silent node down. During that time, some new connections would still
+ * go to its tasks. To avoid this, each node probes the nodes whose tasks it uses. It sends no new
+ * connections to a node that stops answering.
+ *
+ * A node that has never answered counts as reachable, because a firewall might be dropping the
+ * probes. This file schedules the probes, and `node/keeper/peer-probe.ts` sends them.
  */
 import type { Random } from '../../lib/random.ts'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
@@ -16,9 +17,10 @@ import type { NetworkTable } from '../../proto/network-table.ts'
  */
 const PERIOD_MS = 1_000
 /**
- * In a large swarm, the probe interval is this value times the number of nodes. This caps a host at
- * 770 probes per second, below Linux's limit of 1,000 ICMP replies per second
- * (`icmp_msgs_per_sec`). With 1,000 nodes, a silent node is still noticed within 1.8 s.
+ * In a large swarm, the probe interval is this value times the number of nodes. So even if all
+ * nodes probe the same host, it gets at most 770 probes per second. That is below Linux's limit of
+ * 1,000 ICMP replies per second (`icmp_msgs_per_sec`). With 1,000 nodes, a silent node is still
+ * noticed within 1.8 s.
  */
 const PERIOD_PER_NODE_MS = 1.3
 /** How long to wait for a reply before retrying a probe, in milliseconds. */
@@ -76,8 +78,9 @@ export class Reachability {
       }
     for (const address of addresses) {
       if (this.#peers.has(address)) continue
-      // Delay the first probe of a new peer by a random time. All nodes learn about the peer at
-      // once, and its kernel answers a burst of at most 50 probes.
+      // Delay the first probe of a new peer by a random time. All nodes learn about the peer at the
+      // same moment and would otherwise probe it together. The peer's kernel answers at most 50
+      // probes in a burst.
       const dueMs = nowMs + this.#random.integer(Math.floor(roundMs) + 1)
       this.#peers.set(address, {
         ...{ hasAnswered: false, misses: 0, askedMs: nowMs, roundTripMs: Infinity, dueMs },
@@ -144,8 +147,8 @@ export function listPeers(tables: readonly NetworkTable[], nodeId: string): Peer
 
 /**
  * Returns copies of the network tables, with tasks on unreachable nodes removed from load
- * balancing. A service that would lose all of its tasks is left unchanged, because it is more
- * likely that the probes are failing than that all of its nodes are down.
+ * balancing. If that would remove all tasks of a service, the service keeps them. In that case, a
+ * problem with the probes is more likely than an outage of all these nodes.
  */
 export function skipUnreachable(
   tables: readonly NetworkTable[],

@@ -1,10 +1,12 @@
 /**
  * Generates /etc/resolv.conf for tasks. Tasks on overlay networks use the node's DNS resolver
  * (docs/overlay.md), which forwards queries to the host's DNS servers. Other tasks query the host's
- * DNS servers directly. As in Docker, servers that a task cannot reach are left out: loopback
- * addresses and IPv6 addresses (a task's link to the host is IPv4-only). If no server remains,
- * tasks use systemd-resolved's upstream servers, or else public ones. Search domains and options
- * are kept.
+ * DNS servers directly.
+ *
+ * As in Docker, servers that a task cannot reach are left out. These are servers on loopback
+ * addresses, and IPv6 servers, because a task's link to the host is IPv4-only. If no server
+ * remains, tasks use systemd-resolved's upstream servers, with public servers as the last resort.
+ * The host's search domains and options are kept.
  */
 import { findAddress, findSubnet, isInSubnet } from '../../lib/cidr.ts'
 

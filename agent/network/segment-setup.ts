@@ -1,9 +1,9 @@
 /**
- * Sets up a segment, the namespace of one network on this host, before tasks are connected to it:
- * sysctls, the bridge's firewall rules, its address and its routes. A digest of this configuration
- * is stored on the bridge. If the digest differs, another version of tsswarm created the segment,
- * and the daemon sets it up again. This does not disturb connected tasks, because all commands are
- * idempotent.
+ * Sets up a segment, the namespace of one network on this host, before tasks are connected to it.
+ * The setup covers sysctls and the bridge's firewall rules, address and routes. A digest of this
+ * configuration is stored on the bridge. An unexpected digest means that another version of tsswarm
+ * set up the segment. The daemon then repeats the setup. All commands are idempotent, so connected
+ * tasks are not disturbed.
  */
 import { sha256 } from '../../lib/crypto.ts'
 import type { IpamConfig } from '../../proto/gen/specs.ts'
@@ -27,9 +27,9 @@ const VERSION_LENGTH = 16
  */
 const ROUTER_ON = ['ipv4/ip_forward', 'ipv6/conf/all/forwarding', 'ipv6/conf/default/forwarding']
 /**
- * Sysctls that are turned off in a network's namespace: ICMP redirects and `bridge-nf-call-*`. With
- * `bridge-nf-call-*` on, bridged packets would also go through the firewall rules for routed
- * packets, so a packet could hit those rules twice.
+ * Sysctls that are turned off in a network's namespace: ICMP redirects and `bridge-nf-call-*`. The
+ * `bridge-nf-call-*` sysctls apply the IP firewall rules to bridged packets too. A packet that is
+ * both bridged and routed would then hit those rules twice.
  */
 const ROUTER_OFF = [
   ...['ipv4/conf/all/send_redirects', 'ipv4/conf/default/send_redirects'],
@@ -37,11 +37,12 @@ const ROUTER_OFF = [
 ]
 
 /**
- * The anti-spoofing rules of a network's bridge. Neighbour and router advertisements from tasks are
- * dropped, so that a task cannot pose as another task or as a router. The VXLAN device answers ARP
- * and neighbour requests instead. If such a request is unicast, it is turned into a broadcast so
- * that it reaches that device. VLAN-tagged frames are dropped, because the tag would hide their
- * content from these rules.
+ * The anti-spoofing rules of a network's bridge:
+ * - Neighbor and router advertisements from tasks are dropped, so that a task cannot pose as
+ *   another task or as a router.
+ * - Unicast ARP and neighbor requests are turned into broadcasts. That way they reach the VXLAN
+ *   device, which answers on behalf of the tasks.
+ * - VLAN-tagged frames are dropped, because the tag would hide their content from these rules.
  */
 const GUARD = `table bridge tsswarm
 delete table bridge tsswarm

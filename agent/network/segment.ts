@@ -1,9 +1,9 @@
 /**
- * Segment: the part of a swarm network that lives on this host. It has its own namespace, with a
- * bridge for local tasks and a VXLAN tunnel to other nodes. It does no MAC learning: the managers'
- * network table gives the MAC and node for each address. The segment is also a router, with
- * nftables rules that translate virtual IPs for its tasks (`segment-table.ts`). This file computes
- * segments from network tables.
+ * Computes segments from the managers' network tables. A segment is the part of a swarm network
+ * that lives on this host. It is a namespace with a bridge for local tasks and a VXLAN tunnel to
+ * other nodes. MAC learning is not needed, because the network table gives the MAC and node for
+ * each address. The segment is also a router, and its nftables rules translate virtual IPs
+ * (`segment-table.ts`).
  */
 import { macOf } from '../../lib/mac.ts'
 import { isEncrypted, pathAddressOf } from '../../proto/encryption.ts'
@@ -16,8 +16,8 @@ import { findSetupVersion, SEGMENT_MAC, type SegmentSubnet } from './segment-set
 
 /**
  * The planned or actual state of a segment, which is one network's namespace on this host. On an
- * encrypted network, all node addresses are WireGuard tunnel addresses (`encryption.ts`), so VXLAN
- * packets are always encrypted.
+ * encrypted network, the segment addresses other nodes only by their WireGuard tunnel addresses
+ * (`encryption.ts`). So every VXLAN packet goes through WireGuard.
  */
 export type Segment = {
   readonly networkId: string
@@ -28,9 +28,9 @@ export type Segment = {
   /** The VXLAN forwarding entries. They map each remote endpoint's MAC to its node's address. */
   readonly forwards: ReadonlyMap<string, string>
   /**
-   * The neighbour (ARP) table: the MAC for every address on the network. It includes local tasks,
-   * because the VXLAN device answers ARP requests for them too. Virtual IPs map to the bridge's
-   * MAC. The MAC is empty if the kernel's entries for the address are incomplete.
+   * The neighbor (ARP) table, which maps every address on the network to a MAC. Local tasks are
+   * included, because the VXLAN device answers ARP requests for them too. Virtual IPs map to the
+   * bridge's MAC. An empty MAC means that the kernel's entries for the address are incomplete.
    */
   readonly neighbours: ReadonlyMap<string, string>
   /**
@@ -55,8 +55,8 @@ export type Tunnel = {
   /** The UDP port on which all nodes receive VXLAN packets. */
   readonly port: number
   /**
-   * The source address of the VXLAN packets. Empty if the host is behind NAT and so does not own
-   * its advertised address. The kernel then chooses the source address.
+   * The source address of the VXLAN packets. If empty, the kernel chooses the address. This is
+   * needed behind NAT, where the node's advertised address is not on any of the host's interfaces.
    */
   readonly local: string
   readonly isEncrypted: boolean
@@ -144,10 +144,12 @@ export function findNodeAddr(network: Network, { nodeAddr, path }: Endpoint): st
 }
 
 /**
- * Chooses the VXLAN tunnel's source address. An empty result lets the kernel pick an IPv4 address,
- * which is needed behind NAT, where the host does not own its advertised address. An IPv6 tunnel
- * always needs an explicit address, or the kernel would create an IPv4 tunnel. Changing the address
- * interrupts traffic, so the tunnel keeps its current one as long as the host has it.
+ * Chooses the VXLAN tunnel's source address. The first choice is `own`, the node's advertised
+ * address. Behind NAT, the host does not have that address, and the result depends on the address
+ * family:
+ * - IPv4: an empty string, which lets the kernel pick an address.
+ * - IPv6: another IPv6 address of the host, because an empty address would create an IPv4 tunnel.
+ *   The current address (`present`) is preferred, because a change interrupts traffic.
  */
 function findTunnelAddress(
   own: string,

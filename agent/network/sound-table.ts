@@ -63,8 +63,8 @@ function soundMap<T extends Endpoint | NetworkService>(
 }
 
 /**
- * Returns a task's network table entry with invalid addresses and keys removed. The node address
- * may be empty if the task's node was removed or has just joined.
+ * Returns a task's network table entry with invalid addresses and keys removed. An empty node
+ * address is valid. It occurs when the task's node was removed or has just joined.
  */
 function soundEndpoint(endpoint: Endpoint): Endpoint {
   const nodeAddr = findHostAddress(endpoint.nodeAddr) ?? ''

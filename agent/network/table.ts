@@ -1,9 +1,12 @@
 /**
- * Generates the host's nftables table. It allows outgoing connections from tasks and connections to
- * published ports, and drops all other connections to tasks. The tasks' outgoing packets are
- * masqueraded. Connections to published ports keep the client's address. An overlay network's VXLAN
- * packets are accepted only from nodes on that network, and never from a task, which could forge
- * them. This table cannot override other programs' tables: packets that they drop stay dropped.
+ * Generates the host's nftables table, which does the following:
+ * - It allows and masquerades outgoing connections from tasks.
+ * - It allows connections to published ports, and preserves the client's address.
+ * - It drops all other connections to tasks.
+ * - It accepts an overlay network's VXLAN packets only from nodes on that network.
+ * - It drops VXLAN packets from tasks, because a task could forge them.
+ *
+ * This table cannot override other programs' tables: packets that they drop stay dropped.
  */
 import { formatClosedLinks } from './closed-links.ts'
 import { isOnLan } from './lan.ts'
@@ -154,8 +157,8 @@ function refuseForging({ vxlanPort }: HostTableInput): string {
 }
 
 /**
- * Returns rules that exclude VXLAN packets from the kernel's connection tracking (conntrack).
- * Tracking is only needed for packets whose addresses are translated.
+ * Returns rules that exclude VXLAN packets from the kernel's connection tracking (conntrack). Only
+ * NAT needs tracking, and VXLAN packets do not go through NAT on this host.
  */
 function formatUntracked({ segments, vxlanPort }: HostTableInput): string {
   if (segments.length === 0) return ''
@@ -173,10 +176,10 @@ function formatUntracked({ segments, vxlanPort }: HostTableInput): string {
 }
 
 /**
- * Returns source NAT rules for UDP packets from clients to tasks that are also on a macvlan
- * network. The client's address is replaced with the tasks' gateway address, which belongs to the
- * host, so that the task replies through the host. Otherwise the reply could leave through the
- * macvlan link, with a source address that the client does not expect.
+ * Returns source NAT rules for UDP packets that go to tasks with a macvlan link. Such a task could
+ * send its reply through the macvlan link, with a source address that the client does not expect.
+ * The rules replace the client's address with the gateway address, which belongs to the host. The
+ * task then replies through the host.
  */
 function hideCallers({ links, gateway }: HostTableInput): readonly string[] {
   const addresses = formatSet(

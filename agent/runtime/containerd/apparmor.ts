@@ -1,9 +1,10 @@
 /**
- * Loads the container AppArmor profile on hosts with AppArmor (Debian, Ubuntu). The profile is an
- * extra layer of host protection on top of masked paths, capabilities and seccomp. It is loaded
- * when the daemon starts. Upgrading the `apparmor` package unloads it, so it is reloaded if it is
- * missing when a container starts. If it cannot be loaded at all, containers run without it and the
- * node reports a warning.
+ * Loads the AppArmor profile for containers on hosts with AppArmor (Debian, Ubuntu). The profile
+ * protects the host in addition to masked paths, capabilities and seccomp. The daemon loads it at
+ * startup. If that fails, containers run without it and the node reports a warning.
+ *
+ * An upgrade of the `apparmor` package unloads the profile. So the daemon checks it before starting
+ * a container, and reloads it if it is missing.
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'

@@ -1,8 +1,9 @@
 /**
- * Attaches clients to a container's main process (`docker attach`). Output is read from the log
- * files written by the keeper, a helper process, so any number of clients can attach and none can
- * block the container. Input goes through a named pipe (FIFO). The containerd shim keeps the pipe
- * open, so the container does not notice when clients come and go.
+ * Attaches clients to a container's main process (`docker attach`). Clients read the output from
+ * the container's log files, which the keeper (a helper process) writes. So any number of clients
+ * can attach, and a slow client cannot block the container. Input goes through a named pipe (FIFO).
+ * The containerd shim keeps the pipe open, so the container does not notice when clients come and
+ * go.
  */
 import type { Socket } from 'node:net'
 import { join } from 'node:path'

@@ -1,9 +1,9 @@
 /**
  * Looks up devices by name in the Container Device Interface files (CDI 0.3 to 1.0) in /etc/cdi and
- * /run/cdi. Vendor tools such as `nvidia-ctk cdi generate` write these files, which list the device
- * nodes, mounts, environment variables, groups and hooks that a container needs. If two files
- * describe the same device, the one in /run/cdi takes precedence. Unknown settings are rejected,
- * because a partly working device is worse than none.
+ * /run/cdi. Vendor tools such as `nvidia-ctk cdi generate` write these files. For each device, they
+ * list the device nodes, mounts, environment variables, groups and hooks that a container needs. If
+ * two files describe the same device, the one in /run/cdi wins. An unknown setting is an error,
+ * because ignoring it could leave the device only partly working.
  */
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'

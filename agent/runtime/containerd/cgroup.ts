@@ -82,7 +82,8 @@ export class Cgroups {
 
   /**
    * Reads a cgroup file and splits it at whitespace. Returns an empty list if the file does not
-   * exist, which happens in the root cgroup and before the first container has started.
+   * exist. The root cgroup lacks some files, and the containers' parent cgroup is missing until the
+   * first container starts.
    */
   #readWords(file: string): readonly string[] {
     try {

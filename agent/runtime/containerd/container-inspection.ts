@@ -75,8 +75,9 @@ export class ContainerdInspection implements ContainerInspection {
         `container ${taskId} takes no input: create its service with --interactive (ContainerSpec.OpenStdin)`,
       )
     const logFolder = join(host.facts.logDirectory, taskId)
-    // By default, an attached client gets only new output. The timestamp is taken before the client
-    // can send any input, so that the response to its first input is not missed.
+    // By default, an attached client gets only output written from now on. Take the timestamp here,
+    // before the client can send input. A later timestamp could miss the container's response to
+    // that input.
     const sinceMs = attach.sinceMs ?? (attach.isFromStart ? 0 : Date.now())
     return new Attachment({
       ...{ client, processes, lifecycle, taskId, pid: pid ?? 0, logFolder, input },
@@ -258,9 +259,9 @@ export class ContainerdInspection implements ContainerInspection {
     if (pid === undefined) return undefined
     const flags = O_PATH | constants.O_DIRECTORY
     const root = await open(`/proc/${pid}/root`, flags).catch(() => undefined)
-    // Guard against PID reuse: the container's process may have exited before `/proc/PID/root` was
-    // opened. If the container still has the same PID now, the opened directory is really the
-    // container's.
+    // Guard against PID reuse. The container's process may have exited before `/proc/PID/root` was
+    // opened, and another process may have taken its PID. If the container is still running with
+    // this PID, the opened directory must be its root.
     if (root !== undefined && (await this.#findPid(taskId)) === pid) return root
     await root?.close()
     return undefined

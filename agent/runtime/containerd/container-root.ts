@@ -48,9 +48,9 @@ export class ContainerRoot {
     const request = { snapshotter: host.facts.snapshotter, key }
     const { info } = await client.snapshots.stat(request, inNamespace())
     const { mounts } = await client.snapshots.mounts(request, inNamespace())
-    // A container with a disk quota keeps its files on a separate file system, which is not always
-    // mounted. Its writable layer therefore cannot be scanned for changes, so all of its files are
-    // compared with the image instead.
+    // Normally only the container's writable layer is scanned for changes. With a disk quota, that
+    // layer is on a separate file system, which is not always mounted. In that case, compare all of
+    // the container's files with the image.
     const written = (await roots.has(taskId)) ? undefined : findWritten(mounts)
     return this.#look(taskId, key, (whole) =>
       rootfs.look(info?.parent ?? '', (image) => listChanges({ whole, image, written })),

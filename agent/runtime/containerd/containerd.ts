@@ -313,8 +313,8 @@ export class ContainerdRuntime implements Runtime {
   ): Promise<void> {
     return refusing(`prepare task ${task.id}`, async () => {
       requireTaskId(task.id)
-      // Wait until the image archives in the airgap folder (for nodes without a registry) are
-      // imported, because the task may need one of these images.
+      // Wait for the import of the image archives in the airgap folder, because the task may need
+      // one of these images. That folder supplies images to nodes without a registry.
       await this.#airgap?.imported(signal)
       await this.#preparation.prepare(task, signal, { onPull })
     })
@@ -405,8 +405,8 @@ export async function openContainerd(options: ContainerdOptions): Promise<Contai
   await rm(join(stateDirectory, 'loading'), { recursive: true, force: true })
   await mkdir(join(stateDirectory, 'loading'), { recursive: true, mode: 0o700 })
   for (const name of ['tasks', 'views', 'volumes']) {
-    // Use mode 0711: container processes running as any user must be able to reach their own files
-    // under the task and volume folders, but must not be able to list those folders.
+    // Use mode 0711, because a container's processes can run as any user. They must be able to
+    // reach their own files below these folders, but must not be able to list the folders.
     await mkdir(join(stateDirectory, name), { recursive: true, mode: 0o711 })
   }
   const client = newContainerdClient(options.host.facts.containerdAddress)
@@ -437,9 +437,9 @@ function requireTaskId(taskId: string): void {
 }
 
 /**
- * Runs `work` and converts operating system errors and lost connections to containerd into
- * retriable SwarmErrors, so that the caller tries again. Starting a container does not use this
- * wrapper, because a start must never be retried.
+ * Runs `work` and converts two kinds of errors into retriable SwarmErrors: operating system errors
+ * and lost connections to containerd. Starting a container does not use this wrapper, because a
+ * start must never be retried.
  */
 async function refusing<T>(what: string, work: () => Promise<T>): Promise<T> {
   try {

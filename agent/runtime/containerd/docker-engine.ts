@@ -49,8 +49,9 @@ export class DockerEngine {
         `volume ${name} of the Docker Engine has the driver "${driver}", and only "local" can be mounted: use another name`,
       )
     const own = labelsAt(volume, 'Options')
-    // Docker mounts a volume that is backed by a device or a server only while one of its own
-    // containers uses it. The volume's folder is otherwise empty, so mount the device directly.
+    // If the volume is backed by a device or a server, mount that source directly. Docker mounts it
+    // on the volume's folder only while a Docker container uses the volume. At other times, the
+    // folder is empty.
     const options = own.has('device')
       ? own
       : new Map(Object.entries({ type: 'none', o: 'bind', device: textAt(volume, 'Mountpoint') }))

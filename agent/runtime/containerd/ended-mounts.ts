@@ -24,8 +24,8 @@ export class EndedMounts {
   /** The container's mounts, keyed by their path in the container with symbolic links resolved. */
   readonly #mounts = new Map<string, OciMount>()
   /**
-   * Mount points whose contents were lost when the container exited. Each is added the first time a
-   * client tries to read it.
+   * Mount points that a client tried to read, but whose contents were lost when the container
+   * exited.
    */
   readonly #lost = new Set<string>()
 
@@ -71,9 +71,9 @@ export class EndedMounts {
   }
 
   async #open({ type, source, options }: OciMount): Promise<FileHandle | undefined> {
-    // A non-recursive bind mount (`bind` instead of `rbind`) hid the submounts of its source from
-    // the container. Opening the source on the node would expose them, so such a mount is treated
-    // as unreadable.
+    // Treat a non-recursive bind mount (`bind` instead of `rbind`) as unreadable. The container
+    // could not see the submounts of the source, but opening the source on the node would expose
+    // them.
     if (type !== 'bind' || !options.includes('rbind')) return undefined
     const { store, taskDirectory } = this.#options
     const isOwn = isWithin(source, taskDirectory)
@@ -82,9 +82,9 @@ export class EndedMounts {
 }
 
 /**
- * Opens the source of a bind mount on the node. Symbolic links are followed only inside the node's
- * own task directory. Elsewhere, a container with write access to the parent folder could have
- * replaced the source with a link.
+ * Opens the source of a bind mount on the node. Returns undefined if the path goes through a
+ * symbolic link. A container that can write to the parent folder could have planted that link.
+ * Paths in the node's own task directory (`isOwn`) are exempt from this check.
  */
 async function openSource(path: string, isOwn: boolean): Promise<FileHandle | undefined> {
   const handle = await open(path, O_PATH).catch(() => undefined)

@@ -169,7 +169,7 @@ class ExecSession implements Session {
   async close(): Promise<void> {
     this.#closed.abort()
     // Close the pipes to unblock containerd's shim (the process that supervises the container).
-    // After a command has exited, the shim waits until all of its output has been read.
+    // Otherwise the shim would keep waiting for someone to read the rest of the command's output.
     await this.#options.pipes.close()
     await this.#options.processes.forget(this.#options.names)
   }
@@ -183,8 +183,8 @@ class ExecSession implements Session {
         this.#exited.abort()
         return exitCode ?? NO_EXIT_CODE
       } catch (error) {
-        // If containerd is just restarting, the exit code is not lost: the container's shim keeps
-        // it until containerd is back.
+        // Keep waiting if containerd is unavailable, because it may just be restarting. The
+        // container's shim holds the exit code until containerd is back.
         if (!isCode(error, 'unavailable')) {
           this.#exited.abort()
           return NO_EXIT_CODE

@@ -1,9 +1,11 @@
 /**
  * The `Host` interface: operations that the container runtime delegates to the keeper, a separate
- * process. The keeper is needed because the daemon starts no processes itself, and because a
- * container's output pipes must outlive the daemon (docs/containers.md). The keeper client in
- * `node/keeper/` implements this interface. Most calls apply to one task. They are idempotent, even
- * across a daemon or keeper restart, because the task ID identifies work that is already done.
+ * process. The keeper client in `node/keeper/` implements it. The keeper is needed for two reasons
+ * (docs/containers.md): the daemon starts no processes itself, and a container's output pipes must
+ * outlive the daemon.
+ *
+ * Most calls apply to one task and are idempotent, even across a daemon or keeper restart. The
+ * keeper uses the task ID to recognize work that is already done.
  */
 import type { ClosedPort, NetworkAddress, PathKey } from '../../../proto/gen/objects.ts'
 import type { PortConfig } from '../../../proto/gen/types.ts'
@@ -86,8 +88,8 @@ export type HostFacts = {
   /** The runc state directory, under `/run/tsswarm/HASH`. */
   readonly runtimeRoot: string
   /**
-   * A program that the containerd shim runs instead of runc, so that containers write directly to
-   * their log FIFOs. If undefined, the shim runs runc.
+   * A program that the containerd shim runs instead of runc. It lets containers write their output
+   * directly to their log FIFOs. If undefined, the shim runs runc.
    */
   readonly runtimeProgram: string | undefined
   /**
@@ -130,8 +132,9 @@ export type HostFacts = {
 }
 
 /**
- * The public keys that other nodes need to reach this one on encrypted networks, and a warning if
- * encryption is slow on this node. Both lists are empty if this node is on no encrypted network.
+ * This node's encryption status. `keys` holds the public keys that other nodes need to reach this
+ * node on encrypted networks. `warnings` has an entry if encryption is slow on this node. Both
+ * lists are empty if the node is not on any encrypted network.
  */
 export type PathsDescription = {
   readonly keys: readonly PathKey[]
@@ -142,9 +145,10 @@ export type LogPipes = { readonly stdoutFifo: string; readonly stderrFifo: strin
 
 export type NetworkOptions = {
   /**
-   * The kind of network namespace that the container gets. `host`: the host's own namespace.
-   * `link`: a namespace with one routed network link to the host. `none`: a new namespace without
-   * links, which containerd creates with the container.
+   * The kind of network namespace that the container gets:
+   * - `host`: the host's own namespace.
+   * - `link`: a namespace with one routed network link to the host.
+   * - `none`: a new namespace without links, which containerd creates with the container.
    */
   readonly mode: 'host' | 'link' | 'none'
   /**

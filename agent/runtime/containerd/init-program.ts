@@ -1,8 +1,8 @@
 /**
  * Finds the init program for services with the `Init` option: `docker-init` (tini), or another
- * program that takes the same arguments. It must be statically linked, because it is mounted from
- * the host into a container that lacks the host's libraries. The search runs for every container,
- * so the option works as soon as an init program is installed.
+ * program that takes the same arguments. The program is mounted from the host into the container.
+ * It must be statically linked, because the container lacks the host's libraries. The search runs
+ * for every container, so a newly installed init program is found without a restart.
  */
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'

@@ -12,8 +12,8 @@ import type { Exit } from '../runtime.ts'
 
 export const TASK_ID_LABEL = 'com.docker.swarm.task.id'
 /**
- * The label that marks a standalone container. A standalone container must not have task labels,
- * because an older daemon would remove it as an unknown task.
+ * The label that marks a standalone container. Such a container must not have task labels. An older
+ * daemon would mistake it for an unknown task and remove it.
  */
 const STANDALONE_LABEL = 'io.tsswarm.standalone'
 /** The containerd filters that match all of this node's containers. */

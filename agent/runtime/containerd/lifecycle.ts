@@ -130,8 +130,9 @@ export class Lifecycle {
 
   /**
    * Waits for the container to exit and returns its exit status, or undefined if it is still
-   * running after `timeoutMs`. Call this only for a container that was started. The method assumes
-   * that the container is running, because a restarted daemon may not have discovered it yet.
+   * running after `timeoutMs`. Call this only for a container that was started, because the method
+   * records it as running without checking. This lets a restarted daemon wait for a container that
+   * it has not discovered yet.
    */
   async waitForExit(taskId: string, timeoutMs: number): Promise<Exit | undefined> {
     const running = this.#markRunning(taskId)
@@ -151,8 +152,8 @@ export class Lifecycle {
       await this.#starting.get(taskId)?.catch(() => undefined)
       await this.#windUp(taskId)
     } catch (error) {
-      // If cleaning up an exited container fails, the next periodic poll retries it. If this daemon
-      // is shutting down, the next daemon does.
+      // A failed cleanup is retried later: by the next periodic poll, or by the next daemon if this
+      // one is shutting down.
       if (this.#closed.signal.aborted) return
       this.#options.log.warn({ task: taskId, error }, 'ended container could not be cleaned up')
     }
@@ -189,8 +190,9 @@ export class Lifecycle {
   }
 
   /**
-   * Removes everything that a container needs only while it runs: its remaining processes,
-   * containerd's record of its process, and its secrets, pipes, ports, network and private mounts.
+   * Removes everything that a container needs only while it runs. This includes its remaining
+   * processes, secrets, pipes, ports, network and private mounts. containerd's record of the
+   * process is deleted too.
    */
   async release(taskId: string): Promise<void> {
     const { client, host, cgroups, contents, roots, volumes, logShipping } = this.#options
@@ -288,8 +290,8 @@ export class Lifecycle {
     if (record === undefined || !record.labels.has(STARTED_LABEL)) return undefined
     const known = findExit(taskId, record.labels)
     const process = await this.#findSettledProcess(taskId)
-    // A standalone container can be restarted after it exits. While it is starting, do not treat it
-    // as exited, even though its new process does not exist yet.
+    // Do not treat a container that is starting as exited. A standalone container that is being
+    // restarted looks exited until its new process exists.
     if (this.#starting.has(taskId)) return undefined
     if (known !== undefined) {
       if (process !== undefined) await this.#releaseQuietly(taskId)

@@ -1,9 +1,9 @@
 /**
- * Limits how much a container can write outside its volumes. containerd has no disk quotas, and
- * host file system quotas depend on the file system type and mount options. So a container with a
- * limit writes to its own ext4 file system, backed by a sparse file of that size in the state
- * directory. The file system stays mounted until the container exits, and is deleted with the
- * container.
+ * Limits how much a container can write outside its volumes. containerd has no disk quotas, and the
+ * host's own quotas work only with certain file systems and mount options. So a container with a
+ * limit writes to its own ext4 file system. Its backing file is a sparse file in the state
+ * directory, and is as large as the limit. The file system stays mounted until the container exits,
+ * and is deleted with the container.
  */
 import { chmod, chown, mkdir, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -89,9 +89,9 @@ export class LimitedRoots {
   }
 
   /**
-   * Mounts an exited container's size-limited file system for the duration of the `mount` callback.
-   * The files stay accessible afterwards through any mounts that the callback created. Calls for
-   * the same task are serialised, because each one ends by unmounting the file system.
+   * Mounts an exited container's size-limited file system, runs the `mount` callback, and then
+   * unmounts the file system. Any mounts that the callback created keep working afterwards. Calls
+   * for the same task run one at a time, so that one call cannot unmount what another is using.
    */
   async lend(
     taskId: string,

@@ -1,8 +1,9 @@
 /**
  * Reads a task's rotated log files (`log-file.ts`) as one sequence of records. Reading starts at
- * the last N lines or at a given time, and follows the log across rotations. The current file is
- * kept open, so it can be read to the end even after it is deleted. If whole files are deleted
- * before they are read, a gap is reported. Only one chunk of one file is in memory at a time.
+ * the last N lines or at a given time, and follows the log across rotations. The reader keeps the
+ * current file open, so it can finish that file even if a rotation deletes it. If a later file is
+ * deleted before the reader gets to it, the reader reports a gap. Only one chunk of one file is in
+ * memory at a time.
  */
 import { randomUUID } from 'node:crypto'
 import { type FileHandle, open, readdir, rm } from 'node:fs/promises'
@@ -178,8 +179,8 @@ export function isWanted(
 type FoundLines = {
   readonly start: Omit<LogStart, 'index'> | undefined
   /**
-   * How many of the requested tail lines were not in this log file and must come from older files.
-   * Used only if `start` is undefined.
+   * The number of requested tail lines that must still be found in older log files. Used only if
+   * `start` is undefined, which means that this file has too few lines.
    */
   readonly missing: number
 }

@@ -21,8 +21,8 @@ const POLL_MS = 100
 /** How often an interactive session checks for new output, in milliseconds. */
 const QUICK_POLL_MS = 20
 /**
- * The log writer (the keeper process) has its own clock. This is how far it can run ahead of the
- * system clock, in milliseconds (`node/io/clock.ts`).
+ * How far the timestamps in the log can be ahead of the system clock, in milliseconds. They come
+ * from the keeper, the process that writes the logs, which has its own clock (`node/io/clock.ts`).
  */
 const CLOCK_MS = 5
 

@@ -28,8 +28,8 @@ export async function removeMountTraces(
 }
 
 /**
- * Creating a mount point makes overlayfs copy up its parent folders from the image. This removes
- * the copies that are empty and unchanged.
+ * Removes the empty, unchanged parent folders of a mount point from the container's writable layer.
+ * overlayfs copied them up from the image when the mount point was created.
  */
 async function removeCopiedFolders(
   written: string,

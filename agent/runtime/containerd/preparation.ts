@@ -282,8 +282,8 @@ function newNetworkOptions(
     case 'host':
     case 'none':
       return { ...options, mode: standalone.network }
-    // A container that shares another container's network gets no network for now, because the
-    // other container's namespace is known only at start time.
+    // This container shares another container's network. Use mode `none` for now, because the other
+    // container's namespace is not known until start time.
     case 'container':
       return { ...options, mode: 'none' }
     case 'bridge':

@@ -64,8 +64,9 @@ export class Probes {
 
   /**
    * Throws if the container has exited, so that a health check that died with its container does
-   * not count as failed. The kernel kills the check just before the container's main process
-   * disappears, so if the check was killed, this polls the container's state several times.
+   * not count as failed. When a container exits, the kernel kills the check shortly before the main
+   * process disappears. So after a check was killed, this method polls the container's state
+   * several times.
    */
   async #refuseEnded(taskId: string, exitCode: number | undefined): Promise<void> {
     const attempts = exitCode === SIGKILL_EXIT_CODE ? GONE_ATTEMPTS / 5 : 1

@@ -147,8 +147,9 @@ export class Processes {
   async #openPorts(task: Task, record: ContainerRecord): Promise<readonly PortConfig[]> {
     const ports = (task.endpoint?.ports ?? []).filter((port) => port.publishMode === 'host')
     const address = record.labels.get(ADDRESS_LABEL) ?? ''
-    // Do not open ports for a container without its own address. It either has no network, or uses
-    // the host's network, where its processes bind the ports themselves, as in Docker.
+    // Do not open ports for a container without its own address. Such a container has no network or
+    // uses the host's network. On the host's network, its processes bind the ports themselves, as
+    // in Docker.
     if (ports.length === 0 || address === '') return []
     return this.#options.host.openPorts(task.id, { address, ports })
   }
@@ -239,8 +240,9 @@ export class Processes {
 }
 
 /**
- * Returns the size limits for the container's log files. A standalone container gets small log
- * files even if its log driver stores nothing, because attached clients read its output from them.
+ * Returns the size limits for the container's log files. Attached clients read a container's output
+ * from these files. So a standalone container gets small log files even if its log driver stores
+ * nothing.
  */
 function newLimits(taskId: string, driver: LogDriver | undefined): LogLimits {
   const limits = parseLogDriver(driver)

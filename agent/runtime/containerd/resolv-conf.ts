@@ -1,7 +1,7 @@
 /**
  * Creates a container's /etc/resolv.conf. If the service sets name servers, search domains or
- * options, they replace those of the host, as in Docker. On overlay networks, the line for the
- * swarm's own DNS resolver is always kept, because this resolver forwards queries to the service's
+ * options, they replace those of the host, as in Docker. On overlay networks, the file always names
+ * the swarm's own DNS resolver as the name server. That resolver forwards queries to the service's
  * name servers.
  */
 import type { DnsConfig } from '../../../proto/gen/specs.ts'

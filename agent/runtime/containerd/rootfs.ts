@@ -1,7 +1,7 @@
 /**
- * Reads files from images and exited containers. An image's files are needed to look up its user's
- * IDs and to populate new volumes. They are mounted read-only from a containerd snapshot. Paths are
- * resolved one component at a time within the mount, so a symbolic link in an image can never lead
+ * Reads files from images and exited containers. The runtime reads an image's files to look up user
+ * IDs and to populate new volumes. It mounts the image's containerd snapshot read-only. Paths are
+ * resolved one component at a time within the mount. So a symbolic link in an image can never lead
  * to a host file (docs/containers.md).
  */
 import { randomUUID } from 'node:crypto'
@@ -214,9 +214,9 @@ export function mountCommand(
   const lower = mount.options.find((option) => option.startsWith('lowerdir='))
   const layers = lower?.slice('lowerdir='.length).split(':') ?? []
   const snapshots = posix.dirname(posix.dirname(layers.at(-1) ?? '/'))
-  // Find the common parent folder only among the layers in containerd's snapshot directory. A
-  // container with a disk quota has its writable layer elsewhere (`limited-roots.ts`), and that
-  // layer keeps its absolute path.
+  // Only layers in containerd's snapshot directory count when finding the common parent folder. A
+  // container with a disk quota has its writable layer elsewhere (`limited-roots.ts`). That layer
+  // keeps its absolute path.
   const shared = sharedFolder(layers.filter((layer) => layer.startsWith(`${snapshots}/`)))
   const relative = layers
     .map((layer) => (layer.startsWith(`${shared}/`) ? layer.slice(shared.length + 1) : layer))
@@ -224,8 +224,9 @@ export function mountCommand(
   const others = mount.options.filter((option) => option !== lower)
   const options = [...safeOptions, ...others, `lowerdir=${relative}`].join(',')
   return [
-    // This environment variable makes newer versions of `mount` pass all options to the kernel at
-    // once. By default they pass options one by one, and the kernel limits each to 256 bytes.
+    // Set `LIBMOUNT_FORCE_MOUNT2` so that `mount` passes all options to the kernel at once.
+    // Otherwise newer versions of `mount` pass them one by one, and the kernel then limits each
+    // option to 256 bytes.
     ...['env', '-C', shared, 'LIBMOUNT_FORCE_MOUNT2=always'],
     ...['mount', '-t', mount.type, '-o', options, 'overlay', target],
   ]

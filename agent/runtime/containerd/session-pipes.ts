@@ -50,8 +50,8 @@ export class SessionPipes {
   }
 
   /**
-   * Call this once the process has opened the pipes. It closes the daemon's own write ends of the
-   * output pipes, so that the reader sees EOF when the process closes them.
+   * Closes the daemon's own write ends of the output pipes. Otherwise the reader would not see EOF
+   * when the process closes its ends. Call this once the process has opened the pipes.
    */
   started(): void {
     for (const output of this.#outputs) output.release()
@@ -59,8 +59,8 @@ export class SessionPipes {
 
   /**
    * Copies the process's output to the client, and resolves at EOF. The caller aborts the `exited`
-   * signal when the process exits. After that, background processes that hold the output open can
-   * delay the promise only briefly.
+   * signal when the process exits. Background processes may still hold the output open. So after
+   * the exit, the output also ends once it has been idle for `LINGER_MS`.
    */
   async copyOutput(
     take: (piece: OutputPiece) => Promise<void>,

@@ -46,8 +46,8 @@ export type ContainerdStandaloneOptions = {
 
 const LIMITS_TYPE = 'types.containerd.io/opencontainers/runtime-spec/1/LinuxResources'
 /**
- * A container's network configuration files. A container that shares another container's network
- * gets copies of that container's files.
+ * The names of a container's network configuration files. If container A shares the network of
+ * container B, then A gets copies of B's files.
  */
 const NETWORK_FILES = ['hosts', 'resolv.conf']
 const FOREVER: AbortSignal = new AbortController().signal
@@ -214,8 +214,8 @@ export class ContainerdStandalone implements StandaloneRuntime {
 }
 
 /**
- * Whether the container's network is gone. This happens if the container was created before a
- * reboot and has not been started since.
+ * Whether the container's network namespace is gone. A reboot removes the namespace, so this
+ * happens if the container was created before the reboot and has not been started since.
  */
 function lacksNetwork({ spec = emptyAny }: ContainerRecord): boolean {
   const { namespaces } = decodeSpec(spec.value).linux

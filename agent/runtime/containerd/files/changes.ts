@@ -1,8 +1,8 @@
 /**
  * Finds the files that a container has added, changed or removed relative to its image (`docker
- * diff`). It reads only folders that the container has written to. Each folder is opened relative
- * to its parent's handle, so a running container cannot use a symbolic link to make the scan escape
- * its root.
+ * diff`). The scan reads only folders that the container has written to. Each folder is opened
+ * relative to its parent's handle. This stops a running container from leading the scan out of its
+ * root with a symbolic link.
  */
 import { constants, type Stats } from 'node:fs'
 import { type FileHandle, lstat, open, readdir } from 'node:fs/promises'

@@ -36,8 +36,9 @@ export type FindMounted = (place: string) => Promise<FileHandle | undefined>
 export type Rules = {
   readonly isLastFollowed: boolean
   /**
-   * Creates the error to throw if a path tries to escape the container's root. If this is
-   * undefined, the path is clamped to the root instead, as it is for the container's own processes.
+   * Creates the error to throw if a path tries to escape the container's root. Without this
+   * function, such a path is not an error. `..` then stops at the root, as it does for the
+   * container's own processes.
    */
   readonly leadsOut?: () => SwarmError
   /**
@@ -83,8 +84,8 @@ export async function followPath(
       const entry = entryOf(way.at(-1)?.handle, name)
       const handle = await open(entry, O_PATH | constants.O_NOFOLLOW).catch(
         async (error: unknown) => {
-          // A missing folder may still be the mount point of a volume, because mount points may not
-          // exist until the container first starts. So check the container's mounts before failing.
+          // Check the container's mounts before failing. The missing folder may be a volume's mount
+          // point, which might not be created until the container first starts.
           const place = [...way.map((step) => step.name), name].join('/')
           const mounted = await findMounted?.(place)
           if (mounted === undefined) throw error

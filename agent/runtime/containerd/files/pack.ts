@@ -1,7 +1,7 @@
 /**
- * Writes a container's files to a tar archive, even while its processes are changing them. It
- * includes only files, folders and links, because unpacking a device node would create a device on
- * the receiver's machine.
+ * Writes a container's files to a tar archive, even while its processes are changing them. The
+ * archive includes only files, folders and links. Device nodes are left out, because unpacking one
+ * would create a device on the receiver's machine.
  */
 import { constants } from 'node:fs'
 import { type FileHandle, open, opendir, readlink, statfs } from 'node:fs/promises'

@@ -41,8 +41,7 @@ export class AirgapFolder {
   #known = new Map<string, Known>()
   /**
    * The size and modification time of each archive at the previous scan of the folder. An archive
-   * is imported only once these are the same in two successive scans, which indicates that it is
-   * completely written.
+   * that has changed since then might still be incomplete, so its import waits for a later scan.
    */
   #seen = new Map<string, string>()
 

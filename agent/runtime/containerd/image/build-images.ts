@@ -1,7 +1,7 @@
 /**
- * Stores the result of each `docker build` step as an untagged image, labeled with its build cache
- * key and its parent. The files written by a step are already in a containerd snapshot, so that
- * snapshot is reused as the unpacked layer.
+ * Stores the result of each `docker build` step as an untagged image. The image's labels hold its
+ * build cache key and its parent. The step has already written its files to a containerd snapshot,
+ * so that snapshot is reused as the image's unpacked layer.
  */
 import { randomUUID } from 'node:crypto'
 import { createReadStream } from 'node:fs'
@@ -62,8 +62,8 @@ type Snapshot = {
   readonly parent: string
   readonly mounts: readonly Mount[]
   /**
-   * Whether the container is still needed after the build step. If not, its containerd snapshot
-   * becomes the unpacked layer, which avoids a copy.
+   * Whether the build step's container is still needed after the step. If it is not needed, its
+   * containerd snapshot is reused as the new image's unpacked layer. This avoids copying the files.
    */
   readonly isKept?: boolean
 }
@@ -217,9 +217,8 @@ class Build implements ImageBuild {
       [STEP_LABEL, `${key} ${descriptor.digest} ${Date.parse(created)}`],
       ...(step.parent === undefined ? [] : [[PARENT_LABEL, step.parent.id] as const]),
     ])
-    // Normally the snapshot of the build step's container is reused as the new image's unpacked
-    // layer. A container that is kept still needs its snapshot, so the layer is unpacked
-    // separately.
+    // A container that is kept still needs its snapshot, so the new layer must be unpacked
+    // separately. In the normal case, the container's snapshot is reused as the unpacked layer.
     if (step.files.kind === 'container' && step.files.isKept)
       await images.adopt(name, target, { ...work, labels })
     else await images.addRecord(name, target, labels)
@@ -336,9 +335,9 @@ class Build implements ImageBuild {
 }
 
 /**
- * Whether an overlayfs upper directory is self-contained and can therefore become an image layer.
- * With some kernel settings, a renamed folder or a chowned file is stored only as a pointer to the
- * lower layers.
+ * Whether overlayfs stores every change in full in the upper directory. Only then can that
+ * directory become an image layer. With `redirect_dir` or `metacopy` on, a renamed folder or
+ * chowned file is stored as a pointer to the lower layers.
  */
 export async function isWholeInUpper(settings: string = KERNEL_SETTINGS): Promise<boolean> {
   const values = ['redirect_dir', 'metacopy'].map((name) =>

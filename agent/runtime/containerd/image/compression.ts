@@ -1,8 +1,8 @@
 /**
  * Decompresses image archives, detecting the format from the magic bytes. Node.js handles gzip and
- * zstd itself. For xz and bzip2, the host's program of that name runs and sends its output through
- * a named pipe (FIFO). The daemon writes this output to disk itself, so the import's disk limits
- * still apply. Aborting an import stops the program.
+ * zstd itself. The other formats need the host's `xz` or `bzip2` program, which sends its output
+ * through a named pipe (FIFO). The daemon writes this output to disk itself, so the import's disk
+ * limits still apply. Aborting an import stops the program.
  */
 import { randomUUID } from 'node:crypto'
 import { constants, createReadStream, createWriteStream, openSync } from 'node:fs'

@@ -278,8 +278,8 @@ class WriteSession {
     { descriptor, onOffset }: Pick<BlobWrite, 'descriptor' | 'onOffset'>,
   ): Promise<void> {
     const { sizeBytes } = descriptor
-    // Continue at the stream's offset. It is 0 if the source restarts the blob from the beginning,
-    // in which case containerd discards the part that it has already stored.
+    // Continue writing at the stream's offset. The offset is 0 if the source sends the blob again
+    // from the beginning. containerd then discards the data that it has already stored.
     this.#end = stream.offset
     try {
       for await (const piece of gather(stream.chunks)) {

@@ -96,13 +96,15 @@ export class Downloads {
         })
         break
       } catch (error) {
-        // If the failed download was started for another image, retry it for this one. The other
-        // image may have used different credentials, so this attempt could still succeed.
+        // Images that need the same blob share one download. If another image started the download
+        // and it failed, try again for this image. This image may have different credentials, so
+        // the retry could succeed.
         if (isOurs || fetch.signal.aborted) throw error
       }
     }
-    // Add the blob to this image's containerd lease. The blob may have been downloaded for another
-    // image, whose lease could end early and expose the blob to garbage collection.
+    // Add the blob to this image's containerd lease, which protects it from garbage collection. If
+    // the blob was downloaded for another image, only that image's lease holds it so far. That
+    // lease could end too early.
     const resource = { id: digest, type: 'content' }
     await this.#client.leases.addResource({ id: leaseId, resource }, inNamespace())
   }

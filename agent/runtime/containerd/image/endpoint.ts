@@ -44,7 +44,8 @@ export type Endpoint = Pick<
   readonly insecure: boolean
   /**
    * Whether this endpoint is the registry itself rather than a mirror. Only the registry gets the
-   * user's credentials. The mirror list in `hosts.toml` may include the registry itself.
+   * user's credentials. An entry in the mirror list of `hosts.toml` also counts as the registry if
+   * it has the same host.
    */
   readonly isOrigin: boolean
 }
@@ -68,8 +69,8 @@ export function listEndpoints(
   const others = [...mirrors, ...told].map((entry) =>
     newEndpoint(entry, options, ownHosts.includes(parseBase(entry.address).host)),
   )
-  // A configured address already says whether the registry uses HTTPS or plain HTTP, so the other
-  // protocol is not tried.
+  // Fall back to plain HTTP only for an insecure registry that has no configured address. A
+  // configured address already specifies the protocol.
   if (server.address !== '' || !isInsecure(registry, options)) return [...others, origin]
   return [...others, origin, { ...origin, base: parseBase(`http://${registry}`) }]
 }

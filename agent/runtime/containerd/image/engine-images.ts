@@ -56,9 +56,9 @@ export class EngineImages {
     const id = await engine.findImageId(nameInEngine(reference))
     if (id === undefined || id === knownId) return false
     const labels = new Map([[ENGINE_LABEL, id]])
-    // An image that was requested by tag may exist only in the Docker Engine, so label it like a
-    // loaded image, which other nodes can fetch. An image that was requested by digest comes from a
-    // registry, so it may be pruned when unused.
+    // If the image was requested by tag, the Docker Engine may have the only copy. Label it as a
+    // loaded image, so that it is never pruned and other nodes can fetch it from here. If it was
+    // requested by digest, a registry has it too, so it can be pruned when unused.
     if (digest === undefined) labels.set(AIRGAP_LABEL, name)
     await store.load(await engine.saveImage(id, signal), signal, { name, labels })
     log.info({ image: name, id }, 'image taken from Docker')

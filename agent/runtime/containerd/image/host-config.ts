@@ -1,10 +1,13 @@
 /**
- * Reads a registry's configuration from the same host folders as containerd and Docker:
- * `/etc/containerd/certs.d/HOST`, or else `/etc/docker/certs.d/HOST`. A folder contains either
- * containerd's `hosts.toml` (mirrors, certificates, headers) or only Docker's certificates: `*.crt`
- * for certificate authorities, and `*.cert` with `*.key` for the client. The configuration is read
- * on each request, so changes take effect without a restart. Unknown settings are ignored, as in
- * containerd.
+ * Reads a registry's configuration from the folders that containerd and Docker use.
+ * `/etc/containerd/certs.d/HOST` takes precedence over `/etc/docker/certs.d/HOST`. A folder can
+ * have one of two formats:
+ * - containerd's format: a `hosts.toml` file with mirrors, certificates and headers.
+ * - Docker's format: `*.crt` files for certificate authorities, and `*.cert` and `*.key` files for
+ *   the client.
+ *
+ * The configuration is read on each request, so changes take effect without a restart. Unknown
+ * settings are ignored, as in containerd.
  */
 
 import { readdir, readFile } from 'node:fs/promises'
@@ -102,9 +105,11 @@ export async function readHostConfig(
 }
 
 /**
- * Returns the folders that may contain the registry's configuration, following containerd's naming.
- * A name like `host_5000_` is for file systems that forbid colons, and `_default` applies to all
- * registries without a folder of their own.
+ * Returns the folders that may contain the registry's configuration. As in containerd, there are
+ * three candidates for the registry `host:5000`:
+ * - `host_5000_`, for file systems that forbid colons.
+ * - `host:5000`.
+ * - `_default`, for all registries without a folder of their own.
  */
 function listFolders(root: string, registry: string): readonly string[] {
   const names = [registry.replace(/:(\d+)$/, '_$1_'), registry, '_default']

@@ -18,8 +18,8 @@ export type HttpRequest = {
   readonly method: 'GET' | 'HEAD' | 'POST' | 'PATCH' | 'PUT'
   readonly headers: Readonly<Record<string, string>>
   /**
-   * Returns the headers, including credentials, for a request to `url`. They are never sent to any
-   * other host.
+   * Returns the headers, including credentials, that belong to the host of `url`. These headers are
+   * sent only to that host, even after a redirect.
    */
   readonly hostHeaders: (url: URL) => Readonly<Record<string, string>>
   /**

@@ -330,9 +330,9 @@ export class ContainerdImageStore implements LocalImages {
   }
 
   /**
-   * Returns the containers that use each image. Containers are matched to images by layers, because
-   * the image name may now refer to another image. Containers that are still being created have no
-   * layers yet, so they are matched by image name.
+   * Returns the containers that use each image. An existing container is matched by its layers,
+   * because its image name may now refer to a different image. A container that is still being
+   * created has no layers yet, so it is matched by image name.
    */
   async #listUsers(): Promise<ReadonlyMap<string, readonly KnownUser[]>> {
     // List the containers being created first, then the existing ones. That way, a container that
@@ -430,9 +430,9 @@ export class ContainerdImageStore implements LocalImages {
 }
 
 /**
- * Decides which image a container uses when several images have identical layers. The container is
- * attributed to the image whose name it was created with. If no image has that name, it is
- * attributed to all of them.
+ * Decides which image a container uses when several images have identical layers. The container's
+ * record holds the name of the image it was created from. If one of the images has that name, the
+ * container counts as a user of only that image. Otherwise it counts as a user of all of them.
  */
 function withOwnUsers(
   images: readonly NodeImage[],

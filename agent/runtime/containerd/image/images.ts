@@ -1,9 +1,11 @@
 /**
  * Makes images available on this node: pulls an image, unpacks it and returns its config.
- * Concurrent requests for an image share one pull. The registry is not contacted if the image is
- * requested by digest and already stored, or if it was imported from the airgap folder (offline
- * archives). If the registry fails, a stored image is used as a fallback. `sources.ts` downloads
- * the blobs, and `content.ts` stores them.
+ * Concurrent requests for an image share one pull. If the registry fails, a stored image is used as
+ * a fallback. The registry is not contacted in two cases:
+ * - The image is requested by digest and is already stored.
+ * - The image was imported from the airgap folder (offline archives).
+ *
+ * `sources.ts` downloads the blobs, and `content.ts` stores them.
  */
 
 import { hash } from 'node:crypto'
@@ -96,9 +98,9 @@ export type ImagesOptions = {
 }
 
 /**
- * Timeouts in milliseconds for resolving a tag to a digest. They are short because `docker service
- * create` waits for the result. The connect timeout detects an unreachable registry quickly, while
- * the per-request timeout leaves a slow registry enough time.
+ * Timeouts for resolving a tag to a digest, in milliseconds. They are short because `docker service
+ * create` waits for the result. The connect timeout (`dialMs`) detects an unreachable registry
+ * quickly. The per-request timeout (`stepMs`) is longer, to give a slow registry time to answer.
  */
 const RESOLVE_LIMITS = { dialMs: 3_000, stepMs: 10_000 }
 const RESOLVE_MS = 30_000
@@ -227,10 +229,12 @@ export class Images {
   }
 
   /**
-   * Resolves an image name to its digest and platforms in the registry. An image that was built or
-   * loaded on this node and never pushed has no registry digest. If nodes share images with each
-   * other, its local digest is returned. If they do not, a SwarmError `already-exists` is thrown,
-   * because other nodes may have a different image with the same name.
+   * Resolves an image name to its digest and platforms in the registry. An image has no registry
+   * digest if it was built or loaded on this node and never pushed. The result for such an image
+   * depends on whether nodes share images with each other:
+   * - With sharing, returns the local digest.
+   * - Without sharing, throws SwarmError `already-exists`, because other nodes may have a different
+   *   image with the same name.
    */
   async resolve({ image, registryAuth }: PullRequest): Promise<ResolvedImage> {
     const reference = parseReference(image)
@@ -318,8 +322,8 @@ export class Images {
    * the data. It expires within a day.
    */
   async openLease(key: string): Promise<string> {
-    // The lease ID contains a counter that advances every 12 hours, half of a lease's lifetime. So
-    // a reused lease is always valid for at least 12 more hours.
+    // A lease lasts 24 hours, but its ID contains a counter that advances every 12 hours. So a
+    // retry reuses a lease only while it has at least 12 hours left.
     const period = Math.floor(Date.now() / (LEASE_LIFE_MS / 2))
     const id = `tsswarm-${key}-${period}`
     const expires = new Date(Date.now() + LEASE_LIFE_MS).toISOString()
@@ -378,9 +382,9 @@ export class Images {
     const record = await this.#findRecord(from)
     if (record === undefined) throw new SwarmError('not-found', `No such image: ${from}`)
     const labels = new Map<string, string>(record.isPublic ? PUBLIC : NO_LABELS)
-    // Check all names of the image to find out whether it was built or loaded on this node. `from`
-    // alone is not enough: it may be the digest reference that a service uses, which does not show
-    // the origin.
+    // Find out whether the image was built or loaded on this node. Only some of its names carry
+    // that label, and `from` may be a service's digest reference, which does not. So check all of
+    // the image's names.
     const same = await this.#listByDigest(record.target.digest)
     if (same.some(isOwnImage)) labels.set(AIRGAP_LABEL, to)
     await this.#record(name, record.target, labels)
@@ -388,8 +392,8 @@ export class Images {
 
   /**
    * Records that the image was pushed to a registry under this name. From then on, services are
-   * pinned to the registry's digest, which differs from the local one if the push compressed
-   * layers.
+   * pinned to the registry's digest instead of the local one. The two digests differ if the push
+   * compressed any layers.
    */
   async notePushed(image: string): Promise<void> {
     const name = formatReference(parseReference(image))
@@ -467,8 +471,8 @@ export class Images {
   }
 
   /**
-   * Finds an image with this digest that is stored under a different name. The image then also gets
-   * the requested name, which protects it from pruning.
+   * Finds a stored image by digest, whatever its name. The image then gets `name` as an additional
+   * name, which protects it from pruning.
    */
   async #findByDigest(name: string, digest: string | undefined): Promise<Image | undefined> {
     if (digest === undefined) return undefined
@@ -587,8 +591,8 @@ export class Images {
     const { fetched, progress } = this.#downloads.fetchLayers(pulled.manifest.layers, download)
     const asked: string[] = []
     pull.findProgress = () => {
-      // Layers are unpacked in order, so every layer that the unpacker has requested is finished,
-      // except for the last one.
+      // The unpacker requests one layer at a time, in order. So it has finished all layers in
+      // `asked` except the last one.
       const unpacked = new Set(asked.slice(0, -1))
       return progress().map((layer) => ({ ...layer, isUnpacked: unpacked.has(layer.digest) }))
     }
@@ -783,8 +787,9 @@ function sumUp(layers: readonly LayerProgress[]): PullProgress {
 }
 
 /**
- * Throws if an image's compressed layers already exceed the unpacked size limit. Unpacking rarely
- * shrinks a layer, so the image can be rejected early.
+ * Rejects an oversized image early. Throws if the compressed layers alone exceed the limit for the
+ * unpacked size. Unpacking rarely shrinks a layer, so the unpacked image would almost certainly
+ * exceed the limit too.
  */
 function requireSize(name: string, { layers }: Manifest, { unpackedBytesMax }: ImageLimits): void {
   const bytes = layers.reduce((sum, layer) => sum + layer.sizeBytes, 0)

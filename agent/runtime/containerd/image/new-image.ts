@@ -149,8 +149,8 @@ export async function storeImage(
   const isNamed = image.name !== ''
   await images.adopt(isNamed ? image.name : `${UNNAMED}@${target.digest}`, target, {
     ...work,
-    // Exempt a named image from automatic pruning, because no registry has it and it could not be
-    // pulled again. An unnamed image does not get this label, so it is pruned when unused.
+    // The label exempts a named image from automatic pruning. No registry has the image, so it
+    // could not be pulled again. An unnamed image does not get the label and is pruned when unused.
     labels: isNamed ? new Map([[AIRGAP_LABEL, image.name]]) : NO_LABELS,
   })
   return id

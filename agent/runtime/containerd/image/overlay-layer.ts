@@ -12,8 +12,8 @@ const DEVICE = '3'
 const FILE = '0'
 
 /**
- * Converts the archive into a layer of an image. `archive` must be a tar archive in the pax format
- * that contains the attribute `trusted.overlay.opaque`.
+ * Converts the archive into an image layer. `archive` must be a tar archive in pax format. It must
+ * preserve the extended attribute `trusted.overlay.opaque`, which marks replaced folders.
  */
 export async function* toLayer(
   archive: AsyncIterable<Uint8Array>,

@@ -141,8 +141,10 @@ export class Pruner {
   }
 
   /**
-   * Returns the names of the images that are exempt from pruning: those used by containers, those
-   * that a service may roll back to, and those imported from offline archives (`airgap.ts`).
+   * Returns the names of the images that are exempt from pruning:
+   * - Images that containers use.
+   * - Images that a service might roll back to.
+   * - Images imported from offline archives (`airgap.ts`).
    */
   async listKept(): Promise<ReadonlySet<string>> {
     await this.#loaded
@@ -222,8 +224,9 @@ export class Pruner {
   }
 
   /**
-   * Drops the usage records of images that no longer exist. Also forgets a service's use of an
-   * image if that use was long ago and the service has no container on this node.
+   * Drops the usage records of images that no longer exist. For the remaining images, drops
+   * outdated entries about services. An entry is outdated if the service last used the image long
+   * ago and has no container on this node.
    */
   #forget(names: ReadonlySet<string>, users: readonly ImageUser[]): void {
     const { settledMs, unusedMsMax } = this.#options.retention

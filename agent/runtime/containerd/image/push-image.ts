@@ -127,8 +127,9 @@ async function compress(images: Images, manifest: Manifest, work: Work): Promise
 }
 
 /**
- * Returns, by layer digest, other repositories in the same registry that contain layers of this
- * node's images. The registry can mount those layers, so they do not have to be uploaded again.
+ * Finds layers that the registry can mount from another repository, so that they need no upload.
+ * The candidates are the layers of this node's images from other repositories in the same registry.
+ * Returns a repository name for each layer digest.
  */
 async function listMounts(
   client: ContainerdClient,

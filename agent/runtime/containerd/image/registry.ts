@@ -31,8 +31,8 @@ export type Fetch = {
    */
   readonly limits?: { readonly dialMs: number; readonly stepMs: number }
   /**
-   * Set only for uploads. `from` lists other repositories in the same registry that layers can be
-   * copied from instead of uploaded (cross-repository mounts).
+   * Set only for uploads. `from` lists other repositories in the same registry. If one of them has
+   * a layer, the registry can reuse it without an upload (a cross-repository mount).
    */
   readonly push?: { readonly from: readonly string[] }
 }
@@ -325,8 +325,8 @@ export class Registry {
   }
 
   /**
-   * Returns the endpoints of a registry and its mirrors in the configured order, except that among
-   * endpoints on the same host, the one that last worked comes first.
+   * Returns the endpoints of a registry and its mirrors in the configured order, with one
+   * exception. The endpoint that worked last moves ahead of the other endpoints on the same host.
    */
   async #findEndpoints(registry: string): Promise<readonly Endpoint[]> {
     const config = await readHostConfig(registry, this.#options.registryFolders)

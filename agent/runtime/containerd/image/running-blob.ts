@@ -1,9 +1,11 @@
 /**
- * Lets other nodes read a blob (such as an image layer) while containerd is still downloading it,
- * so a large layer reaches all nodes in about the time of one download. containerd's API returns
- * only complete blobs, so this file reads the data directly from the `ingest` folder of
- * containerd's content store. If that folder does not exist, readers wait for the complete blob. An
- * open file stays readable when containerd moves it to its final location.
+ * Lets other nodes read a blob (such as an image layer) while containerd is still downloading it. A
+ * large layer then reaches all nodes in about the time of one download.
+ *
+ * containerd's API returns only complete blobs, so this code reads directly from the `ingest`
+ * folder of the content store. containerd moves the file when the download is complete, but a file
+ * that is already open stays readable. If the folder does not exist, readers wait for the complete
+ * blob.
  */
 import { type FileHandle, open, readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -55,8 +57,8 @@ export class RunningBlob {
     const file = this.#offset > from ? await openIngest(store, this.#digest) : undefined
     if (file === undefined) return undefined
     const chunks = this.#read(file, from, signal)
-    // Advance the generator to its first `yield`. If the caller closed a generator that had never
-    // started, its cleanup code would not run and the file would stay open.
+    // Advance the generator to its first `yield`, so that closing the generator also closes the
+    // file. A generator that has not started yet does not run its cleanup code.
     await chunks.next()
     return chunks
   }

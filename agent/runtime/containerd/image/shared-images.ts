@@ -25,9 +25,9 @@ type Stored = { readonly name: string; readonly digest: string; readonly mediaTy
 
 const LOOK_MS = 100
 /**
- * How long another node's request waits for an image that this node does not have yet, in
- * milliseconds. This node may be about to pull the image, because its task can arrive later than
- * the other node's.
+ * How long a request from another node waits for an image that this node does not have yet, in
+ * milliseconds. The other node may have received its task first, and this node may be about to pull
+ * the image.
  */
 const BEGIN_MS = 5_000
 
@@ -64,7 +64,8 @@ export class SharedImages implements ImageSharing {
         return
       }
       // `other` means that this node has a different image under the requested name. A pull may be
-      // replacing that image right now, so refuse the request only if two lookups in a row say so.
+      // about to replace that image. So refuse the request only if two lookups in a row return
+      // `other`.
       const isOther = result === 'other' && wasOther
       wasOther = result === 'other'
       if (isOther || (found === undefined && performance.now() - sinceMs >= beginMs))
@@ -98,8 +99,8 @@ export class SharedImages implements ImageSharing {
 
   /**
    * Finds the requested blob of an image. Returns undefined if this node does not have the image at
-   * all. Returns `other` if an image with this name exists but lacks the blob, because it is older
-   * or built for another platform.
+   * all. Returns `other` if an image with this name exists but lacks the blob. That happens if the
+   * local image is older or was built for another platform.
    */
   async #find(
     request: ImagePartRequest,

@@ -1,13 +1,14 @@
 /**
- * Downloads image blobs from other nodes in the swarm, falling back to the registry. The registry
- * therefore serves an image only about once, no matter how many nodes need it, and tasks can start
- * while the registry is down. Every digest is verified, so other nodes cannot tamper with an image.
+ * Downloads image blobs from other nodes in the swarm, falling back to the registry. So the
+ * registry serves an image only about once, and tasks can start while the registry is down. Every
+ * digest is verified, so other nodes cannot tamper with an image.
  *
- * The registry comes first in two cases: for a tag, which may have moved since other nodes pulled
- * it, and for a pull with credentials, which only the registry can validate.
+ * The registry comes first in two cases:
+ * - Resolving a tag, because the tag may have moved since other nodes pulled the image.
+ * - A pull with credentials, because only the registry can validate them.
  *
- * Unresponsive nodes must not delay a task for long. After a few slow failures, the registry is
- * tried, and the remaining nodes are used only if it fails too.
+ * Unresponsive nodes must not delay a task for long. After a few nodes have been slow to fail, the
+ * registry is tried next. The remaining nodes are used only if the registry fails too.
  */
 
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -96,8 +97,9 @@ export class PeerReader {
   readonly #failed = new Set<string>()
   #found: Promise<readonly ImagePeer[]> | undefined
   /**
-   * Whether any data of this image came from another node. It stays true after the reader stops
-   * using other nodes, because unfinished layers may still contain corrupt data from them.
+   * Whether any data of this image came from another node. It stays true even after the reader
+   * stops using other nodes. An unfinished layer may still contain corrupt data that one of them
+   * sent.
    */
   #isUsed = false
   #isRefused = false
@@ -191,9 +193,9 @@ export class PeerReader {
   }
 
   /**
-   * Starts over with the other nodes after the registry fails, including nodes that failed or were
-   * skipped before. `isRefused` means that the registry rejected the credentials. In that case,
-   * other nodes will not serve images that they pulled with credentials.
+   * Prepares to try all other nodes again after the registry has failed. This includes nodes that
+   * failed or were skipped before. `isRefused` means that the registry rejected the credentials. In
+   * that case, other nodes will not serve images that they pulled with credentials.
    */
   reset(isRefused: boolean): void {
     this.#isRefused = isRefused
@@ -204,9 +206,9 @@ export class PeerReader {
   }
 
   /**
-   * Relays image data from another node. If that node fails, it is not used again for this image,
-   * and a retriable error is thrown so that the download resumes from a different node or the
-   * registry.
+   * Relays image data from another node. If that node fails, it is not used again for this image.
+   * The method then throws a retriable error, so that the download resumes from a different node or
+   * the registry.
    */
   async *#watch(
     peer: ImagePeer,

@@ -116,8 +116,8 @@ function parseSize(field: Uint8Array, what: string): number {
 }
 
 /**
- * Parses an extended header. It contains the path, link target and size of the next file if they do
- * not fit into the normal header.
+ * Parses an extended header. Such a header holds the values that do not fit into the next file's
+ * normal header: its path, link target or size.
  */
 function parseMeta(type: string, meta: Uint8Array): ReadonlyMap<string, string> {
   const text = new TextDecoder().decode(meta)

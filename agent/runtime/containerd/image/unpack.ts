@@ -1,9 +1,11 @@
 /**
  * Unpacks the layers of an image into stacked containerd snapshots. containerd sets no size limit,
- * and a small layer can expand enormously. So this file watches the free disk space and the
- * unpacked size. If a limit is exceeded, it stops and removes the unpacked data. It also verifies
- * each uncompressed layer against the digest in the image's config, so that an image cannot claim
- * the snapshots of another image (docs/containers.md).
+ * and a small layer can expand enormously. So this code watches the free disk space and the
+ * unpacked size. If a limit is exceeded, it stops and removes the unpacked data.
+ *
+ * Each uncompressed layer is also verified against its digest in the image's config. Snapshots are
+ * named after these digests, so a forged config could otherwise gain access to another image's
+ * snapshots (docs/containers.md).
  */
 import { randomUUID } from 'node:crypto'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -113,8 +115,9 @@ export class Unpacker {
       )
     } catch (error) {
       await this.#client.snapshots.remove({ snapshotter, key }, inNamespace()).catch(ignoreNotFound)
-      // Tolerate a snapshot that already exists. Either another image with the same layers was
-      // unpacked first, or this layer was unpacked a second time only to verify its digest.
+      // Tolerate a snapshot that already exists. Another image with the same layers may have
+      // created it first. An existing layer is also unpacked again if its digest has not been
+      // verified yet.
       if (!isCode(error, 'already-exists') || !(await this.#hold(step.chainId, leaseId)))
         throw error
     }

@@ -1,6 +1,6 @@
 /**
- * Tests the default resource limits of containers. On hosts that cannot raise limits, they must not
- * exceed the host's own limits.
+ * Tests the default resource limits of containers. If the host cannot raise limits, the defaults
+ * must not exceed the host's own limits.
  */
 import { expect, test } from 'vitest'
 import { listRlimits, parseCeilings } from './rlimits.ts'

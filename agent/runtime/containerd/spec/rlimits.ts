@@ -1,8 +1,8 @@
 /**
  * Computes the resource limits (rlimits) for a container's processes: the kernel's defaults, plus
  * Docker's default for open files. Every limit is set explicitly, so that none is inherited from
- * containerd. If the host cannot raise limits (it lacks CAP_SYS_RESOURCE, as in a container), they
- * are capped at the host's own limits.
+ * containerd. Raising a limit requires CAP_SYS_RESOURCE, which the host may lack if it is itself a
+ * container. On such a host, the defaults are capped at the host's own limits.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { Ulimit } from '../../../../proto/gen/specs.ts'

@@ -1,8 +1,8 @@
 /**
  * Builds the seccomp profile for one container on one host. The profile determines which system
- * calls the container may use. This file takes the default profile (`seccomp-profile.ts`) or the
- * service's custom profile, and keeps the rules whose conditions are met. With the default profile,
- * all other system calls fail with EPERM.
+ * calls the container may use. The starting point is the default profile (`seccomp-profile.ts`) or
+ * the service's custom profile. A rule is kept only if the container and host meet its conditions.
+ * With the default profile, a system call that no rule allows fails with EPERM.
  */
 
 import type { SeccompCalls, SeccompProfile } from '../../../../proto/seccomp-profile.ts'

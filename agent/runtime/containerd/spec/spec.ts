@@ -1,8 +1,8 @@
 /**
- * Creates the OCI runtime spec for runc from a task, its image and the host. It explicitly sets
- * everything that the container would otherwise inherit from containerd or that has a dangerous
- * default: limits, umask, OOM score, masked and read-only paths, devices, capabilities and seccomp
- * (docs/containers.md). The defaults are Docker's, so images behave the same.
+ * Creates the OCI runtime spec for runc from a task, its image and the host. The spec explicitly
+ * sets limits, umask, OOM score, masked and read-only paths, devices, capabilities and seccomp.
+ * Otherwise these settings would be inherited from containerd or have dangerous defaults
+ * (docs/containers.md). The values match Docker's defaults, so images behave the same.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { parseDeviceRule } from '../../../../proto/device-rule.ts'
@@ -103,8 +103,8 @@ const MASKED_PATHS: readonly string[] = [
 
 const READONLY_PATHS: readonly string[] = [
   ...['bus', 'fs', 'irq', 'sys', 'sysrq-trigger'].map(inProc),
-  // Make /sys/fs/cgroup itself read-only. With cgroup v1, only the controller folders below it
-  // would be read-only without this entry.
+  // Make /sys/fs/cgroup itself read-only. Without this entry, it would be writable on cgroup v1,
+  // where only the controller folders below it are read-only.
   '/sys/fs/cgroup',
 ]
 
@@ -307,10 +307,12 @@ function newConsole({ container, standalone }: SpecInput): Pick<OciSpec['process
 }
 
 /**
- * Returns the `seccomp` field of the container's OCI spec. A service's custom profile always
- * applies, and causes an error if the kernel lacks seccomp support. Without one, the default
- * profile applies, unless the container is privileged, the service turns seccomp off, or the kernel
- * does not support it.
+ * Returns the `seccomp` field of the container's OCI spec. If the service has a custom profile,
+ * that profile always applies. Throws if the kernel lacks the seccomp support for it. Without a
+ * custom profile, the default profile applies, except in these cases:
+ * - The container is privileged.
+ * - The service turns seccomp off.
+ * - The kernel does not support seccomp.
  */
 function newSeccomp(
   { privileged, seccompUnconfined, seccompProfile }: ContainerSpec,

@@ -9,9 +9,9 @@ export type ContainerUser = {
   readonly uid: number
   readonly gid: number
   /**
-   * The IDs of the user's supplementary groups. As in Docker, they include the primary group.
-   * Otherwise a program could drop its primary group and so bypass file permissions that deny
-   * access to that group.
+   * The IDs of the user's supplementary groups. As in Docker, they include the primary group, so
+   * that a program cannot leave that group by changing its GID. Leaving it would bypass file
+   * permissions that deny access to the group.
    */
   readonly additionalGids: readonly number[]
 }
