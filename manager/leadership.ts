@@ -1,8 +1,8 @@
 /**
- * Leadership holds everything that a manager has only while it is the leader: the write queue (the
- * writer), the control loops, and node liveness tracking. It is created once the new leader has
- * applied the first entry of its term, and discarded when the manager loses leadership.
- * `manager.ts` passes writes and commits directly to the writer.
+ * Leadership holds the components that run only on the leader: the write queue (the writer), the
+ * control loops, and node liveness tracking. A new leader creates it after applying the first entry
+ * of its term. It is discarded when the manager loses leadership. `manager.ts` passes writes and
+ * committed entries directly to the writer.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { RelayReply, RelayRequest, WriteRequest } from '../proto/gen/control.ts'
@@ -67,8 +67,9 @@ export class Leadership {
   }
 
   /**
-   * Updates the clock that the leader uses to detect silent nodes. `isReached` is false if the
-   * other managers cannot forward heartbeats to this one. No node is marked as down in that case.
+   * Advances the clock that the leader uses to detect missed heartbeats. `isReached` is false if
+   * the other managers cannot connect to this one. They cannot forward heartbeats then, so no node
+   * is marked as down.
    */
   tick(monotonicMs: number, isReached: boolean): void {
     this.#nodeStatus.hold(!isReached)

@@ -1,11 +1,10 @@
 /**
- * LinearizableReads tracks the main thread's reads that need confirmation from a quorum. The
- * confirmation carries a log index, the ReadIndex, and the read is answered once the local store
- * reaches that index.
+ * LinearizableReads tracks the main thread's reads until a quorum confirms them. The confirmation
+ * carries a log index, the ReadIndex. A read is answered once the local store reaches that index.
  *
- * The leader uses the same mechanism for replies that depend on its state but write no log entry,
- * such as refusals. They wait until a quorum confirms that this manager is still the leader,
- * because a deposed leader's state may be stale. `consensus.ts` obtains the confirmations.
+ * Some replies from the leader, such as refusals, depend on its state but write no log entry. A
+ * deposed leader could base them on stale state. They therefore also wait until a quorum confirms
+ * that this manager is still the leader. `consensus.ts` obtains the confirmations.
  */
 import type { SwarmError } from '../lib/errors.ts'
 import type { WriteReply } from '../proto/gen/control.ts'
@@ -120,9 +119,11 @@ export class LinearizableReads {
   }
 
   /**
-   * Must be called when this manager loses leadership. Returns refusals for all prepared replies
-   * that were waiting for a quorum. Also drops the write queue's leadership checks, because the
-   * next term's queue reuses their ids and must not get stale results.
+   * Must be called when this manager loses leadership. Returns a "not leader" error for each
+   * prepared reply that was waiting for a quorum.
+   *
+   * Also drops the write queue's pending leadership checks. The next term's queue reuses the same
+   * ids, so it could mistake an old result for its own.
    */
   stopLeading(): readonly ReadResult[] {
     const refused: ReadResult[] = []

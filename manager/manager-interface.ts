@@ -1,8 +1,11 @@
 /**
- * The inputs and outputs of the Manager state machine. Requests and answers are matched by id. A
- * caller chooses its request id and gets exactly one output with that id. For a request to another
- * manager, the state machine chooses the id, and the answer arrives as an input. `manager.ts` makes
- * the decisions, and `node/manager/manager-shell.ts` or the simulator carries them out.
+ * The inputs and outputs of the Manager state machine. `manager.ts` makes the decisions, and
+ * `node/manager/manager-shell.ts` or the simulator carries them out.
+ *
+ * Requests and answers are matched by id:
+ * - For an incoming request, the caller chooses the id and gets exactly one output with that id.
+ * - For a request to another manager, the state machine chooses the id. The answer arrives as an
+ *   input.
  */
 import type { SwarmError } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
@@ -54,8 +57,8 @@ export type ManagerInput =
     }
   | { readonly kind: 'pass-done'; readonly id: number; readonly isDelivered: boolean }
   /**
-   * Another manager found that the managers' copies of the replicated state differ at this log
-   * index, and asks for a digest (hash) of this manager's copy.
+   * Another manager asks for a digest (hash) of this manager's state at a log index. It has
+   * detected that the managers' copies of the state differ at that index.
    */
   | { readonly kind: 'digest-asked'; readonly id: number; readonly index: number }
   /**

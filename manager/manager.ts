@@ -188,9 +188,11 @@ export class Manager {
   }
 
   /**
-   * Returns the outputs to carry out now, or undefined if there are none. The write queue and the
-   * dispatcher run here, once per main loop iteration, so that all of the iteration's inputs are
-   * batched into one Raft proposal. Each proposal costs a message between threads and a disk sync.
+   * Returns the outputs to carry out now, or undefined if there are none.
+   *
+   * The write queue and the dispatcher run here, once per main loop iteration. This batches all of
+   * the iteration's inputs into one Raft proposal. Batching matters because each proposal costs a
+   * message between threads and a disk sync.
    */
   ready(): readonly ManagerOutput[] | undefined {
     this.#pump()
@@ -274,8 +276,9 @@ export class Manager {
   }
 
   /**
-   * Tells the dispatcher whether it can forward heartbeats, which requires the leader's address. If
-   * the leader or this manager joined recently, only the leader's Raft id may be known.
+   * Tells the dispatcher whether it can forward heartbeats to the leader, which requires the
+   * leader's address. Just after either manager joins, this one may know the leader's Raft id but
+   * not its address.
    */
   #tellSessionsOfLeader(): void {
     const isKnown = this.#isRaftLeader || this.#findLeader() !== undefined
@@ -369,8 +372,8 @@ export class Manager {
     if (this.#leadership === undefined && isForwarded) {
       this.#answer(origin, newNotLeader())
     } else if (this.#leadership === undefined) {
-      // Refuses a request with fields that an older leader may not know. Such a leader would accept
-      // the request but ignore these fields.
+      // The leader may run an older version, which would accept the request but ignore any newer
+      // fields. Refuse such a request here instead of forwarding it.
       const unspoken = refuseUnspoken(this.view(), request)
       if (unspoken === undefined) this.#queueWrite(origin, request)
       else this.#answer(origin, unspoken)
@@ -428,7 +431,7 @@ export class Manager {
 
   /**
    * Checks whether the other managers can connect to this one. While they cannot, this manager
-   * marks no node as down, and it must transfer leadership if it is the leader.
+   * marks no node as down. If it is the leader, it must also transfer leadership.
    */
   #watchReachability(): void {
     const [cluster] = this.view().clusters.list()

@@ -1,9 +1,10 @@
 /**
  * Decides which membership change is needed when a node asks to join the Raft group. A Raft id is
- * tied to one data directory. A member that returns with its directory keeps its Raft id, and only
- * its address may change. If the directory is empty, the node gets a new Raft id, and the same
- * change removes its old id from the group. A node whose Raft id is no longer a member must rejoin
- * with an empty directory.
+ * tied to one data directory, which leads to these rules:
+ * - A member that returns with its directory keeps its Raft id. Only its address may change.
+ * - A member that returns with an empty directory gets a new Raft id. The same membership change
+ *   removes its old id.
+ * - A node whose Raft id was removed from the group must rejoin with an empty directory.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { Random } from '../lib/random.ts'
@@ -53,8 +54,8 @@ export function planMemberJoin(
   // The join request contains the Raft id of a former member. This id is no longer valid, so the
   // node must join again with an empty data directory.
   if (request.raftId !== 0) return { member: undefined, change: undefined }
-  // A node asks for a new Raft id only after losing its data directory. A connected member still
-  // has its directory, so this request must be an old, delayed one. Accepting it would remove the
+  // A member asks for a new Raft id only after losing its data directory. This member is connected,
+  // so it still has its directory, and the request must be stale. Accepting it would remove the
   // node's current membership.
   if (known?.isConnected === true)
     throw new SwarmError(
@@ -67,8 +68,8 @@ export function planMemberJoin(
 }
 
 /**
- * Returns an unused random Raft id below 2^53. With 2^52 possible ids, reusing a former member's id
- * is very unlikely.
+ * Returns a random Raft id that no current member has. Former members are not checked: with 2^52
+ * possible ids, a collision is very unlikely.
  */
 export function newRaftId(options: {
   readonly members: readonly Member[]

@@ -66,9 +66,9 @@ export class MemberRequests {
   #lastId = 0
 
   /**
-   * Handles a node's request to join the Raft group. Returns the required membership change, or the
-   * answer if the request is refused or needs no change. That answer must not be sent until a
-   * quorum confirms that this manager is still the leader.
+   * Handles a node's request to join the Raft group. Returns the membership change that is needed.
+   * If the request is refused or needs no change, returns the answer for the node instead. The
+   * caller must hold that answer until a quorum confirms that this manager is still the leader.
    */
   join(
     origin: Origin,
@@ -121,8 +121,9 @@ export class MemberRequests {
   }
 
   /**
-   * Rate-limits requests to remove Raft members. Returns all of `raftIds` if their removal should
-   * be requested now, or an empty list if it was recently requested for all of them.
+   * Rate-limits requests to remove Raft members. Returns the ids whose removal should be requested
+   * now. The result is empty if a recent request already covered all of `raftIds`. Otherwise it
+   * contains all of them.
    */
   leave(raftIds: readonly number[], nowMs: number): readonly number[] {
     if (raftIds.length === 0) return []

@@ -1,10 +1,11 @@
 /**
- * Reachability determines whether the other managers can connect to this one on its control port.
- * Raft uses a different port, so a manager can win an election even though its control port is
- * closed, its clock is wrong or its certificate has expired. Such a leader would get no heartbeats
- * from other managers' agents. To detect this, the managers regularly probe each other by
- * connecting to the control port. A manager that is not being probed by a quorum must not be the
- * leader, which `consensus.ts` enforces.
+ * Reachability determines whether the other managers can connect to this one's control port. They
+ * cannot if the port is closed, or if this manager has a wrong clock or an expired certificate. The
+ * manager can still win an election, because Raft uses a different port. As the leader, it would
+ * then get no heartbeats from other managers' agents.
+ *
+ * To detect this, the managers regularly probe each other by connecting to the control port. A
+ * manager may lead only while it receives probes from a quorum. `consensus.ts` enforces this.
  */
 import { LivedTime } from '../lib/lived-time.ts'
 import type { MemberState } from './consensus/consensus-interface.ts'
@@ -13,9 +14,9 @@ import type { MemberState } from './consensus/consensus-interface.ts'
 const VERSION = 3
 const PROBE_INTERVAL_MS = 1_000
 /**
- * A member that has sent no probe for this long is considered unable to reach this manager. This is
- * half the default timeout for marking silent nodes as down, so an unreachable leader notices the
- * problem before it wrongly marks any.
+ * A member that has sent no probe for this long is considered unable to reach this manager. The
+ * value is half the default timeout for marking a silent node as down. An unreachable leader
+ * therefore notices the problem before it wrongly marks nodes as down.
  */
 const SILENT_MS = 5_000
 

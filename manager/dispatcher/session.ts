@@ -17,8 +17,8 @@ import { AssignmentSet } from './assignments.ts'
 import type { NetworkBook } from './network-book.ts'
 
 /**
- * During a root rotation, certificate renewals are spread out, because the managers cannot sign
- * them all at once. The window is this many milliseconds per node, or 20 s for 1,000 nodes.
+ * A root rotation renews every node's certificate, but the managers cannot sign them all at once.
+ * The renewals are therefore spread over this many milliseconds per node, or 20 s for 1,000 nodes.
  */
 const RENEWAL_MS_EACH = 20
 
@@ -158,8 +158,8 @@ function nodeChangeOf(
   const [cluster] = view.clusters.list()
   const root = cluster?.rootCa
   const isRoleOther = node.certificateRole !== role
-  // A node reports its trusted root certificates when it registers. If it has not reported any yet,
-  // it has just joined, so its certificate is new and needs no renewal.
+  // A node reports its trusted root certificates when it registers. A node without such a report
+  // has just joined, so its certificate is new and needs no renewal.
   const hasSaid = (node.description?.trustRootPem ?? '') !== ''
   const isRootOther = root !== undefined && hasSaid && !isCertifiedBy(node, signingRoot(root))
   return {

@@ -38,9 +38,9 @@ export function findClosedPorts(
 }
 
 /**
- * Returns the service's host-mode ports that could not be opened and so keep a task from running.
- * Nodes do not report these ports in their descriptions, so they are taken from the errors of
- * failed tasks.
+ * Returns the service's host-mode ports that a node could not open, which keeps a task from
+ * running. The ports are taken from the errors of failed tasks, because node descriptions do not
+ * list host-mode ports.
  */
 export function findFailedHostPorts(view: View, service: Service): readonly PortClosedOn[] {
   const ports = listPorts(service).filter(({ publishMode }) => publishMode === 'host')

@@ -72,8 +72,8 @@ test.each([
   ['node.id!=other', true],
   ['NODE.Hostname==HOST-1', true],
   ['node.hostname==host-*', false],
-  // A role constraint is matched against the role in the node's certificate. After a promotion or
-  // demotion, this role lags a moment behind the role in the node's spec.
+  // A role constraint uses the role in the node's certificate, not the role in its spec. The two
+  // differ briefly after a promotion or demotion, until the certificate is renewed.
   ['node.role==worker', true],
   ['node.role==manager', false],
   ['node.platform.os==Linux', true],

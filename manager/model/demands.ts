@@ -1,7 +1,7 @@
 /**
- * Demands are a task's requirements that do not depend on what else runs on a node: constraints,
- * platforms, and the drivers and MTUs of its networks. The scheduler uses them to choose a node. An
- * update also checks them before it stops a task to make room for its successor.
+ * Demands are a task's requirements on a node: constraints, platforms, and the drivers and MTUs of
+ * its networks. They do not depend on what else runs on the node. The scheduler uses them to choose
+ * a node. An update also checks them before it stops a task to make room for the task's successor.
  */
 import { isEncrypted } from '../../proto/encryption.ts'
 import type { Network, Node } from '../../proto/gen/objects.ts'
@@ -20,8 +20,8 @@ export type NetworkDemand = {
 export type Demands = {
   readonly constraints: readonly Constraint[]
   /**
-   * What the task's networks require of a node. The requirements are stored instead of the
-   * networks, because many networks share the same ones.
+   * The requirements that the task's networks place on a node. The networks themselves are not
+   * stored, because many networks have identical requirements.
    */
   readonly networks: readonly NetworkDemand[]
   readonly platforms: readonly Platform[]

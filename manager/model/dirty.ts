@@ -85,8 +85,8 @@ function isDirtyBy(
 }
 
 /**
- * Returns whether this task's successor would run the same program with the same settings, that is,
- * whether its spec matches the service's current spec apart from placement and registry
+ * Returns whether this task's successor would run the same program with the same settings. This
+ * compares the task's spec with the service's current spec, ignoring placement and registry
  * credentials.
  */
 export function isSameProgram(task: Task, service: Service): boolean {
@@ -94,9 +94,9 @@ export function isSameProgram(task: Task, service: Service): boolean {
 }
 
 /**
- * Returns whether the node no longer satisfies the task's constraints because of a change to the
- * node itself, such as its labels. Returns false if only the service's constraints changed, since
- * an update replaces the task in that case. Also returns false for paused or drained nodes.
+ * Returns whether a change to the node, such as new labels, means that it no longer satisfies the
+ * task's constraints. Returns false if only the service's constraints changed, because an update
+ * replaces the task in that case. Also returns false for paused or drained nodes.
  */
 export function isMisplaced(task: Task, service: Service, node: Node): boolean {
   return (

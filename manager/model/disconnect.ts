@@ -3,9 +3,9 @@
  * determine when such a task is replaced, whether its agent stops it, and whether it keeps running
  * when the node returns. The orchestrators apply these rules.
  *
- * A task is fenced if its agent stops it after losing contact with the managers for some time. This
- * file calculates when a fenced task's container is guaranteed to have stopped, so that it never
- * runs alongside its successor. The calculation never compares two hosts' clocks.
+ * A task is fenced if its agent stops it after losing contact with the managers for some time. A
+ * fenced task must never run alongside its successor. This file therefore calculates when its
+ * container is guaranteed to have stopped. The calculation never compares two hosts' clocks.
  */
 import { DAY_MS, SECOND_MS } from '../../lib/clock.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -13,15 +13,14 @@ import type { TaskSpec } from '../../proto/gen/specs.ts'
 import { isJobTask } from './task.ts'
 
 /**
- * A node that returns within this time after being marked as down gets its tasks back, unless a
- * task's service sets its own rule. This covers a 30 s network outage plus up to 10 s for the agent
- * to find a manager.
+ * How long a node may be marked as down and still get its tasks back, unless their service sets its
+ * own rule. The value covers a 30 s network outage, plus up to 10 s for the agent to find a
+ * manager.
  */
 export const SHORT_OUTAGE_MS: number = 45 * SECOND_MS
 /**
- * How long a node may be down and still get its original task back, if the service has the `Keep`
- * disconnect option. If the service's delay before replacing lost tasks is longer, that delay
- * applies instead.
+ * With the `Keep` disconnect option, a node that is down gets its original task back if it returns
+ * within this time. The service's `lostAfterMs` applies instead if it is longer.
  */
 const KEEP_MAX_MS = DAY_MS
 
@@ -39,9 +38,9 @@ const STOP_MARGIN_MS = 10 * SECOND_MS
 const RATE = { of: 11, in: 9 } as const
 
 /**
- * Returns how long to wait after a node is marked as down until a container with this spec is
- * guaranteed to have stopped, in milliseconds. Returns 0 unless the spec tells the agent to stop
- * the container after losing contact with the managers.
+ * Returns the time from when a node is marked as down until a container with this spec is
+ * guaranteed to have stopped, in milliseconds. This applies only if the spec tells the agent to
+ * stop the container after losing contact with the managers. Otherwise returns 0.
  */
 export function getFenceMs(spec: TaskSpec | undefined): number {
   const stopAfterMs = spec?.disconnect?.stopAfterMs ?? 0

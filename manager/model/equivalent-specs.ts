@@ -96,8 +96,8 @@ function withoutDigest(image: string): string {
 }
 
 /**
- * Returns the requested spec, keeping the previous spec's value wherever the two are equivalent. If
- * nothing really changed, the result equals the previous spec.
+ * Returns the requested spec, with each field set to its previous value if the old and new values
+ * are equivalent. If all fields are equivalent, the result equals the previous spec.
  */
 export function keepEquivalent(before: ServiceSpec, asked: ServiceSpec): ServiceSpec {
   const spec = keepFields(before, asked, SERVICE)

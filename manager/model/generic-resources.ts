@@ -11,8 +11,8 @@ type Taken = {
   /** The number of unnamed resources of one kind that are in use. */
   readonly count: number
   /**
-   * The number of tasks that hold each named resource. It is 2 while an old task hands the resource
-   * over to its successor.
+   * The number of tasks that hold each named resource. This is normally 1, but it is 2 while an old
+   * task hands the resource over to its successor.
    */
   readonly names: ReadonlyMap<string, number>
 }
@@ -150,8 +150,8 @@ function countLeft(kind: string, total: readonly GenericResource[], claims: Clai
   const named = ofKind.filter(({ name }) => name !== '')
   const used = taken.count + taken.names.size
   if (named.length === 0) return ofKind.reduce((sum, { count }) => sum + count, -used)
-  // Tasks may still hold named resources that were removed from the node's list. These do not
-  // reduce the free count.
+  // A task may still hold a named resource that was removed from the node's list. Such a resource
+  // does not reduce the free count.
   const free = named.filter(({ name }) => !taken.names.has(name)).length
   return free - taken.count
 }

@@ -22,8 +22,8 @@ const PLAIN_GRANTS = [
  */
 const VALUE_GRANTS = ['host-path', 'device', 'capability', 'secret', 'config', 'network', 'volume']
 /**
- * Grants whose value is a name and may end with the wildcard `*`. Paths may not use the wildcard,
- * because they can contain symlinks.
+ * Matches the grants whose value is a name. Only these values may end with the wildcard `*`. A path
+ * may not, because the paths that it would match can contain symlinks.
  */
 const NAME_GRANTS = /^(?:secret|config|network|volume)=/
 
@@ -98,8 +98,8 @@ function listHostGrants({ container, logDriver }: TaskSpec): readonly string[] {
     ...(container.privileged ? ['privileged'] : []),
     ...(isUnconfined ? ['unconfined'] : []),
     ...(container.pidHost || container.ipcHost ? ['host-namespaces'] : []),
-    // Log drivers that send to a server need a grant, because the node connects to the server as
-    // root and reads any files named in the driver's options.
+    // A log driver that sends logs to a server needs a grant. The node connects to that server as
+    // root, and reads any files that the driver's options name.
     ...(isServerDriver(logDriver?.name ?? '') ? ['log-server'] : []),
     ...container.capabilityAdd.map((name) => `capability=${name}`),
     ...container.devices.map(({ pathOnHost }) => `device=${pathOnHost}`),
@@ -112,7 +112,7 @@ function listMountGrants(mount: Mount): readonly string[] {
   if (API_SOCKETS.includes(mount.source)) return ['api-socket']
   const isReadOnly = mount.readOnly && !mount.readOnlyNonRecursive
   // A path that contains a template or ends with `:ro` needs the unrestricted `host-path` grant.
-  // Otherwise, a writable mount of that path could match a read-only grant.
+  // Otherwise, a writable mount of `/data:ro` would match the read-only grant for `/data`.
   if (mount.source.includes(TEMPLATE) || mount.source.endsWith(READ_ONLY)) return ['host-path']
   return [`host-path=${mount.source}${isReadOnly ? READ_ONLY : ''}`]
 }
@@ -129,7 +129,7 @@ export function listVolumeGrants(options: ReadonlyMap<string, string>): readonly
   if (flags.every((flag) => ['bind', 'rbind', 'ro', 'rw'].includes(flag)) && o.includes('bind'))
     return [`host-path=${device}`]
   // With options such as `bind` or `move`, mount(8) ignores the file system type and treats the
-  // device as a host path, so the volume does not count as remote.
+  // device as a host path. Such a volume is not remote, even if its type is `nfs`.
   const isRemote = REMOTE_TYPES.includes(type) && !/bind|move|remount|loop|x-/i.test(o)
   return isRemote ? ['remote-volumes'] : ['host-path']
 }
@@ -182,8 +182,8 @@ export function isOwnName(view: View, caller: ApiCaller, name: string): boolean 
 }
 
 /**
- * Returns a stack outside the caller's scope that may own this name. For example, if the stacks
- * `shop` and `shop_eu` both exist, `shop_eu_data` belongs to `shop_eu`.
+ * Returns a stack that may own this name and is outside the caller's scope. The longest matching
+ * stack name wins: if both `shop` and `shop_eu` exist, `shop_eu_data` belongs to `shop_eu`.
  */
 export function findForeignStack(view: View, caller: ApiCaller, name: string): string | undefined {
   const own = caller.stacks.filter((stack) => name.startsWith(`${stack}_`))

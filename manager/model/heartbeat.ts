@@ -18,9 +18,9 @@ const BEATS_PER_SECOND = 1_000
 const SHARED_PERIOD_MAX_MS = 5_000
 
 /**
- * Returns the cluster's heartbeat period in milliseconds: the configured one, or a longer one if
- * there are many nodes. The longer period limits the load on the leader, and gives nodes time to
- * find another manager when many of them lose theirs at once.
+ * Returns the cluster's heartbeat period in milliseconds. This is the configured period, or a
+ * longer one if there are many nodes. The longer period limits the load on the leader. It also
+ * gives nodes time to reconnect when many of them lose their manager at once.
  */
 export function heartbeatPeriodOf(view: View): number {
   const sharedMs = Math.ceil(view.nodes.size / BEATS_PER_SECOND) * 1_000

@@ -58,8 +58,8 @@ test('of nodes that need an image at once, one asks the registry and each serves
 
   expect(first).toHaveLength(1)
   expect(Math.max(...readers.values())).toBe(2)
-  // Every chain of nodes fetching the image from each other ends at the node that pulls from the
-  // registry, so they cannot deadlock.
+  // The nodes fetch the image from each other in chains. Every chain must end at the node that
+  // pulls from the registry, which rules out a deadlock.
   for (const id of ids) if (id !== first[0]) expect(peersOf(view, id).at(-1)).toBe(first[0])
 })
 

@@ -1,9 +1,10 @@
 /**
- * Decides which peers a node fetches an image from, and which nodes may fetch it. Every manager
- * sorts the nodes that need an image in the same order, starting with those that already have it.
- * This order defines a tree: each node fetches from its parent and serves at most two children. If
- * no node has the image, the first one pulls it from the registry. A parent always precedes its
- * children, so the nodes cannot deadlock.
+ * Decides which peers a node fetches an image from, and which nodes may fetch it.
+ *
+ * The nodes that use an image are sorted, with those that already have it first. Every manager
+ * computes the same order. The order defines a tree, in which each node fetches from its parent and
+ * serves at most two children. If no node has the image, the first node pulls it from the registry.
+ * A parent always precedes its children, so the nodes cannot deadlock.
  */
 import { crc32c } from '../../lib/crc32c.ts'
 import { formatReference, type ImageReference, parseReference } from '../../lib/image-reference.ts'
@@ -85,9 +86,9 @@ function hasCredentials({ spec }: Task): boolean {
 }
 
 /**
- * Finds an image that was loaded onto nodes from an archive under this name and so needs no
- * registry. Images on managers take precedence over those on workers. Returns undefined if there is
- * none, and 'ambiguous' if nodes have different images with this name.
+ * Finds an image with this name that was loaded onto a node from an archive. Such an image needs no
+ * registry. Images on managers take precedence over those on workers. Returns undefined if no node
+ * has the image, and 'ambiguous' if the nodes have different images with this name.
  */
 export function findLoadedImage(
   view: View,
@@ -105,9 +106,9 @@ export function findLoadedImage(
 }
 
 /**
- * Images are distributed along a tree in which each node fetches from its parent. Returns the
- * positions of the ancestors of position `own`, from its parent up to the root. `holders` is the
- * number of nodes that already have the image.
+ * Returns the ancestors of a node in the image distribution tree, from its parent up to the root.
+ * Nodes are identified by their position in the sorted list, and `own` is this node's position.
+ * `holders` is the number of nodes that already have the image.
  */
 function listAbove(own: number, holders: number): readonly number[] {
   const above: number[] = []

@@ -169,9 +169,10 @@ export function hasVirtualIps({ spec }: Service): boolean {
 }
 
 /**
- * Returns whether the task's addresses can be reused. They can once the agent reports that the task
- * has ended, because the agent removes them from the kernel first. A task that a manager ended
- * without its agent may still be running, so it keeps its addresses until it is deleted.
+ * Returns whether the task's addresses can be reused. The agent removes them from the kernel before
+ * it reports that the task has ended, so they are free after that report. If a manager marked the
+ * task as ended instead, the container may still be running. The task then keeps its addresses
+ * until it is deleted.
  */
 export function hasLeftNetworks(task: Task): boolean {
   const state = getState(task)

@@ -31,8 +31,8 @@ export function hasGrownFully(task: Task): boolean {
 }
 
 /**
- * Returns the number of consecutive restarts that led to this task. A task that ran at least as
- * long as the maximum restart delay counts as healthy, and resets the count to zero.
+ * Returns the number of consecutive restarts that led to this task. Returns 0 if the task ran for
+ * at least the maximum restart delay, because it then counts as healthy.
  */
 function countInRow(task: Task): number {
   const maxMs = task.spec?.restart?.maxDelayMs ?? 0

@@ -1,8 +1,10 @@
 /**
  * Helpers for the cluster's root certificate. During a rotation there is also a new root, which
- * will replace the current one. Nodes trust both, and the new root signs their new certificates. It
- * is cross-signed by the current root, so nodes accept each other even if some do not have it yet.
- * `manager/ca/root-rotation.ts` completes the rotation.
+ * will replace the current one. Nodes trust both roots, and new node certificates are signed by the
+ * new root.
+ *
+ * The current root cross-signs the new one. A node that has not received the new root yet therefore
+ * still accepts the new certificates. `manager/ca/root-rotation.ts` completes the rotation.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { ClusterUpdate } from '../../proto/gen/control.ts'

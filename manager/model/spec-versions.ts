@@ -1,8 +1,10 @@
 /**
- * Lists the spec fields that managers running an older tsswarm do not support. Those managers would
- * store the fields but ignore them, so a spec that uses one is refused until all managers support
- * it. All other fields date from cluster version 2, which every manager supports. They are listed
- * in `test/released-specs.ts`, and a test catches fields that are in neither list.
+ * Lists the spec fields that older versions of tsswarm do not support. An older manager would store
+ * such a field but ignore it. A spec that uses the field is therefore refused until all managers
+ * support it.
+ *
+ * All other fields belong to cluster version 2, which every manager supports. They are listed in
+ * `test/released-specs.ts`. A test fails if a field is in neither list.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { isObject } from '../../lib/json.ts'
@@ -22,8 +24,8 @@ function since(version: number, name: string): NewPart {
 
 /**
  * The fields that older managers do not support. Each key is the field's path within the spec,
- * using the TypeScript names. A path through a list applies to every item. `path=value` denotes a
- * new enum value.
+ * written with the TypeScript property names. If the path includes a list, it applies to every item
+ * of the list. A key of the form `path=value` marks a new enum value.
  */
 export const NEW_FIELDS: Readonly<Record<string, NewPart>> = {
   'ServiceSpec.exactDurations': since(3, 'a duration with a part of a millisecond'),

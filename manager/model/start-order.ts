@@ -28,10 +28,11 @@ export function isHeldBack(service: Service, { specVersion }: Pick<Task, 'specVe
 }
 
 /**
- * Returns the service with the spec that this task's successor should get. While a service is
- * waiting for its dependencies, tasks with its new spec may not start. A task with the previous
- * spec therefore passes that spec on to its successor, which can start at once. Otherwise the
- * service is returned unchanged.
+ * Returns the service with the spec that this task's successor should get. Usually that is the
+ * service itself, unchanged.
+ *
+ * While a service waits for its dependencies, tasks with its new spec must not start. If this task
+ * has an earlier spec, the result uses that spec instead, so that the successor can start at once.
  */
 export function versionFor(service: Service, task: Task): Service {
   if (!isWaiting(service) || isHeldBack(service, task) || service.spec === undefined) return service
@@ -46,10 +47,12 @@ export function versionFor(service: Service, task: Task): Service {
 type Start = Pick<Service, 'waitsFor' | 'startedSpecVersion'>
 
 /**
- * Returns the fields that make an updated service wait for its dependencies: `waitsFor` lists them,
- * and `startedSpecVersion` is the last spec version whose tasks may start in the meantime. `after`
- * is the updated service, and `before` is undefined for a new service. A change that does not
- * affect tasks, such as scaling, does not make the service wait.
+ * Returns the fields that make a new or updated service wait for its dependencies:
+ * - `waitsFor` lists the dependencies.
+ * - `startedSpecVersion` is the newest spec version whose tasks may start during the wait.
+ *
+ * `before` and `after` are the service before and after the change. `before` is undefined for a new
+ * service. A change that replaces no tasks, such as scaling, does not start a wait.
  */
 export function startOf(before: Service | undefined, after: Service): Start {
   const names = (after.spec?.dependencies ?? []).map(({ service }) => service)
@@ -75,8 +78,9 @@ export function replacesTasks(before: Service, after: Service): boolean {
 
 /**
  * Returns the new `previousSpec` and its version for a service that is being updated. Normally the
- * current spec becomes the previous one. If the current spec never started because it is still
- * waiting for dependencies, the running tasks' spec is kept instead.
+ * current spec becomes the previous one. However, if the service is still waiting for dependencies,
+ * no task has run with the current spec. `previousSpec` then stays unchanged, because the running
+ * tasks use it.
  */
 export function formerOf(service: Service): Pick<Service, 'previousSpec' | 'previousSpecVersion'> {
   const { spec, specVersion, previousSpec, previousSpecVersion, startedSpecVersion } = service

@@ -99,7 +99,7 @@ export function newTaskId(serviceId: string, random: Random): string {
 
 /**
  * The length of the id prefix that all of a service's tasks share. Clients display only the first
- * twelve characters of an id, which leaves seven to tell the tasks apart.
+ * 12 characters of an id. A prefix of 5 leaves 7 characters to tell the tasks apart.
  */
 const SHARED_LENGTH = 5
 
@@ -114,9 +114,9 @@ export function isJobTask(task: Task): boolean {
 }
 
 /**
- * Returns the task with a new desired state, which must not be earlier than the current one.
- * `desiredClusterMs` records when the task was first told to stop, and does not change if the task
- * is later marked for removal.
+ * Returns the task with a new desired state. Desired states only advance, so the new state must not
+ * precede the current one. `desiredClusterMs` records when the task was first told to stop. Marking
+ * the task for removal later does not change that time.
  */
 export function withDesired(task: Task, desired: TaskState, now: number): Task {
   assert(compareTaskState(desired, task.desiredState) >= 0, 'a desired state never goes down', {
@@ -229,9 +229,9 @@ export function isUnseen(task: Task): boolean {
 
 /**
  * Returns whether the task failed because of its daemon, host or container runtime, and its
- * predecessor did not. Such a task is replaced immediately and does not count as an update failure.
- * A second such failure in a row does count, because the task itself may be crashing the daemon.
- * `before` contains the slot's earlier tasks.
+ * predecessor did not fail that way. Such a task is replaced immediately and does not count as an
+ * update failure. A second such failure in a row does count, because the task itself may be
+ * crashing the daemon. `before` contains the slot's earlier tasks.
  */
 export function wasUnseen(task: Task, before: readonly Task[]): boolean {
   if (!isUnseen(task)) return false

@@ -66,8 +66,8 @@ export function rollBack(
     previousSpec: undefined,
     specVersion,
     previousSpecVersion: 0,
-    // If the service was already allowed to start tasks with an earlier spec, it does not wait for
-    // its dependencies again.
+    // A rollback does not wait for dependencies, unless the service has never been allowed to start
+    // any tasks.
     waitsFor: service.startedSpecVersion === 0 ? service.waitsFor : [],
     updateStatus: {
       ...emptyUpdateStatus,

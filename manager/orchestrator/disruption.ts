@@ -19,9 +19,11 @@ import { findFinished, isMissing, listSlots, listWanted } from './slots.ts'
 
 /**
  * Returns how many more slots may lose their last running task, or Infinity if the service has no
- * disruption budget. Slots without a running task count against the budget. Slots that have
- * finished for good do not, unless an update will start a new task in them or an earlier task may
- * come back with its node.
+ * disruption budget.
+ *
+ * Each slot without a running task counts against the budget, unless it has finished for good. A
+ * finished slot still counts if an update will start a new task in it. It also counts if one of its
+ * earlier tasks may resume when its node returns.
  */
 export function countDisruptionsLeft(
   { view, now }: Pick<Round, 'view' | 'now'>,
@@ -45,18 +47,17 @@ export function countDisruptionsLeft(
 }
 
 /**
- * Returns whether this is a global service's task that is being kept in case its down node returns.
- * It does not count as a disruption, because it cannot run anywhere else and its node may never
- * return.
+ * Returns whether this is a global service's task that is being kept while its node is down. Such a
+ * task does not count as a disruption: it cannot run anywhere else, and the node may never return.
  */
 function isKeptAway(view: View, task: Task): boolean {
   return task.slot === 0 && isKept(task) && view.nodes.get(task.nodeId)?.status?.state === 'down'
 }
 
 /**
- * Returns whether the drain deadline of the task's node has passed, so that the task must stop even
- * if its service's disruption budget is used up. Always false for global services, which need no
- * task on a drained node.
+ * Returns whether the drain deadline of the task's node has passed. The task must then stop even if
+ * its service's disruption budget is used up. Always false for global services, because they need
+ * no task on a drained node.
  */
 function endsNow(view: View, task: Task, now: number): boolean {
   return task.slot > 0 && isDrainOver(view, task, now)
@@ -86,9 +87,9 @@ export function isLastAvailable(view: View, task: Task, tasks: Iterable<Task>): 
 }
 
 /**
- * Returns whether this task makes its slot count as available. A task on a down node does not,
- * because it may have stopped. Neither does a task that was replaced and is waiting for its node to
- * return.
+ * Returns whether this task makes its slot count as available. A task on a down node does not
+ * count, because it may have stopped. A task that was replaced while its node was down does not
+ * count either.
  */
 function isAvailable(view: View, task: Task): boolean {
   return isServing(view, task) && task.desiredState === 'running' && !isMissing(task)

@@ -126,8 +126,8 @@ describe.each([
     for (const id of ['n1', 'n2', 'n3']) story.set(id, 'drain')
 
     // Every task that the drain stops must get a successor, even with the restart condition `none`.
-    // Otherwise its slot would count as finished and would not be protected by the disruption
-    // budget.
+    // Without a successor, the slot would count as finished, and finished slots do not use up the
+    // disruption budget.
     expect(story.states().filter((state) => state === 'running').length).toBe(2)
     expect(new Set(story.wanted().map(({ slot }) => slot)).size).toBe(3)
   })

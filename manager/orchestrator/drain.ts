@@ -141,10 +141,11 @@ function endSurplus({ round, service }: Drain, staying: readonly Task[]): readon
 }
 
 /**
- * Replaces a task that must leave its node. A task that is not running yet is replaced at once. For
- * a running task, the successor is prepared first, and the task is stopped in one of three cases:
- * another task in the slot is running, the drain deadline has passed, or the task must stop before
- * its successor starts and the disruption budget allows it.
+ * Replaces a task that must leave its node. A task that is not running yet is replaced at once. A
+ * running task first gets a prepared successor, and is then stopped in any of these cases:
+ * - Another task in the slot is running.
+ * - The drain deadline has passed.
+ * - The successor cannot start until the task stops, and the disruption budget allows the stop.
  */
 function moveOn(
   drain: Drain,
@@ -172,9 +173,11 @@ function moveOn(
 }
 
 /**
- * Returns whether the running task must stop before its successor can start. It must if the
- * successor is prepared but the two may not overlap. It must also stop if the successor has waited
- * a long time for a node with room, unless the task may stay until the drain deadline.
+ * Returns whether the running task must stop before its successor can start. There are two such
+ * cases:
+ * - The successor is prepared, but the two tasks must not run at the same time.
+ * - The successor has waited too long for a node with room. This case does not apply if the task is
+ *   being rebalanced or is allowed to stay until the drain deadline.
  */
 function isToMakeRoom({ round, service }: Drain, task: Task, successor: Task): boolean {
   const { view, now } = round

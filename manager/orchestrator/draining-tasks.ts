@@ -1,11 +1,11 @@
 /**
  * Determines which tasks are moved to another node rather than just stopped. A task is moved if its
- * node is drained or no longer satisfies its constraints, or if `rebalance.ts` marked it. Its
- * successor is prepared on another node before the task stops, and is also started first if the two
- * may overlap.
+ * node is drained or no longer satisfies its constraints, or if `rebalance.ts` marked it. Before
+ * the task stops, its successor is prepared on another node. If the two are allowed to overlap, the
+ * successor also starts first.
  *
  * Only tasks of replicated services are moved, because other tasks are tied to their node. If no
- * node has room for the successor, the old task usually stops soon. It stays until the drain
+ * node has room for the successor, the old task usually stops soon anyway. It stays until the drain
  * deadline only if its service has start-first updates or a disruption budget.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
@@ -35,10 +35,13 @@ export function isWaitedFor(view: View, service: Service, task: Task): boolean {
 }
 
 /**
- * Returns whether the new task `after` may overlap with the old task `before` in the same slot. It
- * may if the service uses start-first updates, or if the task is only moving to another node and
- * two copies cannot corrupt shared data. Overlap is never allowed if both use the same node's host
- * network, or if either is fenced (stopped by an agent that loses contact with the managers).
+ * Returns whether the new task `after` may run at the same time as the slot's old task `before`.
+ * The first matching rule applies:
+ * - No, if either task is fenced (stopped by its agent after losing contact with the managers).
+ * - No, if both use the same node's host network.
+ * - Yes, if the service uses start-first updates.
+ * - Yes, if the task is only moving to another node and two copies cannot corrupt shared data.
+ * - Otherwise no.
  */
 export function mayRunBeside(
   view: View,

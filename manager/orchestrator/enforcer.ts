@@ -1,13 +1,13 @@
 /**
- * The enforcer rejects tasks that their node may no longer run. When an active node changes, the
- * enforcer checks whether it still has enough resources for its tasks. If not, the longest-running
- * tasks stay. For jobs and global services, the enforcer also checks the constraints. For other
- * services, `drain.ts` checks them and moves the tasks.
+ * The enforcer rejects tasks that no longer fit their node. When an active node changes, the
+ * enforcer checks that it still has enough resources. If not, the longest-running tasks stay. The
+ * enforcer also checks the constraints of jobs and global services. For other services, `drain.ts`
+ * checks the constraints and moves the tasks.
  *
- * The enforcer only sets a task's observed state to `rejected`. The restart reconciler then stops
- * and replaces the task. The exception is fenced tasks, which their agent stops when it loses
- * contact with the managers: only the agent can report that they ended. A task stays on its node
- * until the service's disruption budget allows it to be stopped.
+ * The enforcer only sets a task's observed state to `rejected`, and the restart reconciler then
+ * stops and replaces the task. A fenced task (one that its agent stops after losing contact with
+ * the managers) is told to stop instead. Only its agent may report that it ended. In both cases,
+ * the enforcer first waits until the service's disruption budget allows the stop.
  */
 import { defined } from '../../lib/assert.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
@@ -48,8 +48,10 @@ export function newEnforcer(): Reconcile {
 type Waiting = Map<string, Set<string>>
 
 /**
- * Returns the ids of the nodes to check: those that changed, and those with a task that is blocked
- * by a disruption budget, if the task's service or any of its tasks changed.
+ * Returns the ids of the nodes to check:
+ * - Nodes that changed.
+ * - Nodes where a disruption budget keeps a task from being stopped. These are rechecked only when
+ *   that task's service, or any task of that service, changes.
  */
 function listTouched({ view, changed }: Round, waiting: Waiting): Iterable<string> {
   if (changed.all) return [...view.nodes.list()].map((node) => node.id)
@@ -128,9 +130,9 @@ function lookAt(round: Round, nodeId: string, { budgets, waiting }: Memory): Loo
 }
 
 /**
- * Stops a fenced task (one that its agent stops after losing contact with the managers). The task
- * must not be marked as rejected, because its slot stays blocked until the agent reports that it
- * ended. The task gets a successor unless the service is global.
+ * Stops a fenced task (one that its agent stops after losing contact with the managers). Its slot
+ * must stay blocked until the agent reports that it ended, so the task is not marked as rejected.
+ * It gets a successor unless the service is global.
  */
 function end(round: Round, task: Task): readonly Change[] {
   const service = round.view.services.get(task.serviceId)

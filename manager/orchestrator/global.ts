@@ -104,8 +104,8 @@ function lookAtSlot(round: Round, key: string): Look {
 
 /**
  * Stops a global service's tasks on a node that is down. A task that was not running is stopped
- * immediately. A running task is stopped only once it counts as lost and could not resume even if
- * the node returned.
+ * immediately. A running task is stopped once it counts as lost and the deadline for resuming it
+ * has passed.
  */
 function lookAtAway({ view, now }: Round, wanted: readonly Task[]): Look {
   const untilMs = (task: Task): number =>

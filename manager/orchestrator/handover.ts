@@ -1,9 +1,11 @@
 /**
  * Hands an old task's ports and resources over to its successor when no node has room for both
  * (`overlap.ts`). The successor is assigned to the old task's node and prepared there while the old
- * task is still running. Its `takesRoomOf` field names the old task, and it starts only after that
- * task ends, so the two never use a port or resource at the same time. The scheduler counts both
- * reservations, so that a third task cannot take them in between.
+ * task is still running.
+ *
+ * The successor's `takesRoomOf` field names the old task. The successor starts only after that task
+ * ends, so the two never use a port or resource at the same time. The scheduler counts the
+ * reservations of both tasks, so that no third task can take the resources during the handover.
  */
 import { defined } from '../../lib/assert.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -39,8 +41,8 @@ export function needsHandover({ kind, keep }: SlotWork): boolean {
  */
 export class Handovers {
   /**
-   * The nodes that were assigned a task in this run. The view does not show these assignments yet,
-   * so a second task for the same node waits for the next run. Otherwise both could claim the same
+   * The nodes that were assigned a task in this run. Each node gets at most one task per run,
+   * because the view does not show these assignments yet. Two tasks could otherwise claim the same
    * free resources.
    */
   readonly #nodeIds: Set<string> = new Set()

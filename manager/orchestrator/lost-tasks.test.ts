@@ -10,9 +10,9 @@ import { node, type Part, service } from '../../test/build.ts'
 import { Orchestration } from '../../test/orchestration.ts'
 
 /**
- * How long until a task on an unreachable node is guaranteed to have stopped, in milliseconds. It
- * is the sum of the agent's 30 s timeout, the 10 s stop grace period and a 10 s margin, multiplied
- * by 11/9 to allow for clock drift.
+ * How long until a task on an unreachable node is guaranteed to have stopped, in milliseconds: (30
+ * s agent timeout + 10 s stop grace period + 10 s margin) · 11/9. The factor allows for clock
+ * drift.
  */
 const FENCE_MS = 61_112
 const FENCED: Part<Disconnect> = { stopAfterMs: 30_000 }

@@ -40,12 +40,11 @@ export function getGiveUpMs(view: View, task: Task): number {
 
 /**
  * Returns the latest cluster time at which a fenced task's container may still be running. A fenced
- * task is stopped by its own agent some time after the node loses contact with the managers.
- * Returns 0 if the task is not fenced or is known to have ended, and undefined if the time is not
- * known yet.
+ * task is one that its agent stops after losing contact with the managers. Returns 0 if the task is
+ * not fenced or is known to have ended. Returns undefined if the time is not known yet.
  *
- * For a removed node, the clock starts when the task was marked as orphaned, because the node had
- * lost contact by then.
+ * If the node was removed, the time is measured from when the task was marked as orphaned. The node
+ * had certainly lost contact by then.
  */
 export function getFencedUntilMs(view: View, task: Task): number | undefined {
   if (!isFenced(task) || task.nodeId === '') return 0

@@ -289,8 +289,9 @@ class Play {
       (slot) => this.#isBeingReplaced(service, slot) && !isServing(slot),
     ).length
     const doubled = slots.filter((slot) => this.#isDoubled(service, slot)).length
-    // An update may exceed its parallelism in two cases: several new tasks that had no room may all
-    // be placed at once, or an old task may exit on its own while its successor is being prepared.
+    // An update may exceed its parallelism in two cases:
+    // - Several new tasks were waiting for room and are all placed at once.
+    // - An old task exits on its own while its successor is being prepared.
     const unplaced = slots.filter(({ tasks }) => tasks.some(isUnplaced)).length
     const beside = slots.filter(
       (slot) => this.#isBeingReplaced(service, slot) && isServing(slot),
@@ -384,9 +385,9 @@ class Play {
     const node = this.#world.view.nodes.get(task.nodeId)
     const state = node?.status?.state
     if (this.#setup.disconnect?.stopAfterMs === 10_000) {
-      // A task on an unreachable node is guaranteed to have stopped after (10 s until the agent
-      // stops the task + 10 s stop grace period + 10 s margin) · 11/9. The factor allows for clock
-      // drift.
+      // A task on an unreachable node is guaranteed to have stopped after 36,667 ms. That is (10 s
+      // agent timeout + 10 s stop grace period + 10 s margin) · 11/9, where the factor allows for
+      // clock drift.
       const sinceMs = node?.stateSinceMs ?? task.endedClusterMs
       const isSilent = node === undefined ? getState(task) === 'orphaned' : state === 'down'
       const isOver = isSilent && sinceMs + 36_667 <= this.#world.now
@@ -405,8 +406,9 @@ function isServing(slot: Slot): boolean {
 }
 
 /**
- * Returns whether the orchestrator deliberately stopped this slot: it had a running task, it has
- * none in the later state `after`, and the node could have kept running the task.
+ * Returns whether the orchestrator deliberately stopped this slot. That means the slot had a
+ * running task, and has none in the later state `after`, although the task's node could have kept
+ * running it.
  */
 function isTakenDown(slot: Slot, after: View, service: Service): boolean {
   const now = slot.tasks.map((task) => after.tasks.get(task.id) ?? task)

@@ -1,9 +1,10 @@
 /**
- * Determines whether a slot's old task must stop before its successor can start. Usually some node
- * has room for both. If none does, the new task stays pending, and takes the old task's place on
- * its node if it would fit there (`handover.ts`). The old task may be in the way because of a
- * published port, reserved resources, or the limit on replicas per node. The result is computed
- * from the node's tasks, so it is the same on every leader.
+ * Determines whether a slot's old task must stop before its successor can start. The old task may
+ * be in the way because of a published port, reserved resources, or the limit on replicas per node.
+ *
+ * Usually some node has room for the new task anyway. If none does, the new task stays pending. It
+ * then takes the old task's place, provided that it fits on that node (`handover.ts`). The result
+ * is computed from the node's tasks, so it is the same on every leader.
  */
 import { emptyNetwork, type Node, type Task } from '../../proto/gen/objects.ts'
 import { emptyResources, type Resources } from '../../proto/gen/types.ts'
@@ -61,8 +62,9 @@ export function listOthers(view: View, { id, nodeId }: Task): readonly Task[] {
 }
 
 /**
- * Returns the resources that the task needs on top of those held by `others`. If it takes over from
- * one of them, the two never run together, so only the excess counts.
+ * Returns the resources that the task needs in addition to those held by `others`. The task may
+ * take over the resources of one of `others`. The two then never run together, so only the amount
+ * above that task's reservation counts.
  */
 export function getNeeds(task: Task, others: readonly Task[]): Resources {
   const before = findPredecessor(task, others)
@@ -150,8 +152,8 @@ function mayBeBeside(view: View, others: readonly Task[], task: Task): boolean {
 }
 
 /**
- * Returns whether at most one of the service's tasks is placed on a node and should run. If there
- * is one, it is the old task, which would stop to make room for the new one.
+ * Returns whether the service has at most one task that is placed on a node and should run. That
+ * task is the old one, which would stop to make room for the new one.
  */
 function isAlone(view: View, task: Task): boolean {
   const placed = [...view.tasks.by('service', task.serviceId)].filter(

@@ -125,8 +125,8 @@ test('the last task of a slot that is kept does not protect older ones', () => {
         spec: { restart },
         desiredState: 'shutdown',
         status: { state: 'failed' },
-        // The first two tasks count as restart attempts, and the last one does not. When a slot's
-        // history is too long, restart attempts are deleted last.
+        // Tasks d1 and d2 count as restart attempts, and d3 does not. When a slot's history is too
+        // long, restart attempts are deleted last.
         ...(at < 3 && { replaces: `d${at - 1}`, startAfterMs: at }),
         createdClusterMs: at,
         endedClusterMs: at + 1,

@@ -1,10 +1,10 @@
 /**
  * The reaper deletes old tasks. In each slot, it keeps ended tasks up to the cluster's history
- * limit, and as many as are needed to count restart attempts. When a service is removed, its tasks
- * get the desired state `remove`, and are deleted as soon as no node can still be running them.
+ * limit. It keeps more if they are needed to count restart attempts. The tasks of a removed service
+ * get the desired state `remove`, and are deleted once no node can still be running them.
  *
- * The reaper also marks a task as orphaned if no node will report that it ended: either its node
- * was removed, or the node is still down a day after the task should have ended.
+ * The reaper also marks a task as orphaned if no node will report that it ended. This happens if
+ * its node was removed, or is still down a day after the task was told to stop.
  */
 import { DAY_MS } from '../../lib/clock.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
@@ -42,9 +42,9 @@ export function newReaper(): Reconcile {
 }
 
 /**
- * Returns the ids of the tasks to check because the task, its node, its service or the history
- * limit changed. The service matters because tasks created by an update are kept until the update
- * ends.
+ * Returns the ids of the tasks to check. A task is checked when it changes, or when its node, its
+ * service or the history limit changes. Service changes matter because the tasks that an update
+ * created can be deleted only after the update ends.
  */
 function listTouched({ view, changed }: Round): Iterable<string> {
   if (changed.all || changed.ids.clusters.size > 0) return listIds(view.tasks.list())
@@ -93,8 +93,8 @@ function isOverdue({ view, now }: Round, task: Task): boolean {
 
 /**
  * Returns the latest cluster time at which an orphaned task may still be running on its unreachable
- * node. Its successor must not start before then. Returns 0 unless the task is fenced (stopped by
- * its agent after losing contact with the managers).
+ * node. Its successor must not start before then. This applies only to fenced tasks, which their
+ * agent stops after losing contact with the managers. Returns 0 for other tasks.
  */
 function getInWayMs(view: View, task: Task): number {
   return getState(task) === 'orphaned' ? (getFencedUntilMs(view, task) ?? 0) : 0
@@ -159,8 +159,8 @@ function isMadeByUpdateUnderWay(task: Task, service: Service | undefined): boole
 }
 
 /**
- * Returns whether this failed task is why an older task in the slot is still running. If the failed
- * task were deleted, the update would try to replace the older one again.
+ * Returns whether this task failed during an update, and the slot kept its old task as a result.
+ * The failed task must not be deleted, or the update would try to replace the old task again.
  */
 function isReasonToStay(task: Task, tasks: readonly Task[], service: Service | undefined): boolean {
   return (

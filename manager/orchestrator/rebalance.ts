@@ -121,9 +121,9 @@ function isSettled(view: View, service: Service, slots: readonly Slot[]): boolea
 }
 
 /**
- * Returns the earliest cluster time for moving another of the service's tasks. There is a short
- * cooldown after each task start, and a long one after a failed move. A move counts as failed if
- * the new task ended while the old one is still running.
+ * Returns the earliest cluster time at which another of the service's tasks may be moved. There is
+ * a short cooldown after each task start, and a long cooldown after a failed move. A move has
+ * failed if its new task ended while the old task kept running.
  */
 function getQuietMs(slots: readonly Slot[]): number {
   let quietMs = 0
@@ -153,8 +153,9 @@ type Level = (node: Node) => string
 type Spread = { readonly loads: readonly NodeLoad[]; readonly levels: readonly Level[] }
 
 /**
- * Returns how the service's tasks are spread across the nodes, not counting the successors of tasks
- * that are being moved. The levels, such as zones and nodes, are the same as in the scheduler.
+ * Returns how the service's tasks are spread across the nodes. A task that is being moved counts on
+ * its current node, and its successor does not count. The spread levels, such as zones and nodes,
+ * are the same as in the scheduler.
  */
 function newSpread(view: View, service: Service, slots: readonly Slot[]): Spread {
   const byNode = new Map<string, Task[]>()

@@ -76,9 +76,9 @@ export function newReconciler(plan: Plan): Reconcile {
       }
       const { changes, nextMs, more } = plan.lookAt(round, key)
       const ids = changes.map(changedId)
-      // All checks in one run see the same state, so a second change to the same object would
-      // overwrite the first. The second check's changes are therefore dropped, and it is repeated
-      // in the next run.
+      // All checks in one run see the same state, so a second change to an object would overwrite
+      // the first. If an earlier check already changed one of these objects, drop this check's
+      // changes and repeat it in the next run.
       if (ids.some((id) => changed.has(id))) {
         waiting.add(key)
         return []

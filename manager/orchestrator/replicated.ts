@@ -44,8 +44,9 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   const ids = new Set(changed.ids.services)
   for (const taskId of changed.ids.tasks) {
     const task = view.tasks.get(taskId)
-    // A changed task matters only if its slot may need a new task. That rules out tasks that should
-    // still run, and tasks with the desired state `remove`, whose slots were removed deliberately.
+    // A changed task matters only if its slot may now need a new task. Skip tasks that should still
+    // run. Also skip tasks with the desired state `remove`, because their slots were removed
+    // deliberately.
     if (task === undefined || isWanted(task.desiredState) || task.desiredState === 'remove')
       continue
     const key = slotKey(task)
@@ -93,8 +94,8 @@ function keepSlots(slots: readonly Slot[], count: number): readonly Slot[] {
     perNode.set(nodeId, rank + 1)
     return { slot, rank }
   })
-  // The slots are sorted so that every node keeps its first slot before any node keeps a second
-  // one. Only the first `count` slots are kept, so the remaining tasks are distributed evenly.
+  // Put the first slot of each node first, then the second slot of each node, and so on. Keeping
+  // the first `count` slots then spreads the remaining tasks evenly across the nodes.
   ranked.sort((left, right) => (left.rank === right.rank ? 0 : left.rank < right.rank ? -1 : 1))
   return ranked.slice(0, count).map(({ slot }) => slot)
 }

@@ -1,9 +1,11 @@
 /**
  * The restart policy decides whether a task gets a successor when it ends. `restart-delay.ts`
- * computes the delay. The attempt limit applies only if the program itself exited. A task that was
- * lost with its node, host or container runtime is always replaced, and this does not count as an
- * attempt. Attempts are counted from the slot's old tasks, which the reaper keeps for this purpose,
- * so every leader gets the same result at any time.
+ * computes the delay.
+ *
+ * The attempt limit applies only if the program itself exited. A task that was lost with its node,
+ * host or container runtime is always replaced, and this does not count as an attempt. Attempts are
+ * counted from the slot's old tasks, which the reaper keeps for this purpose. Every leader
+ * therefore gets the same result at any time.
  */
 import type { Task } from '../../proto/gen/objects.ts'
 import { emptyRestartPolicy, type RestartPolicy } from '../../proto/gen/specs.ts'
@@ -29,9 +31,9 @@ export function shouldRestart(task: Task, slot: readonly Task[], now: number): b
 }
 
 /**
- * Returns the task that completed this slot in the given run of a job, even if it was already
- * replaced because its node was down. Returns undefined if there is none or the service is not a
- * job.
+ * Returns the task that completed this slot in the given run of a job. The task counts even if it
+ * was replaced while its node was down. Returns undefined if no task completed or the service is
+ * not a job.
  */
 export function findDone(slot: readonly Task[], iteration: number): Task | undefined {
   return slot.findLast(
@@ -74,16 +76,17 @@ function endedByItself(task: Task): boolean {
 
 /**
  * Returns whether the task went down with its host or runtime, or was rejected because its node
- * changed. A rejected job task is excluded, because it counts as one of the job's attempts.
+ * changed. Returns false for a rejected job task, because that rejection counts as one of the job's
+ * attempts.
  */
 export function endedThroughNode(task: Task): boolean {
   return isUnseen(task) || (wasEnforced(task) && !isJobTask(task))
 }
 
 /**
- * Counts the restarts with the same spec within the restart policy's window, which ends when this
- * task ended. Time spent in restart delays is excluded from the window. Otherwise a window shorter
- * than the delay would never contain a restart.
+ * Counts the restarts of tasks with the same spec within the restart policy's window. The window
+ * reaches back from the time when this task ended. Time spent in restart delays does not count
+ * toward its length. Otherwise a window shorter than the delay would never contain a restart.
  */
 function countAttempts(task: Task, slot: readonly Task[], now: number): number {
   const windowMs = task.spec?.restart?.windowMs ?? 0
@@ -119,10 +122,11 @@ function isOfSameSpec(task: Task, other: Task): boolean {
 }
 
 /**
- * Returns whether the task counts as a restart attempt, that is, whether it replaces a task whose
- * program exited on its own. These tasks always have `startAfterMs` set, even if there is no
- * restart delay. If a task is lost during its delay, its successor inherits the value and counts as
- * the same attempt.
+ * Returns whether the task counts as a restart attempt: it replaces a task whose program exited on
+ * its own. Such a task always has `startAfterMs` set, even if there is no restart delay.
+ *
+ * If a task is lost during its delay, its successor inherits `startAfterMs`. The two tasks together
+ * count as one attempt.
  */
 export function isAttempt(task: Task, slot: readonly Task[]): boolean {
   if (task.replaces === '' || task.madeByUpdate || task.startAfterMs === 0) return false

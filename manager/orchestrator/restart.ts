@@ -88,9 +88,9 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   }
   for (const id of changed.ids.tasks) touch(view.tasks.get(id))
   for (const id of changed.ids.nodes) for (const task of view.tasks.by('node', id)) touch(task)
-  // A held-back task has been created but may not start yet. It can be unblocked by a change to its
-  // service, or to a node that runs another task in its slot, so the slot is rechecked after those
-  // changes.
+  // Recheck the slots of held-back tasks, which have been created but may not start yet. Such a
+  // task can be unblocked when its service changes. It can also be unblocked by a change to the
+  // node of another task in its slot.
   const { nodes, services } = changed.ids
   if (nodes.size > 0 || services.size > 0)
     for (const task of [...view.tasks.by('desired', 'ready'), ...view.tasks.by('lost', 'lost')])
@@ -149,13 +149,13 @@ function lookAtSlot(round: Round, key: string): Look {
 }
 
 /**
- * Returns the cluster time when an ended task gets its successor. Usually the successor is created
- * at once and then waits out the restart delay. There are two exceptions:
+ * Returns the cluster time when the successor of an ended task is created. Usually it is created at
+ * once and then waits out the restart delay. There are two exceptions:
  * - The task failed while being prepared, before it was allowed to start. Its own delay must pass
  *   first, or the failure would repeat in a tight loop.
  * - The enforcer rejected the task, or it is the second task in a row to go down with its host or
- *   runtime. The delay passes before the successor is created, because a delayed successor would
- *   count as a restart attempt.
+ *   runtime. This must not count as a restart attempt, but any successor with a start delay counts
+ *   as one. The successor is therefore created only after the delay.
  */
 function getReplaceMs({ view, now }: Round, { tasks }: SlotView, task: Task): number {
   if (isHeld(task)) return task.startAfterMs
@@ -239,9 +239,9 @@ export function replaceTask(
 }
 
 /**
- * Returns whether this task was created by an update and failed before it could start, while the
- * slot's old task is still running. In that case the old task keeps running, and the failed task is
- * not restarted. `update-failures.ts` decides how the update proceeds.
+ * Returns whether this is an update's new task that failed before it could start, while the slot's
+ * old task is still running. The old task then keeps running, and the failed task is not restarted.
+ * `update-failures.ts` decides how the update proceeds.
  */
 function isPreparedInVain(view: View, { service, tasks }: SlotView, task: Task): boolean {
   return (
@@ -271,10 +271,12 @@ function mayBeKept({ view, now }: Round, service: Service, task: Task): boolean 
 }
 
 /**
- * Returns whether the task is being moved to another node, in which case it gets a successor
- * regardless of the restart policy. A task is moved if its node is drained. It is also moved if its
- * service has a disruption budget and its node changed so that it may no longer run there
- * (`enforcer.ts`). The result is also true if another task in the slot must leave its node.
+ * Returns whether the task is being moved to another node. If so, it gets a successor regardless of
+ * the restart policy. This is true in any of these cases:
+ * - The task's node is drained.
+ * - The service has a disruption budget, and `enforcer.ts` rejected the task because its node
+ *   changed.
+ * - Another task in the slot must leave its node.
  */
 function isOnTheMove({ view }: Round, { service, tasks }: SlotView, { task, loss }: Lost): boolean {
   if (loss === 'drained' && isMoved(service)) return true
@@ -293,8 +295,9 @@ function countInRowAfter(service: Service, task: Task, loss: Loss): number {
 
 /**
  * Decides whether the slot's newest held-back task (desired state `ready`) may start. It starts
- * when its restart delay is over and no other task blocks the slot. It is shut down as redundant if
- * the slot already has an up-to-date task with the desired state `running`.
+ * when its restart delay is over and no other task blocks the slot. If another up-to-date task in
+ * the slot already has the desired state `running`, the held-back task is redundant and is shut
+ * down.
  */
 function lookAtHeld(round: Round, { service, tasks }: SlotView): Look {
   const held = tasks.findLast((task) => isHeld(task) && !isTerminal(getState(task)))
@@ -305,8 +308,8 @@ function lookAtHeld(round: Round, { service, tasks }: SlotView): Look {
   if (running.some((task) => !isDirty(task) && !isLeaving(round.view, service, task)))
     return { changes: endTasks([held], 'shutdown', round.now) }
   if (waitsForRoom(round.view, held)) return NOTHING
-  // If the service lets old and new tasks overlap, a running old task does not block the new one,
-  // provided that the new task has been prepared on its node.
+  // A running old task does not block the new one if the two are allowed to overlap. The new task
+  // must first be prepared on its node, however.
   const isLetBe = (task: Task): boolean =>
     running.includes(task) &&
     isPrepared(held) &&

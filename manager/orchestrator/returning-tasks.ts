@@ -1,9 +1,9 @@
 /**
  * A task that was replaced because its node was down can resume if the node returns in time
- * (docs/disconnect.md). Until then, the task is called missing. It does not count toward its slot,
- * but its desired state is unchanged, so its agent does not stop it when the node returns. A few
- * seconds after the node returns, once the agent has reported which tasks are still running, the
- * missing task either gets its slot back or is stopped.
+ * (docs/disconnect.md). Until then, the task is called missing and does not count toward its slot.
+ * Its desired state is unchanged, so that its agent does not stop it on reconnecting. The agent
+ * then has a few seconds to report which tasks are still running. After that, the missing task
+ * either gets its slot back or is stopped.
  *
  *            lost and replaced             node returned, task is running
  *   wanted ─────────────────────▶ missing ────────────────────────────────▶ wanted, replacements end
@@ -75,8 +75,8 @@ function decideFate(
 
 /**
  * Returns whether the task is outdated and an update is about to replace it. Returns false while
- * the update is paused or waiting for other services: tasks with the new spec may be unable to
- * start, so the outdated task is still needed.
+ * the update is paused or waiting for other services. Tasks with the new spec might not be able to
+ * start then, so the outdated task is still needed.
  */
 export function isToBeUpdated(task: Task, service: Service, node: Node): boolean {
   const isHalted = isWaiting(service) || isPaused(findCurrentStatus(service))

@@ -382,8 +382,8 @@ describe.each([
     for (const task of story.tasks('old')) story.report(task, 'starting')
     expect([story.tasks('old').length, story.running()]).toEqual([2, 0])
     story.update()
-    // Change only the update settings, so that the previous spec describes the same tasks as the
-    // current one. A task with the new spec is therefore still up to date after a rollback.
+    // Change only the update settings. The previous spec and the current spec then describe
+    // identical tasks, so the new tasks stay up to date after a rollback.
     story.configure({ delayMs: 1_000 })
     story.advance(100)
 

@@ -79,9 +79,11 @@ export function isMissing(task: Task): boolean {
 }
 
 /**
- * Returns whether the slot needs no new task: either one of its tasks should run now or later, or
- * its newest task has ended and the restart policy allows no restart. Tasks with the desired state
- * `remove` are ignored.
+ * Returns whether the slot needs no new task, which is true in two cases:
+ * - One of its tasks should run now or later.
+ * - Its newest task has ended, and the restart policy allows no restart.
+ *
+ * Tasks with the desired state `remove` are ignored.
  */
 export function isFilled(tasks: readonly Task[], now: number): boolean {
   return listWanted(tasks).length > 0 || findFinished(tasks, now) !== undefined

@@ -62,9 +62,9 @@ export function listConcerned(
   waiting: ReadonlySet<string>,
 ): Iterable<string> {
   if (waiting.size === 0) return []
-  // If any service or node has changed, check all services that wait for a dependency. The affected
-  // ones cannot be singled out: a removed service can no longer be looked up by name, and a changed
-  // node can affect any global service.
+  // If any service or node has changed, check every service that is waiting for a dependency. There
+  // is no way to tell which ones are affected. A removed service can no longer be looked up by
+  // name, and a changed node can affect any global service.
   const isVague = changed.ids.services.size + changed.ids.nodes.size > 0
   const changedIds = new Set([...changed.ids.tasks].map((id) => view.tasks.get(id)?.serviceId))
   const isAwaited = (id: string): boolean =>
@@ -93,9 +93,10 @@ export function findByName(view: View, name: string): Service | undefined {
 }
 
 /**
- * Returns whether a dependency has reached the required condition. An optional dependency also
- * counts as met while its service is stuck. If its service was removed, a dependency counts as met
- * if it is optional or no longer in the wait list (`waitsFor`).
+ * Returns whether a dependency has reached the required condition. It also counts as met in these
+ * cases:
+ * - It is optional, and its service is stuck or was removed.
+ * - Its service was removed after the dependency had left the wait list (`waitsFor`).
  */
 function isMet(
   round: Round,
@@ -151,8 +152,9 @@ export function newCurrentTest({ view }: Round, service: Service): (task: Task) 
 }
 
 /**
- * Returns whether the service is stuck: one of its current tasks has failed or cannot be scheduled,
- * or it waits for a required dependency that is stuck or does not exist.
+ * Returns whether the service is stuck. A service that is waiting for dependencies is stuck if a
+ * required dependency is stuck or does not exist. Any other service is stuck if one of its current
+ * tasks has failed or cannot be scheduled.
  */
 function isStuck(round: Round, service: Service): boolean {
   if (isWaiting(service))

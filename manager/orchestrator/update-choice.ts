@@ -22,9 +22,10 @@ type Limits = {
 }
 
 /**
- * Returns the slots whose replacement can start or continue now. Slots without a running task come
- * first, because replacing them interrupts nothing. Next come slots whose new task is prepared and
- * whose old task may be stopped. The rest come last, and need a new task prepared first.
+ * Returns the slots whose replacement can start or continue now, in this order:
+ * 1. Slots without a running task, because replacing them interrupts nothing.
+ * 2. Slots whose new task is prepared and whose old task may be stopped.
+ * 3. Slots that still need a new task to be prepared.
  */
 export function chooseSlots(works: Works, { config, now, budget, room }: Limits): Works {
   const workers = config.parallelism === 0 ? Infinity : config.parallelism
@@ -32,8 +33,8 @@ export function chooseSlots(works: Works, { config, now, budget, room }: Limits)
   const due = works.filter((work) => work.kind === 'due' && !isGoing(work))
   const occupied = works.filter((work) => work.busyUntilMs > now && !due.includes(work))
   const beside = occupied.filter(isOldServing).length
-  // Count only the slots that are being replaced and have no running task. Counting slots whose old
-  // task is still running would delay the repair of slots that are down.
+  // Slots that are down get priority for repair. Their parallelism limit therefore counts only the
+  // replacements in progress whose old task is no longer running.
   const down = occupied.filter(({ isOldUp }) => !isOldUp).length
   const idle = take(
     due.filter(({ isServing, isOldUp }) => !isServing && !isOldUp),
@@ -67,8 +68,8 @@ export function chooseSlots(works: Works, { config, now, budget, room }: Limits)
 }
 
 /**
- * Returns whether the slot's replacement proceeds without waiting for its turn. It does if the spec
- * changed again mid-replacement and the slot has no running task.
+ * Returns whether the slot's replacement may proceed regardless of the update's parallelism. This
+ * applies if the spec changed again during the replacement and the slot has no running task.
  */
 function isGoing({ kind, busyUntilMs, isServing }: SlotWork): boolean {
   return kind === 'due' && busyUntilMs === Infinity && !isServing
@@ -94,7 +95,7 @@ function endForPrepared(
  * Returns the slots whose new task is prepared and whose old task may be stopped now.
  *
  * A start-first update stops an old task early only if no node has room for both tasks. It does
- * this one slot at a time, and only while no other slot is being replaced, because that replacement
+ * this for one slot at a time. It also waits for all other replacements in progress, because they
  * may free enough room.
  */
 function listPrepared(works: Works, { config, now }: Pick<Limits, 'config' | 'now'>): Works {
@@ -107,9 +108,9 @@ function listPrepared(works: Works, { config, now }: Pick<Limits, 'config' | 'no
 }
 
 /**
- * Returns the cluster time one second after the last old task ended or was told to stop, in
- * milliseconds. Until then, pending tasks may still claim the freed resources, so they cannot be
- * counted as free.
+ * Returns the cluster time from which the resources of stopped old tasks count as free. This is one
+ * second after the last old task ended or was told to stop. Until then, pending tasks may still
+ * claim those resources.
  */
 export function getSettledMs(works: Works): number {
   const leftMs = works
@@ -121,9 +122,9 @@ export function getSettledMs(works: Works): number {
 }
 
 /**
- * Returns whether the update should adopt a successor that another control loop created for the
- * slot's running old task. An adopted successor does not start until the update's parallelism
- * allows another replacement.
+ * Returns whether the update should adopt the slot's new task. This applies if another control loop
+ * created that task and the old task is still running. An adopted task does not start until the
+ * update's parallelism allows another replacement.
  */
 function isToAdopt({ kind, keep, isOldUp, busyUntilMs }: SlotWork, now: number): boolean {
   const isHeld = keep?.desiredState === 'ready' && !keep.madeByUpdate
@@ -131,9 +132,11 @@ function isToAdopt({ kind, keep, isOldUp, busyUntilMs }: SlotWork, now: number):
 }
 
 /**
- * Returns the slot's new task if the update should discard it before it starts, and keep the old
- * task. This happens if the slot must wait for its turn again, if too many other slots are down, or
- * if no node has room for the new task.
+ * Returns the slot's new task if the update should discard it before it starts and keep the old
+ * task instead. This happens in any of these cases:
+ * - The slot must wait for its turn again.
+ * - Too many other slots are down.
+ * - No node has room for the new task.
  */
 export function listUnused(
   { kind, keep, isOldUp, hopeless, busyUntilMs }: SlotWork,

@@ -1,8 +1,10 @@
 /**
  * Determines the status of an update that is waiting for other services (`start-order.ts`). The
- * update fails at once if one of them has failed for good. After waiting for `STALL_MS`, it is
- * paused but not rolled back, because a long migration may still succeed. Unlike other paused
- * updates, it resumes automatically once the other services reach the requested state.
+ * update fails at once if one of those services has failed for good.
+ *
+ * After waiting for `STALL_MS`, the update is paused. It is not rolled back, because the dependency
+ * may be a long migration that will still succeed. Unlike other paused updates, it resumes
+ * automatically once the other services reach the requested state.
  */
 import type { Service, UpdateStatus } from '../../proto/gen/objects.ts'
 import { describeWait, isWaiting, listAwaited } from '../model/start-order.ts'

@@ -1,9 +1,13 @@
 /**
- * Evaluates failures during a rolling update: which tasks count as failed, whether their share
- * exceeds `maxFailureRatio`, and how many more slots the update may stop after a failure. Docker
- * Swarm checks the ratio only after each failure, when the failed slot is already down. tsswarm
- * takes down no more slots once one more failure would exceed the ratio, so the remaining old tasks
- * keep running. Everything is computed from the update status and the tasks.
+ * Evaluates failures during a rolling update, using only the update status and the tasks. It
+ * determines:
+ * - which tasks count as failed
+ * - whether their share exceeds `maxFailureRatio`
+ * - how many more slots the update may stop after a failure
+ *
+ * Docker Swarm checks the ratio only after a failure, when the failed slot is already down. tsswarm
+ * looks ahead: if one more failure would exceed the ratio, it takes down no more slots. The
+ * remaining old tasks therefore keep running.
  */
 import { SECOND_MS } from '../../lib/clock.ts'
 import type { Service, Task, UpdateStatus } from '../../proto/gen/objects.ts'
@@ -16,8 +20,8 @@ import { earlier } from './timers.ts'
 import type { SlotWork } from './update-slot.ts'
 
 /**
- * An update monitors each new task for failures. If the update's delay between slots is at least as
- * long as the monitor time, the task is monitored for the delay plus this margin instead.
+ * An update normally watches each new task for failures during the monitor time. If the delay
+ * between slots is at least that long, it watches for the delay plus this margin instead.
  */
 const MONITOR_MARGIN_MS = SECOND_MS
 
@@ -88,11 +92,11 @@ const ALL_ROOM: Room = { left: Number.POSITIVE_INFINITY, nextMs: undefined, culp
 
 /**
  * Limits how many slots the update may take down after its first failure, so that the share of down
- * slots never exceeds `maxFailureRatio`. A slot counts as down while it is being replaced. After a
- * failure, it counts as down until a new task has run there for the monitor time.
+ * slots never exceeds `maxFailureRatio`. A slot counts as down while it is being replaced. A failed
+ * slot counts as down until a new task has run there for the monitor time.
  *
- * If the failed slots alone reach the limit, the update is aborted when one of them fails again
- * after a restart, or when none of them will be restarted.
+ * The failed slots alone may use up the limit. The update is then aborted if one of them fails
+ * again after a restart, or if none of them will be restarted.
  */
 export function assessRoom(now: number, { service, status, config, works }: Update): Room {
   const isFree = config.order === 'start-first' || config.failureAction === 'continue'
@@ -156,9 +160,9 @@ function findCulprit(failed: readonly SlotWork[], service: Service): Task | unde
 }
 
 /**
- * Returns the last failed task of a slot where tasks with the current spec failed more than once,
- * or undefined if there is none. An update that is blocked by such a slot is aborted and reports
- * this task as the cause.
+ * Finds a slot where tasks with the current spec failed more than once, and returns its last failed
+ * task. Returns undefined if there is no such slot. If this slot blocks the update, the update is
+ * aborted and reports the task as the cause.
  */
 export function findLasting(works: readonly SlotWork[], service: Service): Task | undefined {
   for (const { slot } of works) {
@@ -177,8 +181,8 @@ export function findLasting(works: readonly SlotWork[], service: Service): Task 
 
 /**
  * Returns whether one of the update's tasks counts as failed: it ended too early without being told
- * to stop. The update reconciler runs before the restart reconciler, so it sees each failed task
- * before its desired state is changed.
+ * to stop. The restart reconciler later tells every failed task to stop, which would hide the
+ * failure. The update reconciler runs before it, and so sees the failure first.
  */
 function isFailure(task: Task, config: UpdateConfig): boolean {
   const state = getState(task)

@@ -153,8 +153,9 @@ function describeTasks(
     ...{ slot, keep, old, isOldUp, isMakingRoom },
     made: slot.tasks.filter((task) => task.madeByUpdate && !isDirty(task)),
     // Whether the old and the new task may run at the same time. If the new task does not exist
-    // yet, assume that it will run on the old task's node. The result must stay the same once the
-    // new task exists, or the update would discard and recreate that task in an endless loop.
+    // yet, assume that it will run on the old task's node. The result must not change when the new
+    // task is created. Otherwise the update would discard and recreate that task in an endless
+    // loop.
     mayOverlap: old.every((before) =>
       mayRunBeside(view, service, {
         before,
@@ -198,8 +199,9 @@ function kindWithNext(tasks: SlotTasks, keep: Task, view: View): Kind {
     if (tasks.isMakingRoom && !isAway) return 'prepared'
     return tasks.slot.number === 0 ? 'left' : 'waiting'
   }
-  // Keep the old task running in two cases: in a start-first update, until the new task is running;
-  // and if the new task has already ended, until it is retried or abandoned.
+  // Keep the old task running in two cases:
+  // - The update is start-first, and the new task is not running yet.
+  // - The new task has already ended, and has not been retried or abandoned yet.
   if (isStartFirst(tasks) || isDead(keep)) return 'waiting'
   if (isAway) return 'postponed'
   if (!tasks.isOldUp) return 'due'
@@ -254,12 +256,14 @@ function isAnyAway(tasks: readonly Task[], view: View): boolean {
 }
 
 /**
- * Returns the cluster time when the slot stops counting against the update's parallelism.
+ * Returns the cluster time when the slot stops counting against the update's parallelism. This is
+ * when the update's delay ends. The delay normally begins when the new task starts, with two
+ * exceptions:
+ * - If the new task never ran, the delay begins when that task ended.
+ * - If it was lost through no fault of its own, the delay begins when its successor starts.
  *
- * That is the update's delay after the new task started, or after it ended if it never ran. If the
- * new task was lost through no fault of its own, the delay runs from the start of its successor.
- * With start-first, the slot also counts until the old task has ended, to limit how many slots have
- * two tasks at once.
+ * With start-first, the slot also counts until the old task has ended. This limits how many slots
+ * have two tasks at once.
  */
 function getBusyMs(tasks: SlotTasks, { round, config }: SlotContext): number {
   const { slot, made, old, keep } = tasks
@@ -283,10 +287,12 @@ function getBusyMs(tasks: SlotTasks, { round, config }: SlotContext): number {
 }
 
 /**
- * Returns the cluster time when a slot with an unschedulable new task stops counting against the
- * update's parallelism. The update then moves on to other slots, which may free resources for the
- * task. There is no timeout while one of the slot's old tasks is stopping, or is about to stop to
- * free resources.
+ * Returns when the update stops waiting for a slot whose new task cannot be scheduled, as cluster
+ * time. The slot then no longer counts against the parallelism. The update moves on to other slots,
+ * which may free resources for the task.
+ *
+ * There is no timeout while one of the slot's old tasks is stopping, or is about to stop to free
+ * resources.
  */
 function getUnplacedMs({ slot, isOldUp, isMakingRoom }: SlotTasks, task: Task, view: View): number {
   if (isMakingRoom) return Number.POSITIVE_INFINITY

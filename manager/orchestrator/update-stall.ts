@@ -40,8 +40,8 @@ export type Stall = {
 }
 
 /**
- * Returns when and why an update will fail if it remains blocked from stopping more tasks. Returns
- * undefined if the update is still replacing a slot or has no task to stop. The timeout is
+ * Returns when and why an update will fail if it stays blocked, that is, unable to stop more tasks.
+ * Returns undefined if the update is still replacing a slot or has no task to stop. The timeout is
  * `PLACE_WAIT_MS` if the update is waiting only for unschedulable tasks, and `STALL_MS` otherwise.
  */
 export function findStall(round: Round, { status, works }: Update): Stall | undefined {
@@ -68,9 +68,9 @@ export function findStall(round: Round, { status, works }: Update): Stall | unde
 }
 
 /**
- * Returns when and why an update will fail if an old task does not stop, or undefined if there is
- * no such task. An old task matters only if its successor needs its host port or resources, because
- * other successors do not wait for it.
+ * Returns when and why an update will fail because an old task does not stop. Returns undefined if
+ * the update is not waiting for such a task. It waits for an old task only if the successor needs
+ * that task's host port or resources.
  */
 export function findStuckStop({ view }: Round, { status, works }: Update): Stall | undefined {
   const isStopping = (task: Task): boolean =>
@@ -90,8 +90,8 @@ export function findStuckStop({ view }: Round, { status, works }: Update): Stall
 }
 
 /**
- * Returns the cluster time when the update gives up on a task that an older agent keeps failing to
- * prepare, since older agents retry forever. Returns undefined for all other tasks.
+ * An older agent retries forever if it fails to prepare a task. For a task in that situation,
+ * returns the cluster time when the update gives up on it. Returns undefined for all other tasks.
  */
 export function findRetryEndMs(view: View, task: Task): number | undefined {
   if (getState(task) !== 'preparing' || task.status?.error === '') return undefined

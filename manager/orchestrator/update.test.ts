@@ -352,8 +352,8 @@ describe.each([
       expect(story.status()).toMatchObject({ state: 'updating' })
       expect(story.status()?.failedTaskIds.length).toBe(expected)
     }
-    // Two of the four slots have failed, the maximum allowed, and the second is still down, so the
-    // update must not stop a third slot.
+    // Two of the four slots have failed, which is the maximum allowed. The second of them is still
+    // down, so the update must not stop a third slot.
     expect(story.tasks('old').length).toBe(2)
     const [again] = story.tasks('new')
     story.report(again, 'failed')

@@ -1,12 +1,13 @@
 /**
- * The update reconciler replaces outdated tasks slot by slot, at most `parallelism` slots at a
- * time. A slot counts against this limit until `delay` after its new task starts. An update's
- * entire state is stored in the service's update status and tasks (`update-slot.ts`), so a new
- * leader can resume it at any point. The restart reconciler lets new tasks start and replaces
- * failed ones. `update-failures.ts` decides whether there are too many failures. `update-stall.ts`
- * and `update-dependencies.ts` limit how long an update waits for other slots and other services.
+ * The update reconciler replaces outdated tasks, at most `parallelism` slots at a time. A slot
+ * counts against this limit until `delay` after its new task starts. All state is stored in the
+ * service's update status and tasks (`update-slot.ts`), so a new leader can resume an update.
  *
- * A rollback is an update to the previous spec. It uses that spec's rollback config, and a failed
+ * The restart reconciler lets new tasks start and replaces failed ones. `update-failures.ts`
+ * decides whether there are too many failures. `update-stall.ts` limits the wait for other slots,
+ * and `update-dependencies.ts` limits the wait for other services.
+ *
+ * A rollback is an update to the previous spec, using that spec's rollback config. A failed
  * rollback is not rolled back again. A paused update changes no tasks.
  */
 import { SECOND_MS } from '../../lib/clock.ts'
@@ -86,8 +87,9 @@ export function newUpdateReconciler(): Reconcile {
 }
 
 /**
- * Returns the ids of changed services, and of services with a changed task or node if an update is
- * in progress or may be needed.
+ * Returns the ids of the services to check, starting with those that changed. When a task or its
+ * node changes, the task's service is checked too, but only if it is being updated or the task is
+ * outdated.
  */
 function listTouched({ view, changed }: Round): Iterable<string> {
   if (changed.all) return [...view.services.list()].map((service) => service.id)
@@ -256,9 +258,11 @@ function lookAtWork(round: Round, update: Update, handovers: Handovers): Look {
 }
 
 /**
- * Returns the cluster time at which the update must be checked again even if nothing changes, or
- * undefined. A check is due when a delay ends, a timeout expires, or an old task may have to stop
- * to free resources for its successor.
+ * Returns the cluster time at which the update must be checked again even if nothing changes.
+ * Returns undefined if no such check is needed. A check is due when:
+ * - a delay ends
+ * - a timeout expires
+ * - an old task may have to stop to free resources for its successor
  */
 function getNextMs(
   works: readonly SlotWork[],

@@ -45,9 +45,10 @@ describe('a leader commits', () => {
 })
 
 /**
- * The scenario of figure 8 in the Raft paper: the terms of the entries in each server's log. S1
- * leads terms 2 and 4, S5 leads terms 3 and 5. Each message holds one entry, so the entry of term 2
- * can reach a server before that of term 4, as in a log that is longer than one message.
+ * The scenario of figure 8 in the Raft paper. The table shows the term of each entry in each
+ * server's log. S1 leads terms 2 and 4, and S5 leads terms 3 and 5. Each message holds only one
+ * entry, so that the term 2 entry can reach a server before the term 4 entry. In production, this
+ * happens when the entries do not fit in one message.
  *
  *           (a)   (b)   (c)     (d)      (e)
  *     S1    1 2   1 2   1 2 4   1 3 5    1 2 4    (c) a majority has the entry of term 2, but

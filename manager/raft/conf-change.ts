@@ -1,9 +1,12 @@
 /**
- * Applies membership changes (chapter 4 of the Raft thesis). As in etcd, a change takes effect when
- * its entry is *applied*, whereas in the thesis it takes effect when it is appended. This requires
- * two extra rules: a node does not start an election while it has a committed but unapplied change,
- * and only one change can be in progress. `configuration.ts` computes the new configuration, and
- * `proposal.ts` decides which proposals are accepted.
+ * Applies membership changes (chapter 4 of the Raft thesis). In the thesis, a change takes effect
+ * when its entry is appended. Here, as in etcd, it takes effect when the entry is *applied*. This
+ * requires two extra rules:
+ * - A node does not start an election while it has a committed but unapplied change.
+ * - Only one change can be in progress at a time.
+ *
+ * `configuration.ts` computes the new configuration, and `proposal.ts` decides which proposals are
+ * accepted.
  */
 import { assert } from '../../lib/assert.ts'
 import {
@@ -40,10 +43,10 @@ const LEAVE_JOINT_ENTRY: Entry = {
 }
 
 /**
- * Applies the membership change of a committed entry and returns the new configuration. If this
- * node is the leader, it then sends entries to new members and commits the entries that the new
- * quorum has already acknowledged. An impossible change is a bug, because changes are checked
- * before they are added to the log.
+ * Applies the membership change of a committed entry and returns the new configuration. A leader
+ * then sends entries to new members, and commits any entries that the new quorum has already
+ * acknowledged. Asserts that the change is possible, because changes are checked before they are
+ * added to the log.
  */
 export function applyConfChange(raft: Raft, change: ConfChangeV2): ConfState {
   const membership = makeChange(raft, change)
@@ -90,10 +93,9 @@ export function appliedTo(raft: Raft, index: number, bytes: number): void {
 }
 
 /**
- * Proposes leaving the joint configuration if this node is the leader, the configuration has been
- * applied, and `autoLeave` is set. During a leadership transfer the proposal is dropped, and is
- * retried when the next entry is applied. Unlike in etcd, it is also retried when the transfer is
- * aborted.
+ * On the leader, proposes leaving the joint configuration once it has been applied, if `autoLeave`
+ * is set. The proposal is dropped during a leadership transfer. It is then retried when the next
+ * entry is applied. Unlike in etcd, it is also retried when the transfer is aborted.
  */
 export function leaveJointIfDue(raft: Raft): void {
   const { confState } = raft

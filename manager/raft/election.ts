@@ -14,8 +14,8 @@ import { becomeCandidate, becomeFollower, becomeLeader, becomePreCandidate } fro
 import { isPromotable, type Raft, send } from './state.ts'
 
 /**
- * Marks a vote request as part of a leadership transfer, so that voters answer it even though the
- * current leader is still active.
+ * Marks a vote request as part of a leadership transfer. Voters normally ignore vote requests while
+ * the leader is active, but they answer this one.
  */
 const TRANSFER_CONTEXT: Uint8Array = new TextEncoder().encode('CampaignTransfer')
 
@@ -96,9 +96,10 @@ export function isIgnoredInLease(raft: Raft, message: Message): boolean {
 export function handleVoteRequest(raft: Raft, message: Message): void {
   const { type, from: to, term } = message
   const isPre = type === 'pre-vote'
-  // The node can vote for the candidate in one of three cases: it has already voted for this
-  // candidate, it has neither voted nor seen a leader in this term, or the request is a pre-vote
-  // for a later term.
+  // The node is free to vote for the candidate in any of these cases:
+  // - It has already voted for this candidate.
+  // - It has neither voted nor seen a leader in this term.
+  // - The request is a pre-vote for a later term.
   const isFree =
     raft.vote === to || (raft.vote === NONE && raft.leader === NONE) || (isPre && term > raft.term)
   // Learners are not excluded from voting, because a learner may have been promoted to voter

@@ -29,8 +29,8 @@ export class Log {
   readonly #applyingBytesMax: number
   #applyingBytes = 0
   /**
-   * Backpressure: true while no more committed entries are handed to the application, because it is
-   * too far behind in applying earlier ones.
+   * True while the application is too far behind in applying committed entries. It gets no further
+   * entries until it catches up (backpressure).
    */
   #applyingPaused = false
 
@@ -70,8 +70,9 @@ export class Log {
   }
 
   /**
-   * Returns the term of the entry at `index`, which may also be the entry just before the start of
-   * the log. For any other index outside the log, returns why the term is unknown.
+   * Returns the term of the entry at `index`. The term is known for all entries in the log, and for
+   * the entry just before the first one. For any other index, returns the reason why the term is
+   * unknown.
    */
   term(index: number): number | Absence {
     const unstable = this.#unstable.term(index)
@@ -159,9 +160,10 @@ export class Log {
   }
 
   /**
-   * Returns the last position where this log could match another log that contains `position`.
-   * Entries with a higher term than `position` cannot match, so they are skipped. The search stops
-   * at an entry whose term is unknown, and the result then has term 0.
+   * Returns the last position where this log could match another log, given that the other log
+   * contains `position`. The search goes backward from `position.index`. It skips entries whose
+   * term is higher than `position.term`, because they cannot match. If it reaches an entry whose
+   * term is unknown, it returns that index with term 0.
    */
   findMatchHint(position: Position): Position {
     for (let index = position.index; index > 0; index--) {
@@ -217,8 +219,8 @@ export class Log {
   }
 
   /**
-   * Commits all entries up to `position` if they are not committed yet and the log contains an
-   * entry with that index and term. Returns whether the commit index has changed.
+   * Commits all entries up to `position`, provided that the log contains an entry with that index
+   * and term. Returns whether the commit index advanced.
    */
   commitIfMatches(position: Position): boolean {
     if (position.index <= this.#committed || !this.matches(position)) return false
@@ -261,8 +263,8 @@ export class Log {
     })
     this.#applying = index
     this.#applyingBytes += bytes
-    // Stop handing committed entries to the application while its backlog of unapplied entries is
-    // at the size limit, or the next entry would exceed the limit.
+    // Stop handing committed entries to the application if its backlog of unapplied entries has
+    // reached the size limit. Also stop if the next entry was left out because it did not fit.
     this.#applyingPaused =
       this.#applyingBytes >= this.#applyingBytesMax || index < this.#appliableIndex(allowUnstable)
   }
@@ -279,8 +281,9 @@ export class Log {
     })
     this.#applied = index
     this.#applying = Math.max(this.#applying, index)
-    // Reset the byte count of unapplied entries once the application has caught up. Subtracting is
-    // not enough, because entries that were superseded by a snapshot are never reported as applied.
+    // Reset the byte count of unapplied entries to 0 once the application has caught up.
+    // Subtracting `bytes` could leave a remainder, because entries that a snapshot superseded are
+    // never reported as applied.
     const isDone = this.#applied === this.#applying
     this.#applyingBytes = isDone ? 0 : Math.max(0, this.#applyingBytes - bytes)
     this.#applyingPaused = this.#applyingBytes >= this.#applyingBytesMax

@@ -154,13 +154,17 @@ export type Message = {
   /** The sender's term. It is 0 in local messages, proposals and read requests. */
   readonly term: number
   /**
-   * In an append message: the term of the entry at `index`. In a vote request: the term of the
-   * candidate's last entry. In a rejection: the term of the entry at `rejectHint`.
+   * The term of a log entry. The entry depends on the message:
+   * - append: the entry at `index`
+   * - vote request: the candidate's last entry
+   * - rejection: the entry at `rejectHint`
    */
   readonly logTerm: number
   /**
-   * In an append message: the index of the entry before the new ones. In a vote request: the index
-   * of the candidate's last entry. In a response: the index that is acknowledged or rejected.
+   * The index of a log entry. The entry depends on the message:
+   * - append: the entry before the new ones
+   * - vote request: the candidate's last entry
+   * - response: the entry that is acknowledged or rejected
    */
   readonly index: number
   readonly entries: readonly Entry[]
@@ -180,8 +184,8 @@ export type Message = {
   /** In a rejected append: the highest index where the follower's log may match the leader's. */
   readonly rejectHint: number
   /**
-   * In a heartbeat and its response: identifies the pending linearizable reads that the response
-   * confirms. In a vote request: marks an election that is part of a leadership transfer.
+   * Heartbeats use this field to identify the pending linearizable reads, and the response echoes
+   * it to confirm them. Vote requests use it to mark an election as part of a leadership transfer.
    */
   readonly context: Uint8Array
   /** Messages to deliver after the local storage thread has processed this message. */

@@ -63,9 +63,9 @@ describe('progress', () => {
     // rejected index. Otherwise the leader resumes after the last acknowledged entry (`match`).
     { state: 'replicate', match: 5, next: 10, rejected: 5, hint: 5, isTaken: false, to: 10 },
     { state: 'replicate', match: 5, next: 10, rejected: 9, hint: 9, isTaken: true, to: 6 },
-    // In state `probe`, the leader ignores rejections of messages older than the one in flight.
-    // Otherwise it resumes after the rejection's `hint` (the last entry that may match), but never
-    // resends an acknowledged entry (`match`).
+    // In state `probe`, the leader ignores rejections of any message but the one in flight. After a
+    // valid rejection, it resumes after `hint`, the last entry that may match. It never resends
+    // acknowledged entries (those up to `match`).
     { state: 'probe', match: 0, next: 10, rejected: 5, hint: 0, isTaken: false, to: 10 },
     { state: 'probe', match: 0, next: 10, rejected: 9, hint: 9, isTaken: true, to: 9 },
     { state: 'probe', match: 0, next: 10, rejected: 9, hint: 2, isTaken: true, to: 3 },

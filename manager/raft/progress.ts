@@ -30,8 +30,9 @@ export type Progress = {
    */
   next: number
   /**
-   * The highest commit index sent to the peer. If the peer probably missed it, the leader lowers
-   * this value along with `next`, so that the commit index is resent.
+   * The highest commit index sent to the peer. When the leader lowers `next`, the peer has probably
+   * missed that commit index. The leader then lowers this value too, so that the commit index is
+   * resent.
    */
   sentCommit: number
   /** The index of the snapshot that is being sent. 0 if the state is not `snapshot`. */
@@ -39,9 +40,9 @@ export type Progress = {
   /** Whether the peer has sent any message since the leader's last quorum check. */
   recentActive: boolean
   /**
-   * Whether the leader must wait for a response before sending the next append message. It must
-   * after each message in state `probe`, and when the in-flight limit is reached in state
-   * `replicate`.
+   * Whether the leader must wait for a response before sending the next append message. In state
+   * `probe`, it waits after every message. In state `replicate`, it waits when the in-flight limit
+   * is reached.
    */
   flowPaused: boolean
   /** The append messages that were sent in state `replicate` and have not been acknowledged yet. */
@@ -128,8 +129,8 @@ export function acknowledge(progress: Progress, index: number): boolean {
 
 /**
  * Lowers `next` after the peer rejects an append message. `rejected` is the index that did not
- * match, and `hint` is where the peer's log may match. Returns false if the rejection is stale,
- * because the peer has acknowledged later entries or a newer message is in flight.
+ * match, and `hint` is the last index that may match. Returns false if the rejection is stale. It
+ * is stale if the peer has since acknowledged that index, or if a newer message is in flight.
  */
 export function decrease(progress: Progress, rejected: number, hint: number): boolean {
   if (progress.state === 'replicate') {

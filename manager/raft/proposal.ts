@@ -1,9 +1,11 @@
 /**
  * Handles proposals, which are requests to add entries to the log. A leader appends them, a
- * follower forwards them to the leader, and a candidate drops them. If a membership change cannot
- * be made now, for example because another is in progress, it is replaced by an empty entry (thesis
- * section 4.1), which commits with no effect. This check uses the currently applied configuration,
- * so it is only approximate: the configuration can change before the new change is applied.
+ * follower forwards them to the leader, and a candidate drops them.
+ *
+ * The leader checks whether a proposed membership change can be made now (thesis section 4.1). For
+ * example, no other change may be in progress. If the check fails, the leader appends an empty
+ * entry instead, which has no effect. The check is only approximate: it uses the currently applied
+ * configuration, which can change before the proposal is applied.
  */
 import { assert } from '../../lib/assert.ts'
 import { isJoint } from './configuration.ts'

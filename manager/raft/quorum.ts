@@ -1,8 +1,10 @@
 /**
  * Computes what a majority of voters agrees on: the last index acknowledged by a quorum, and the
- * result of an election. In a joint configuration, the old and the new voters must both agree
- * (thesis section 4.3). Otherwise one of these two halves is empty. An empty half agrees to
- * everything, so the same rule covers both cases.
+ * result of an election.
+ *
+ * A joint configuration has two sets of voters, old and new, and needs a majority of each (thesis
+ * section 4.3). In a normal configuration, the old set is empty. An empty set agrees to everything,
+ * so the same code handles both cases.
  */
 
 /**

@@ -135,8 +135,9 @@ function enterHigherTerm(raft: Raft, message: Message): boolean {
   const { type, from, term: messageTerm } = message
   const isRequest = type === 'vote' || type === 'pre-vote'
   if (isRequest && isIgnoredInLease(raft, message)) return false
-  // Pre-vote requests and granted pre-votes carry the next term, which has not started yet, so this
-  // node does not adopt their term. A rejected pre-vote carries the sender's current term.
+  // Do not adopt the term of a pre-vote request or a granted pre-vote. These messages carry the
+  // next term, which has not started yet. A rejected pre-vote carries the sender's current term, so
+  // that term is adopted.
   if (type === 'pre-vote' || (type === 'pre-vote-response' && !message.reject)) return true
   raft.trace?.({ kind: 'higher-term', term: raft.term, type, from, messageTerm })
   const isFromLeader = type === 'append' || type === 'heartbeat' || type === 'snapshot'
@@ -152,18 +153,18 @@ function answerLowerTerm(raft: Raft, message: Message): void {
   const { type, from } = message
   const { checkQuorum, preVote } = raft.settings
   if ((checkQuorum || preVote) && (type === 'heartbeat' || type === 'append')) {
-    // This node has a higher term than the leader, and may be stuck, because the other nodes ignore
-    // its vote requests while the leader is active. Reply with the higher term to make the leader
-    // step down.
+    // This node has a higher term than the leader, so it cannot follow that leader. It cannot win
+    // an election either, because the others ignore its vote requests while the leader is active.
+    // Reply with the higher term to make the leader step down.
     send(raft, { type: 'append-response', to: from })
   } else if (type === 'pre-vote') {
-    // Reject the pre-vote, so that the sender learns the higher term. If it were ignored, nodes
-    // with higher terms and nodes with longer logs could block each other's elections forever. This
-    // can happen after pre-votes are enabled on a running cluster.
+    // Reject the pre-vote instead of ignoring it, so that the sender learns the higher term.
+    // Otherwise elections could deadlock when some nodes have a higher term and others have a
+    // longer log. This can happen after pre-votes are enabled on a running cluster.
     refuseVote(raft, message)
   } else if (type === 'storage-append-response') {
-    // Ignore the entries that a storage response from an earlier term reports as written, because
-    // pending writes from the new term may overwrite them (see `newStorageAppendResponse` in
+    // This storage response is from an earlier term, so do not mark its entries as written. Pending
+    // writes from the new term may still overwrite them (see `newStorageAppendResponse` in
     // `ready.ts`). A snapshot in the response is valid in any term.
     if (message.index !== 0) {
       raft.trace?.({ kind: 'stale-append-ignored', term: raft.term, messageTerm: message.term })
@@ -318,9 +319,9 @@ function stepFollower(raft: Raft, message: Message): ProposalOutcome {
 }
 
 /**
- * On a follower, forgets the leader so that the node can vote for another one immediately. This is
- * not allowed with lease-based reads, which rely on followers not voting while the leader's lease
- * is valid.
+ * On a follower, forgets the leader so that the node can vote for another candidate immediately.
+ * Does nothing if reads are lease-based. Such reads are safe only if followers do not vote while
+ * the leader's lease is valid.
  */
 function forgetLeader(raft: Raft): void {
   const { leader, term } = raft

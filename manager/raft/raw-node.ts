@@ -80,9 +80,9 @@ export class RawNode {
   }
 
   /**
-   * Returns whether this node accepts Raft requests, such as append messages, from node `id`. That
-   * node must be a member, be the current leader, or have been admitted with `admit`. If this node
-   * knows of no voters yet, it accepts requests from any node.
+   * Returns whether this node accepts Raft requests, such as append messages, from node `id`. It
+   * accepts them from members, from the current leader, and from nodes passed to `admit`. If this
+   * node knows of no voters yet, it accepts requests from any node.
    */
   knows(id: number): boolean {
     const { progress, confState } = this.#raft
@@ -93,9 +93,8 @@ export class RawNode {
   }
 
   /**
-   * Accepts Raft requests, such as append messages, from these nodes even if they are not known
-   * members. This node's log may not include the newest members yet, and one of them may be the
-   * leader.
+   * Makes this node accept Raft requests from these nodes, even if it does not know them as
+   * members. Its log may not include the newest members yet, and one of them may be the leader.
    */
   admit(ids: readonly number[]): void {
     this.#admitted = new Set(ids)
@@ -154,9 +153,10 @@ export class RawNode {
 
   /**
    * Applies a membership change and returns the new configuration. The application must call this
-   * for every membership change in the log that it does not cancel. An undefined `change` ends a
-   * joint configuration. If the change's log `index` is passed and a snapshot already covers it,
-   * the change is skipped.
+   * for every membership change in the log, unless it cancels the change.
+   *
+   * An undefined `change` ends a joint configuration. `index` is the log index of the change. If a
+   * snapshot already covers that index, the change is skipped.
    */
   applyConfChange(change: ConfChangeV2 | undefined, index?: number): ConfState {
     if (index !== undefined && index < this.#raft.log.firstIndex()) return this.#raft.confState
@@ -181,11 +181,11 @@ export class RawNode {
 
   /**
    * Forgets the current leader, so that this follower can vote for another node immediately. Call
-   * it only if the leader has probably failed and pre-votes are enabled, which makes a false alarm
-   * harmless. It has no effect on other roles, or with lease-based reads.
+   * it only if the leader has probably failed. Pre-votes must be enabled, so that a false alarm is
+   * harmless. The call has no effect in other roles, or with lease-based reads.
    *
    * The option `electionTicks` shortens the election timeout to a random value from 1 to
-   * `electionTicks`, until there is an active leader or a new term.
+   * `electionTicks`. The normal timeout returns once there is an active leader or a new term.
    */
   forgetLeader(options?: { readonly electionTicks: number }): void {
     const { leader } = this.#raft

@@ -92,8 +92,8 @@ describe('safe reads', () => {
   })
 
   test.each([1, 2])('of node %i wait for the first commit of a single voter’s term', (asked) => {
-    // The only voter starts with an entry on disk, which is therefore committed. Its stored commit
-    // index is older, however, so it does not know that yet.
+    // The only voter starts with an entry on disk. With a single voter, that entry is already
+    // committed. The node does not know this yet, because its stored commit index is lower.
     const node = new TestNode({ voters: [1], learners: [2], terms: [1], hardState: { term: 1 } })
     node.raw.campaign()
     const vote = defined(node.raw.ready(), 'the vote is to be written')

@@ -1,8 +1,10 @@
 /**
- * Holds the reads that are waiting for a quorum to confirm leadership (thesis section 6.4). Each
- * read has a sequence number, which restarts with each term. A heartbeat carries the latest read's
- * number, and its response confirms all reads up to that number, so one heartbeat per member covers
- * all waiting reads. `read-index.ts` decides which reads enter the queue.
+ * Holds the reads that are waiting for a quorum to confirm leadership (thesis section 6.4).
+ * `read-index.ts` decides which reads enter the queue.
+ *
+ * Reads are numbered in sequence, starting over in each term. A heartbeat carries the number of the
+ * latest read, and its response confirms all reads up to that number. One heartbeat per member
+ * therefore covers all waiting reads.
  */
 import { type Message, NO_BYTES } from './message.ts'
 import { committedIndex, type Quorum } from './quorum.ts'

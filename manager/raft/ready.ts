@@ -49,9 +49,9 @@ export type Ready = {
    */
   readonly committedEntries: readonly Entry[]
   /**
-   * Messages to send. Without `asyncStorageWrites`, they must wait until this object's hard state,
-   * entries and snapshot are on disk. With it, they can be sent immediately, and the disk writes
-   * are requested through messages to the local threads.
+   * Messages to send. Without `asyncStorageWrites`, the application must first write this Ready's
+   * hard state, entries and snapshot to disk. With `asyncStorageWrites`, it can send the messages
+   * immediately. The list then also contains the disk write requests for the local threads.
    */
   readonly messages: readonly Message[]
   /**
@@ -171,9 +171,9 @@ function listStorageMessages(raft: Raft, ready: Ready): readonly Message[] {
 
 function newStorageAppend(raft: Raft, ready: Ready): Message {
   const responses = [...raft.messagesAfterAppend]
-  // The storage response lets Raft drop the written entries from memory. It is queued after the
-  // leader's acknowledgement to itself, which is processed faster while the entries are still in
-  // memory.
+  // The storage response makes Raft drop the written entries from memory. It is queued last, after
+  // the leader's acknowledgement to itself. That acknowledgement is faster to process while the
+  // entries are still in memory.
   if (needsAppendResponse(raft, ready)) responses.push(newStorageAppendResponse(raft, ready))
   return {
     ...emptyMessage,
@@ -188,8 +188,8 @@ function newStorageAppend(raft: Raft, ready: Ready): Message {
 }
 
 /**
- * Returns whether Raft must be notified when this disk write completes. It must if it is holding
- * entries or a snapshot in memory until they are on disk.
+ * Returns whether Raft must be notified when this disk write completes. Raft keeps entries and
+ * snapshots in memory until they are on disk, and needs the notification to release them.
  */
 function needsAppendResponse(raft: Raft, ready: Ready): boolean {
   return raft.log.unstable.count > 0 || ready.snapshot !== undefined
@@ -199,14 +199,17 @@ function needsAppendResponse(raft: Raft, ready: Ready): boolean {
  * Creates the response that confirms a disk write. It states that this Ready's snapshot and the
  * whole log, up to its current end, are on disk.
  *
- * The response carries the current term and is ignored in later terms, because the reported entries
- * may be overwritten again (an ABA problem). For example, three writes can be pending: one leader's
- * entries, a second leader's entries that replace them, and the first leader's entries again. After
- * the first write, the entries must stay in memory, because the second write will replace them on
- * disk.
+ * The response carries the current term and is ignored in later terms. This avoids an ABA problem.
+ * For example, these three writes can be pending at once:
+ * 1. Entries from leader A.
+ * 2. Entries from leader B, which replace them.
+ * 3. The entries from leader A again.
  *
- * Since a response may be ignored, each one covers the whole log rather than just its own write, so
- * no entry stays in memory forever.
+ * After write 1, the disk appears to be up to date. The entries must still stay in memory, because
+ * write 2 will overwrite them on disk.
+ *
+ * Each response covers the whole log rather than just its own write. Otherwise the entries of an
+ * ignored response would stay in memory forever.
  */
 function newStorageAppendResponse(raft: Raft, ready: Ready): Message {
   const last = raft.log.unstable.count > 0 ? raft.log.last() : { term: 0, index: 0 }

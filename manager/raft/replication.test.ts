@@ -202,8 +202,8 @@ describe('refusals (one round for each term)', () => {
 describe('an answer to the first probe of a new leader', () => {
   /**
    * Returns a new leader in term 2. Its log already has two entries from term 1, so its own first
-   * entry has index 3. It knows nothing about the logs of nodes 2 and 3 yet, so it starts by
-   * sending them only that entry.
+   * entry has index 3. It knows nothing about the logs of nodes 2 and 3 yet, so it first sends them
+   * only entry 3.
    */
   function newLeader(): TestNode {
     const node = new TestNode({ terms: [1, 1], hardState: { term: 1 } })

@@ -1,11 +1,10 @@
 /**
- * Replicates the log (thesis sections 3.5 and 3.6, flow control 10.2). This file decides what the
- * leader sends to each member, how it handles the responses, when entries are committed, and
- * whether a follower accepts or rejects entries. `progress.ts` limits the number of append messages
- * in flight.
+ * Replicates the log (thesis sections 3.5 and 3.6, flow control 10.2). On the leader, this file
+ * decides what to send to each member, handles the responses and commits entries. On a follower, it
+ * accepts or rejects entries. `progress.ts` limits the number of append messages in flight.
  *
- * A follower's rejection includes the index where the logs may match. When two logs diverge by many
- * entries, the leader therefore needs one round trip per divergent term rather than per entry.
+ * A follower's rejection includes the last index where the two logs may match. This lets the leader
+ * skip a whole term of divergent entries per round trip, rather than a single entry.
  */
 
 import type { Entry, Message } from './message.ts'
@@ -33,9 +32,9 @@ import { type Raft, send } from './state.ts'
  */
 export function appendEntries(raft: Raft, entries: readonly Entry[]): boolean {
   const bytes = payloadsSize(entries)
-  // Refuses entries that would push the uncommitted data over its size limit. Empty entries, such
-  // as a new leader's first entry, are always accepted. So is an entry of any size if no other data
-  // is waiting to be committed.
+  // Refuse entries that would push the uncommitted data over its size limit, with two exceptions.
+  // Empty entries, such as a new leader's first entry, are always accepted. Entries of any size are
+  // accepted if no other data is waiting to be committed.
   const isOver = raft.uncommittedBytes + bytes > raft.settings.uncommittedBytesMax
   if (raft.uncommittedBytes > 0 && bytes > 0 && isOver) return false
   raft.uncommittedBytes += bytes
@@ -89,8 +88,8 @@ function trySend(
   const index = progress.next - 1
   const logTerm = log.term(index)
   if (typeof logTerm !== 'number') return sendSnapshot(raft, to, progress)
-  // If the window of in-flight messages is full, all of them may have been lost. Send an empty
-  // append message in that case. Its response shows which entries have arrived, so that replication
+  // If the window of in-flight messages is full, send an empty append message. The messages in
+  // flight may all have been lost. The response shows which entries arrived, so that replication
   // can continue.
   const isFull = progress.state === 'replicate' && progress.inflights.isFull()
   const entries = isFull ? [] : log.entries(progress.next, raft.settings.messageBytesMax)
@@ -127,9 +126,9 @@ function handleRejection(raft: Raft, message: Message, progress: Progress): void
   const { from, index } = message
   const hint = { term: message.logTerm, index: message.rejectHint }
   raft.trace?.({ kind: 'rejection-received', from, index, hint })
-  // A rejection carries a hint: the term and index of the last entry where the two logs may match.
-  // The leader's entries with a higher term than the hint cannot match, so the next probe skips
-  // them.
+  // A rejection carries a hint: the term and index of the follower's last entry that may match. The
+  // next probe skips the leader's entries whose term is higher than the hint's, because they cannot
+  // match.
   const nextProbe = hint.term > 0 ? raft.log.findMatchHint(hint).index : hint.index
   if (!decrease(progress, index, nextProbe)) return
   raft.trace?.({ kind: 'progress-decreased', to: from, progress: viewProgress(progress) })
@@ -257,8 +256,9 @@ export function handleAppend(raft: Raft, message: Message): void {
     previous,
     from: to,
   })
-  // Terms in a log never decrease, so up to `previous.index` the leader's log has no term above
-  // `previous.term`. This node's entries with a higher term cannot match and are skipped.
+  // Find the last entry that may match the leader's log. Terms in a log never decrease, so the
+  // leader's entries up to `previous.index` have a term of at most `previous.term`. This node's
+  // entries with a higher term cannot match and are skipped.
   const hint = log.findMatchHint({
     term: previous.term,
     index: Math.min(previous.index, log.lastIndex()),

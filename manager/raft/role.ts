@@ -67,8 +67,8 @@ export function becomeLeader(raft: Raft): void {
   assert(own !== undefined, 'a leader is a member', { id: raft.id })
   becomeReplicate(own)
   own.recentActive = true
-  // The log may contain an unapplied membership change, so new changes must wait until the whole
-  // current log is applied. This is simpler than searching the log for one.
+  // The log may contain an unapplied membership change. Rather than search for one, block new
+  // membership changes until all current entries have been applied.
   raft.pendingConfIndex = raft.log.lastIndex()
   assert(appendEntries(raft, [EMPTY_ENTRY]), 'an empty entry is always taken')
   raft.trace?.({ kind: 'became', role: 'leader', term: raft.term })

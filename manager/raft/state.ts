@@ -1,7 +1,8 @@
 /**
  * Defines a Raft node's state and settings. The state is one plain object, changed only by the
- * functions in this folder. All outgoing messages pass through `send` in this file, which delays
- * votes and acknowledgements until the node's state is on disk and releases other messages at once.
+ * functions in this folder. All outgoing messages pass through `send` in this file. It holds back
+ * votes and acknowledgements until the node's state is on disk, and releases other messages at
+ * once.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Random } from '../../lib/random.ts'
@@ -146,8 +147,8 @@ export type Raft = {
   isLearner: boolean
   /**
    * On the leader, the log index of the latest membership change. Only one change may be in
-   * progress, so the leader refuses another until it has applied this index. A new leader
-   * conservatively starts with the index of its last entry.
+   * progress, so the leader refuses another until it has applied this index. A new leader sets this
+   * to its last index, because any of its entries might be a membership change.
    */
   pendingConfIndex: number
 
@@ -162,21 +163,23 @@ export type Raft = {
   leadTransferee: number
 
   /**
-   * On the leader, the ticks since the last quorum check. In other roles, the ticks since the last
-   * message from the leader, the last vote, or the start of the node's own election.
+   * On the leader, the ticks since the last quorum check. In other roles, the ticks since the
+   * election timer was reset. The timer is reset when the node hears from the leader, grants a
+   * vote, or starts an election.
    */
   electionElapsedTicks: number
   /** On the leader, the number of ticks since the last heartbeat. */
   heartbeatElapsedTicks: number
   /**
-   * The current election timeout, in ticks: a random value from `electionTicks` to just under twice
-   * that, or from 1 to `hastyElectionTicks` if that is set.
+   * The current election timeout, in ticks. It is normally a random value in [`electionTicks`, 2 ·
+   * `electionTicks`). If `hastyElectionTicks` is set, the range is 1 to `hastyElectionTicks`
+   * instead.
    */
   randomizedElectionTicks: number
   /**
-   * On a follower or pre-candidate, the upper bound of a shortened election timeout in ticks, or 0
-   * for the normal timeout. The timeout is shortened when the leader has probably failed, until
-   * there is an active leader or a new term.
+   * The upper bound of a shortened election timeout, in ticks, or 0 if the normal timeout applies.
+   * A follower or pre-candidate shortens its timeout when the leader has probably failed. The
+   * normal timeout returns once there is an active leader or a new term.
    */
   hastyElectionTicks: number
 
@@ -291,8 +294,10 @@ export type Outgoing = Partial<Message> & Pick<Message, 'type' | 'to'>
 
 /**
  * Queues a message for the application to send. Votes and acknowledgements are delayed until the
- * state that they confirm is on disk. The message gets the node's current term, except that
- * election messages keep the caller's term, and proposals and reads have none.
+ * state that they confirm is on disk.
+ *
+ * Most messages get the node's current term. Election messages keep the term that the caller set,
+ * and proposals and read requests have no term.
  */
 export function send(raft: Raft, outgoing: Outgoing): void {
   const message = { ...emptyMessage, from: raft.id, ...outgoing }

@@ -1,9 +1,10 @@
 /**
  * Storage is the interface that the Raft core uses to read the on-disk part of the log. It behaves
- * like `Storage` in etcd. MemoryStorage implements it with an in-memory copy of the log and never
- * writes to disk itself. The consensus state machine (`manager/consensus`) waits until new data is
- * on disk, updates MemoryStorage, and only then reports the write to the core. At startup, it fills
- * MemoryStorage from the log on disk.
+ * like `Storage` in etcd.
+ *
+ * MemoryStorage implements it with an in-memory copy of the log, and never writes to disk itself.
+ * The consensus state machine (`manager/consensus`) fills that copy from disk at startup. After
+ * each completed disk write, it first updates the copy and then reports the write to the core.
  */
 import { assert, defined } from '../../lib/assert.ts'
 import {
@@ -47,9 +48,9 @@ export interface Storage {
    */
   lastIndex(): number
   /**
-   * Returns the newest snapshot, or `unavailable` while one is being created, in which case the
-   * Raft core retries later. A new snapshot must become available soon, because new members refuse
-   * snapshots from before they were added.
+   * Returns the newest snapshot. Returns `unavailable` while one is being created, and the Raft
+   * core then retries later. After a member is added, a new snapshot must become available soon,
+   * because the member refuses any snapshot that predates its membership.
    */
   snapshot(): Snapshot | 'unavailable'
 }

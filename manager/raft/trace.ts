@@ -151,8 +151,8 @@ export type TraceEvent =
   | {
       readonly kind: 'append-rejected'
       /**
-       * The term of this node's entry at the index just before the leader's new entries, or 0 if
-       * there is no such entry.
+       * The term of this node's own entry at `previous.index`, the index just before the leader's
+       * new entries. 0 if this node has no entry there.
        */
       readonly ownTerm: number
       readonly previous: Position

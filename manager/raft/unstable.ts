@@ -56,8 +56,8 @@ export class Unstable {
   }
 
   /**
-   * Returns the index of the last entry in memory. If there are none, returns the index of the
-   * snapshot in memory, or undefined if there is no snapshot either.
+   * Returns the index of the last entry in memory. If only a snapshot is in memory, returns its
+   * index. Returns undefined if there is neither.
    */
   lastIndex(): number | undefined {
     if (this.#entries.length > 0) return this.#offset + this.#entries.length - 1
@@ -112,9 +112,9 @@ export class Unstable {
   }
 
   /**
-   * Removes the entries up to `stable` from memory, because they are on disk. If the entry at that
-   * index has been replaced in the meantime, nothing is removed. The caller guarantees that no
-   * pending write will replace the removed entries on disk.
+   * Records that the entries up to `stable` are on disk, and removes them from memory. Does nothing
+   * if the entry at that index has been replaced in the meantime. The caller must guarantee that no
+   * pending write will overwrite these entries on disk.
    */
   stableTo(stable: Position): void {
     const { index } = stable

@@ -1,10 +1,12 @@
 /**
  * BranchRanking chooses nodes for tasks with spread preferences or affinities. A preference names a
  * node label, such as the zone. The nodes form a tree with one level per preference and one branch
- * per label value. Nodes without the label get a branch of their own. At each level, the branch
- * with the fewest of the service's tasks is chosen, and ties are broken alphabetically. At the
- * bottom, the best node is chosen. This spreads tasks evenly at each level, as in Docker Swarm.
- * Branches with no usable node are skipped.
+ * per label value. Nodes without the label share a separate branch.
+ *
+ * To place a task, it walks down the tree and skips branches that have no usable node. At each
+ * level, it takes the branch with the fewest of the service's tasks, breaking ties alphabetically.
+ * At the bottom, it takes the best node. This spreads tasks evenly at each level, as in Docker
+ * Swarm.
  */
 import { defined } from '../../lib/assert.ts'
 import { findLabel } from '../model/constraint.ts'
@@ -59,8 +61,9 @@ export class BranchRanking implements Ranking {
    */
   constructor(candidates: Candidates, labels: readonly string[], all: readonly NodeInfo[]) {
     this.#candidates = candidates
-    // Spread preferences need all nodes, because the service's tasks are counted in each branch of
-    // the tree. Without them, only the nodes that satisfy the affinities are needed.
+    // With spread preferences, the tree must contain all nodes, so that each branch counts all of
+    // the service's tasks. Without preferences, it needs only the nodes that satisfy the
+    // affinities.
     const nodes = labels.length === 0 ? (candidates.affine ?? all) : all
     this.#root = this.#ripen(grow(candidates, labels, nodes), labels.length)
   }

@@ -3,9 +3,10 @@
  * the pool, a cached, ordered list of the nodes that meet the tasks' requirements (`pool.ts`). It
  * adds the rules that depend on other tasks: replicas per node, affinities and anti-affinities.
  *
- * Nodes where the service's tasks have failed too often come last. With the `spread` strategy,
- * nodes with fewer of the service's tasks come first. Ties are broken by pool order, and then by
- * node id. `ranking.ts` and `branches.ts` use this order.
+ * `ranking.ts` and `branches.ts` use its order, which applies these rules in turn:
+ * 1. Nodes where the service's tasks have failed too often come last.
+ * 2. With the `spread` strategy, nodes with fewer of the service's tasks come first.
+ * 3. Ties are broken by pool order, and then by node id.
  */
 import type { Task } from '../../proto/gen/objects.ts'
 import type { ServiceAffinity } from '../../proto/gen/specs.ts'
@@ -64,9 +65,9 @@ export class Candidates {
   readonly #leaving: ReadonlyMap<NodeInfo, number>
 
   /**
-   * `group` contains the tasks to place, which all have the same spec, and `task` is any one of
-   * them. `leaving` gives the number of old tasks on each node that the new ones will replace.
-   * These old tasks are ignored when spreading.
+   * `group` contains the tasks to place. They all have the same spec, and `task` is any one of
+   * them. `leaving` counts, for each node, the old tasks that the new tasks will replace. These old
+   * tasks are ignored when the new ones are spread across the nodes.
    */
   constructor(
     group: Group,
@@ -132,8 +133,8 @@ export class Candidates {
 
   /**
    * Returns the nodes that must be ranked separately for this group of tasks, for example because
-   * they already run the service's tasks. All other nodes keep their rank in the pool, the cached
-   * order shared by services with the same requirements.
+   * they already run the service's tasks. All other nodes keep their rank in the pool. The pool is
+   * a cached node order that services with the same requirements share.
    */
   listApart(): NodeInfo[] {
     const { counts } = this.service
@@ -149,9 +150,11 @@ export class Candidates {
   }
 
   /**
-   * Returns whether this node must be ranked separately for this service, instead of by the cached
-   * order shared by services with the same requirements. It must if the service's tasks have failed
-   * there, may not run there, or (with the `spread` strategy) already run there.
+   * Returns whether this node must be ranked separately for this service. Other nodes keep the
+   * cached order that services with the same requirements share. A node is ranked separately if:
+   * - it already runs tasks of the service, and the strategy is `spread`
+   * - the service's tasks have failed there too often
+   * - the tasks on the node rule it out, for example through an anti-affinity
    */
   isApart(info: NodeInfo): boolean {
     return (
@@ -191,9 +194,9 @@ export class Candidates {
 }
 
 /**
- * Returns the nodes that satisfy the task's affinities: those with tasks of every service in
- * `near`. Returns undefined if all nodes do, for example for the first task of a service whose only
- * affinity is to itself.
+ * Returns the nodes that satisfy the task's affinities. Such a node runs a task of every service in
+ * `near`. Returns undefined if the affinities exclude no node. For example, a service's affinity to
+ * itself does not restrict its first task.
  */
 function listAffine(
   near: readonly ServiceAffinity[],

@@ -48,8 +48,8 @@ export class ClusterIndex {
   readonly #tasks: IdTable<Known> = new IdTable(({ task }) => task.id)
   readonly #services: IdTable<ServiceState> = new IdTable(({ id }) => id)
   /**
-   * Maps each service name to the nodes that it must avoid because they have tasks with an
-   * anti-affinity to it.
+   * For each service name, the nodes that the service must avoid. These nodes run tasks that have
+   * an anti-affinity to the service.
    */
   readonly #shunning: Map<string, NodeCounts> = new Map()
   /**
@@ -116,9 +116,9 @@ export class ClusterIndex {
   }
 
   /**
-   * Records that a pending task was assigned to a node, together with the generic resources in
-   * `claimed`. To save memory, the index keeps the old task object, whose relevant fields are
-   * unchanged.
+   * Records that a pending task was assigned to a node and given the generic resources in
+   * `claimed`. To save memory, the index keeps the task object from before the assignment. The
+   * fields that it reads from that object have not changed.
    */
   place(known: Known, claimed: Known['claimed'], { info, service }: At): void {
     known.isWaiting = false

@@ -103,8 +103,9 @@ export function requirementKey(task: Task, demands: readonly NetworkDemand[]): s
 }
 
 /**
- * Returns why the node does not meet the requirements, or undefined if it does. `fixed` is the
- * caller's cached result for the requirements that do not depend on the node's other tasks.
+ * Returns why the node does not meet the requirements, or undefined if it meets them. Some checks,
+ * such as constraints, do not depend on the node's tasks. The caller caches their result and passes
+ * it as `fixed`.
  */
 export function findReason(
   wanted: Requirement,

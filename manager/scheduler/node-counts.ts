@@ -1,8 +1,8 @@
 /**
- * NodeCounts holds a count per node, such as how many of a service's tasks run there. In clusters
- * with many services, most services have tasks on only one node, and a Map for each would take up
- * most of the scheduler's memory. The count is therefore stored inline until there is a second
- * node.
+ * NodeCounts holds a count per node, such as how many of a service's tasks run there. It stores the
+ * first node's count inline, and creates a Map only for a second node. In clusters with many
+ * services, most services have tasks on only one node. A Map for each service would take up most of
+ * the scheduler's memory.
  */
 import { assert } from '../../lib/assert.ts'
 import { adjust, type NodeInfo } from './node-info.ts'

@@ -53,9 +53,9 @@ export function newNodeInfo(node: Node): NodeInfo {
 }
 
 /**
- * Returns whether the task is included in its node's task count, which it is if it should run and
- * has not ended. A task that was told to stop is not counted, but holds its ports and resources
- * until it ends.
+ * Returns whether the task is included in its node's task count. A task counts if it should run and
+ * has not ended. A task that was told to stop does not count, although it holds its ports and
+ * resources until it ends.
  */
 export function isCounted(task: Task): boolean {
   return isActive(task.desiredState, task.status?.state ?? 'new')

@@ -414,8 +414,8 @@ class Play {
       }
       if (outcome.changes.length === 0 && outcome.nextMs === undefined) break
       all = false
-      // In some runs, the scheduler's own changes are fed back to it in the next call, and in
-      // others they are not. It must work correctly either way.
+      // Some test runs report the scheduler's own changes back to it in the next call, and others
+      // do not. The scheduler must work correctly either way.
       changes = this.#isToldOwn ? outcome.changes : []
     }
     const anew = new Scheduler()

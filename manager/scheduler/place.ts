@@ -30,8 +30,10 @@ const PENDING = 'pending task scheduling'
 const NODES_PER_WORK = 64
 
 /**
- * The state of a group of tasks after a placement attempt. `untried`: some tasks were not tried
- * yet. `waiting`: some tasks fit on no node right now. `none`: no task is left.
+ * The state of a group of tasks after a placement attempt:
+ * - `untried`: some tasks have not been tried yet.
+ * - `waiting`: some tasks fit on no node right now.
+ * - `none`: no task is left to place.
  */
 export type Rest = 'untried' | 'waiting' | 'none'
 

@@ -1,9 +1,10 @@
 /**
- * A Pool caches the result of checking all nodes against one set of requirements: which nodes are
- * suitable, how they rank, and why the others are unsuitable. All services with the same
- * requirements share a pool. It is kept between scheduler runs and refreshed on its next use. While
- * a service's tasks are being placed, `ranking.ts` temporarily takes some nodes out of the pool's
- * ranking.
+ * A Pool caches the result of checking all nodes against one set of requirements. It records which
+ * nodes are suitable, how they rank, and why the others are unsuitable. All services with the same
+ * requirements share a pool.
+ *
+ * A pool is kept between scheduler runs and refreshed on its next use. While a service's tasks are
+ * being placed, `ranking.ts` temporarily takes some nodes out of the pool's ranking.
  */
 import { emptyNetwork, type Node, type Task } from '../../proto/gen/objects.ts'
 import { findUnmetDemand, listNetworkDemands, type NetworkDemand } from '../model/demands.ts'
@@ -34,18 +35,19 @@ export class Pool {
   readonly #seats: Tournament
   /**
    * Why each node is unsuitable, indexed by the node's position in the list of all nodes. 0 means
-   * that the node is suitable. Any other value is an index into `REASONS`, plus 1.
+   * that the node is suitable. Any other value n stands for `REASONS[n - 1]`.
    */
   readonly #reasons: Uint8Array
   /**
-   * For each node, the cached result of the checks that do not depend on the node's tasks, encoded
-   * as in `#reasons`. A result is valid until the node's object in the store changes.
+   * Caches each node's result for the checks that do not depend on its tasks, such as constraints.
+   * The encoding is the same as in `#reasons`. A result is valid until the node's object in the
+   * store changes.
    */
   readonly #fixed: Uint8Array
   readonly #judged: (Node | undefined)[]
   /**
-   * Node counts by outcome. The first element counts the suitable nodes, and the rest count the
-   * unsuitable ones for each of the `REASONS`, in order.
+   * The number of nodes with each check result. Element 0 counts the suitable nodes. Element n
+   * counts the nodes that are unsuitable because of `REASONS[n - 1]`.
    */
   readonly #counts: Int32Array
   /**
@@ -199,13 +201,13 @@ export class Pool {
 }
 
 /**
- * The cost of moving one node in the priority queue, relative to the cost per node of rebuilding
- * the whole queue. It decides when a rebuild is cheaper.
+ * Moving one node in the priority queue costs about as much as rebuilding the queue for this many
+ * nodes. The ratio decides when a full rebuild is cheaper than moving each changed node.
  */
 const CLIMB = 8
 /**
- * Shares of a node's resources are stored in millionths, so `SHARE` is 100%. A node's task count is
- * capped at `TASKS_MAX` in its sort key.
+ * Constants for the `binpack` sort key. It measures a node's resource usage in millionths, so
+ * `SHARE` means 100%. The node's task count is capped at `TASKS_MAX`.
  */
 const SHARE = 1_000_000
 const TASKS_MAX = 2 ** 20 - 1
@@ -241,9 +243,9 @@ export class Pools {
    */
   #last: Pool | undefined
   /**
-   * Caches the requirements key of the last task's spec, because such a key is expensive to build
-   * and the next task often has the same spec. Only used for tasks without networks and published
-   * ports.
+   * The last task spec and its requirements key. The key is cached because it is expensive to
+   * build, and the next task often has the same spec. Only used for tasks with no networks and no
+   * published ports.
    */
   #bareKey: { readonly spec: Task['spec']; readonly key: string } | undefined
 

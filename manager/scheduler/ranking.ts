@@ -1,9 +1,11 @@
 /**
  * A Ranking chooses the node for each task in a group of identical tasks, and reorders the nodes
  * after each placement. Without spread preferences, it takes nodes from the pool, the cached
- * priority queue of all suitable nodes. Some nodes must rank lower for this group, for example
- * because they already run tasks of the same service. These nodes are temporarily moved to a
- * separate heap, which is used only when the pool is exhausted.
+ * priority queue of all suitable nodes.
+ *
+ * Some nodes must rank lower for this group, for example because they already run tasks of the same
+ * service. They are temporarily moved to a separate heap, which is used only when the pool is
+ * empty.
  */
 import { assert } from '../../lib/assert.ts'
 import type { Candidates } from './candidates.ts'
@@ -16,8 +18,9 @@ export interface Ranking {
   /** Updates the order after a task was assigned to the node that `next` returned. */
   placed(info: NodeInfo): void
   /**
-   * Must be called after the group's last task has been placed. Puts the nodes that were set aside
-   * for this group back into the shared priority queue, and reorders the nodes that received tasks.
+   * Must be called after the group's last task has been placed. Some nodes were taken out of the
+   * shared priority queue for this group, and this call puts them back. It also reorders the nodes
+   * that received tasks.
    */
   close(): void
 }

@@ -44,8 +44,8 @@ export class Scheduler {
   /** Groups of identical tasks that fit on no node. They are retried when nodes change. */
   #waiting: Group[] = []
   /**
-   * The value of the node change counter when the unschedulable tasks were last tried. They are
-   * retried when the counter changes.
+   * The value of the node change counter (`Nodes.version`) when the unschedulable tasks were last
+   * tried. A different value means that a node has changed, so the tasks are tried again.
    */
   #seenVersion = -1
   readonly #ahead: ReadAhead = new ReadAhead()
@@ -98,8 +98,9 @@ export class Scheduler {
   }
 
   /**
-   * Returns the next group of tasks to place. Once the queue is empty, groups that fit on no node
-   * are retried if any node has changed since their last attempt.
+   * Returns the next group of tasks to place. When the queue is empty, it is refilled with the
+   * groups that did not fit on any node. This happens only if a node has changed since those groups
+   * were last tried.
    */
   #nextGroup({ nodes }: ClusterIndex): Group | undefined {
     if (this.#queueNext === this.#queue.length) {
@@ -120,8 +121,8 @@ export class Scheduler {
   }
 
   /**
-   * Prefetches the next tasks in the queue into the CPU cache. Only the first task of each group of
-   * identical tasks is loaded, because most groups have only one.
+   * Prefetches the first task of each upcoming group in the queue into the CPU cache. Most groups
+   * contain a single task, so this usually covers the whole group.
    */
   #readAhead(): void {
     const end = Math.min(this.#queueNext + AHEAD, this.#queue.length)

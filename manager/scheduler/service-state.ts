@@ -46,8 +46,8 @@ export type Known = {
   /** The node where the task holds resources, or undefined if it holds none. */
   info: NodeInfo | undefined
   /**
-   * The service whose counters include this task, either in its tasks per node or in its failures.
-   * Undefined if the task is not counted.
+   * The service that counts this task, either in its per-node task counts or among its failed
+   * tasks. Undefined if the task is not counted.
    */
   service: ServiceState | undefined
 }
@@ -84,9 +84,9 @@ type Failure = {
   /** When the task failed, as cluster time in milliseconds. */
   readonly atMs: number
   /**
-   * How much this failure counts toward avoiding the node. The weight is above 1 once the restart
-   * backoff is at its maximum, because the task would otherwise fail too rarely to ever reach the
-   * failure limit.
+   * How much this failure counts toward the limit at which the node is avoided. The weight is
+   * normally 1. Once the restart backoff is at its maximum, failures are too far apart to add up to
+   * the limit. A single failure then counts as the full limit.
    */
   readonly weight: number
 }

@@ -1,9 +1,10 @@
 /**
- * Tournament is a tournament tree: it finds the item with the lowest key. The items are numbered
- * from 0, and the key Infinity marks an unused item. On a tie, the item with the lowest number
- * wins. The tree is a complete binary tree in an array, in which every inner node holds the lower
- * key of its two children. Finding the minimum and changing a key take logarithmic time. A change
- * is often faster, because it stops at the first inner node whose key stays the same.
+ * A tournament tree, which finds the item with the lowest key. The items are numbered from 0, and
+ * the lowest number wins a tie. The key Infinity marks an unused item.
+ *
+ * It is a complete binary tree stored in an array. Each inner node holds the lower key of its two
+ * children. Finding the minimum and changing a key take logarithmic time. A change is often faster,
+ * because it stops at the first inner node whose key stays the same.
  */
 export class Tournament {
   /**
