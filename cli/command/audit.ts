@@ -17,8 +17,14 @@ export const auditCommand: CommandSpec = {
   args: '',
   flags: [
     { flags: '-f, --follow', help: 'Keep printing new entries' },
-    { flags: '--since <TIME>', help: 'Show entries since a timestamp or a relative time, such as 10m' },
-    { flags: '-n, --tail <N>', help: 'Number of past entries to show (default 1000, maximum 100000)' },
+    {
+      flags: '--since <TIME>',
+      help: 'Show entries since a timestamp or a relative time, such as 10m',
+    },
+    {
+      flags: '-n, --tail <N>',
+      help: 'Number of past entries to show (default 1000, maximum 100000)',
+    },
   ],
   examples: ['tsswarm audit --since 24h', 'tsswarm audit --follow --json'],
   run: showAudit,

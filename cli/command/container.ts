@@ -35,7 +35,10 @@ const runCommand: CommandSpec = {
   flags: [
     { flags: '-d, --detach', help: 'Run the container in the background and print its ID' },
     DETACH_KEYS_FLAG,
-    { flags: '--sig-proxy', help: 'Forward Ctrl-C and other signals to the container (default true)' },
+    {
+      flags: '--sig-proxy',
+      help: 'Forward Ctrl-C and other signals to the container (default true)',
+    },
     ...CONTAINER_FLAGS,
   ],
   refused: REFUSED,
@@ -83,10 +86,16 @@ const logsCommand: CommandSpec = {
   flags: [
     { flags: '--details', help: 'Show the labels and variables selected by the log options' },
     { flags: '-f, --follow', help: 'Show new lines as they are written' },
-    { flags: '--since <TIME>', help: 'Show logs since a timestamp or a relative time, such as 10m' },
+    {
+      flags: '--since <TIME>',
+      help: 'Show logs since a timestamp or a relative time, such as 10m',
+    },
     { flags: '-n, --tail <N>', help: 'Only show the last N lines (default all)' },
     { flags: '-t, --timestamps', help: 'Show a timestamp on each line' },
-    { flags: '--until <TIME>', help: 'Show logs before a timestamp or a relative time, such as 10m' },
+    {
+      flags: '--until <TIME>',
+      help: 'Show logs before a timestamp or a relative time, such as 10m',
+    },
   ],
   examples: ['tsswarm logs -f --tail 20 web', 'tsswarm logs --node h2 db'],
   run: printContainerLogs,

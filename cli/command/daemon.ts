@@ -22,25 +22,41 @@ export const daemonCommand: CommandSpec = {
       help: 'Extra hostname or IP address for the API certificate that clients with tokens see',
       isList: true,
     },
-    { flags: '--api-tls-ca <FILE>', help: 'Use mutual TLS on tcp:// and trust client certificates from this CA' },
+    {
+      flags: '--api-tls-ca <FILE>',
+      help: 'Use mutual TLS on tcp:// and trust client certificates from this CA',
+    },
     { flags: '--api-tls-cert <FILE>', help: 'Server certificate for mutual TLS on tcp://' },
     { flags: '--api-tls-key <FILE>', help: 'Private key for --api-tls-cert' },
     {
       flags: '--min-api-version <VERSION>',
       help: 'Oldest API version that clients may use (default 1.24)',
     },
-    { flags: '--listen <ADDR:PORT>', help: 'Listen address for joining nodes, agents and managers (default 0.0.0.0:2377)' },
-    { flags: '--raft-listen <ADDR:PORT>', help: 'Listen address for Raft traffic between managers (default 0.0.0.0:7946)' },
+    {
+      flags: '--listen <ADDR:PORT>',
+      help: 'Listen address for joining nodes, agents and managers (default 0.0.0.0:2377)',
+    },
+    {
+      flags: '--raft-listen <ADDR:PORT>',
+      help: 'Listen address for Raft traffic between managers (default 0.0.0.0:7946)',
+    },
     { flags: '--advertise-addr <ADDR>', help: 'Address that other nodes use to reach this node' },
     {
       flags: '--manager-addr <ADDR>',
       help: 'Extra manager address to try if the known managers do not respond',
       isList: true,
     },
-    { flags: '--runtime <RUNTIME>', help: 'Task runtime: containerd or process (default: containerd when run as root)' },
+    {
+      flags: '--runtime <RUNTIME>',
+      help: 'Task runtime: containerd or process (default: containerd when run as root)',
+    },
     { flags: '--containerd <ADDRESS>', help: 'Use this containerd instead of a private one' },
     { flags: '--images <DIR>', help: 'Import the image archives in this directory at startup' },
-    { flags: '--label <KEY=VALUE>', help: 'Set an engine label for use in placement constraints', isList: true },
+    {
+      flags: '--label <KEY=VALUE>',
+      help: 'Set an engine label for use in placement constraints',
+      isList: true,
+    },
     {
       flags: '--node-generic-resource <KIND=VALUE>',
       help: 'Advertise a resource other than CPU or memory, as KIND=NUMBER or KIND=NAME',
@@ -74,7 +90,10 @@ export const daemonCommand: CommandSpec = {
       help: 'Also send the audit log to syslog, journald, gelf or fluentd',
     },
     { flags: '--audit-log-opt <KEY=VALUE>', help: 'Option for the audit log driver', isList: true },
-    { flags: '--log-level <LEVEL>', help: 'Log level: error, warn, info, debug or trace (default info)' },
+    {
+      flags: '--log-level <LEVEL>',
+      help: 'Log level: error, warn, info, debug or trace (default info)',
+    },
     { flags: '--config <FILE>', help: 'JSON file of settings, keyed by flag name' },
     {
       flags: '--rebuild',

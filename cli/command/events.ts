@@ -30,7 +30,10 @@ export const eventsCommand: CommandSpec = {
   args: '',
   flags: [
     filterFlag('type, event, service, node, config, secret, container or label'),
-    { flags: '--since <TIME>', help: 'Show events since a timestamp, a relative time (10m) or an EventID' },
+    {
+      flags: '--since <TIME>',
+      help: 'Show events since a timestamp, a relative time (10m) or an EventID',
+    },
     { flags: '--until <TIME>', help: 'Show events until this time, then exit' },
     { flags: '--format <FORMAT>', help: 'Output format: json or a Go template' },
   ],

@@ -207,7 +207,12 @@ const saveCommand: CommandSpec = {
   name: 'save',
   summary: 'Save images from this node to an archive',
   args: '<image...>',
-  flags: [{ flags: '-o, --output <FILE>', help: 'Write the archive to a file instead of standard output' }],
+  flags: [
+    {
+      flags: '-o, --output <FILE>',
+      help: 'Write the archive to a file instead of standard output',
+    },
+  ],
   refused: { platform: 'a node has images of its own platform' },
   examples: [
     'tsswarm image save -o shop.tar shop:7',
@@ -256,7 +261,11 @@ const pruneCommand: CommandSpec = {
   args: '',
   flags: [
     { flags: '-a, --all', help: 'Also remove unused pulled images that have a tag' },
-    { flags: '--filter <KEY=VALUE>', help: 'Filter the images to remove by label or until', isList: true },
+    {
+      flags: '--filter <KEY=VALUE>',
+      help: 'Filter the images to remove by label or until',
+      isList: true,
+    },
     { flags: '-f, --force', help: 'Do not ask for confirmation' },
   ],
   examples: ['tsswarm image prune --all --filter until=24h'],

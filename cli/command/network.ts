@@ -36,7 +36,10 @@ const createCommand: CommandSpec = {
   summary: 'Create a swarm network, or a config-only network on this node',
   args: '<network>',
   flags: [
-    { flags: '-d, --driver <DRIVER>', help: 'Network driver: overlay or macvlan (default overlay)' },
+    {
+      flags: '-d, --driver <DRIVER>',
+      help: 'Network driver: overlay or macvlan (default overlay)',
+    },
     { flags: '--scope <SCOPE>', help: 'Network scope (default swarm)' },
     {
       flags: '--config-only',
@@ -167,7 +170,10 @@ const inspectCommand: CommandSpec = {
   args: '<network...>',
   flags: [
     ...INSPECT_FLAGS,
-    { flags: '-v, --verbose', help: "Also show services, tasks and each node's view of the network" },
+    {
+      flags: '-v, --verbose',
+      help: "Also show services, tasks and each node's view of the network",
+    },
   ],
   examples: ['tsswarm network inspect --verbose front'],
   run: async ({ args, flags, world, client }) => {

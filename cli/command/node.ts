@@ -237,7 +237,9 @@ const rmCommand: CommandSpec = {
   aliases: ['remove'],
   summary: 'Remove nodes from the swarm',
   args: '<node...>',
-  flags: [{ flags: '-f, --force', help: 'Remove a node even if it is not down, moving its tasks first' }],
+  flags: [
+    { flags: '-f, --force', help: 'Remove a node even if it is not down, moving its tasks first' },
+  ],
   examples: ['tsswarm node rm worker1', 'tsswarm node rm --force worker1'],
   run: ({ args, flags, world, client }) =>
     forEachArgument(args, async (ref) => {

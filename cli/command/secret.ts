@@ -50,7 +50,10 @@ function createCommand(kind: Kind): CommandSpec {
     args: kind === 'secret' ? '<name> [file]' : '<name> <file>',
     flags: [
       { flags: '-l, --label <KEY=VALUE>', help: `Set a label on the ${kind}`, isList: true },
-      { flags: '--template-driver <KIND>', help: 'Template driver: golang renders the data as a Go template for each task' },
+      {
+        flags: '--template-driver <KIND>',
+        help: 'Template driver: golang renders the data as a Go template for each task',
+      },
     ],
     refused: kind === 'secret' ? { driver: NO_DRIVERS, '-d': NO_DRIVERS } : {},
     examples: [

@@ -2,10 +2,7 @@
 import { type CommandSpec, forEachArgument } from '../command.ts'
 
 export const pauseCommand: CommandSpec = newCommand('pause', 'Pause service updates')
-export const resumeCommand: CommandSpec = newCommand(
-  'resume',
-  'Resume paused service updates',
-)
+export const resumeCommand: CommandSpec = newCommand('resume', 'Resume paused service updates')
 
 function newCommand(name: 'pause' | 'resume', summary: string): CommandSpec {
   return {

@@ -124,9 +124,7 @@ const scaleCommand: CommandSpec = {
   name: 'scale',
   summary: 'Set the number of replicas for services',
   args: '<service=replicas...>',
-  flags: [
-    { flags: '-d, --detach', help: 'Exit without waiting for the services to converge' },
-  ],
+  flags: [{ flags: '-d, --detach', help: 'Exit without waiting for the services to converge' }],
   examples: ['tsswarm service scale web=5', 'tsswarm service scale web=5 worker=10'],
   run: async ({ args, flags, world, client }) => {
     const { parseCount } = await import('../text/units.ts')
@@ -371,7 +369,10 @@ const logsCommand: CommandSpec = {
       flags: '--since <TIME>',
       help: 'Show logs since a timestamp (2026-01-02T13:23:37Z) or a relative time (1h30m)',
     },
-    { flags: '--until <TIME>', help: 'Show logs before a timestamp or a relative time (10m); cannot be used with --follow' },
+    {
+      flags: '--until <TIME>',
+      help: 'Show logs before a timestamp or a relative time (10m); cannot be used with --follow',
+    },
     { flags: '-t, --timestamps', help: 'Show a timestamp on each line' },
     { flags: '--details', help: 'Show extra details from the log driver' },
     { flags: '--no-resolve', help: 'Show IDs instead of names' },

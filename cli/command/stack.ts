@@ -32,7 +32,10 @@ const DEPLOY_FLAGS: readonly FlagSpec[] = [
     flags: '--resolve-image <WHEN>',
     help: 'When to look up image digests: always, changed or never',
   },
-  { flags: '--with-registry-auth', help: 'Send registry credentials from docker login to the nodes' },
+  {
+    flags: '--with-registry-auth',
+    help: 'Send registry credentials from docker login to the nodes',
+  },
 ]
 
 const configCommand: CommandSpec = {
@@ -103,7 +106,10 @@ const rollbackCommand: CommandSpec = {
   summary: 'Redeploy an earlier revision of a stack',
   args: '<stack>',
   flags: [
-    { flags: '--revision <REVISION>', help: 'Revision to roll back to (default: the previous one)' },
+    {
+      flags: '--revision <REVISION>',
+      help: 'Revision to roll back to (default: the previous one)',
+    },
     ...WAIT_FLAGS,
   ],
   examples: ['tsswarm stack rollback shop', 'tsswarm stack rollback --revision 3 shop'],
@@ -140,7 +146,10 @@ const logsCommand: CommandSpec = {
       flags: '--since <TIME>',
       help: 'Show logs since a timestamp (2026-01-02T13:23:37Z) or a relative time (1h30m)',
     },
-    { flags: '--until <TIME>', help: 'Show logs before a timestamp or a relative time (10m); cannot be used with --follow' },
+    {
+      flags: '--until <TIME>',
+      help: 'Show logs before a timestamp or a relative time (10m); cannot be used with --follow',
+    },
     { flags: '-t, --timestamps', help: 'Show a timestamp on each line' },
   ],
   examples: ['tsswarm stack logs -f shop', 'tsswarm stack logs --tail 20 --since 10m shop web db'],

@@ -204,7 +204,10 @@ export const leaveCommand: CommandSpec = {
   summary: 'Leave the swarm',
   args: '',
   flags: [
-    { flags: '-f, --force', help: 'Leave even if this node is a manager, which may break the swarm' },
+    {
+      flags: '-f, --force',
+      help: 'Leave even if this node is a manager, which may break the swarm',
+    },
     YES_FLAG,
   ],
   examples: ['tsswarm leave', 'tsswarm leave --force'],

@@ -149,7 +149,10 @@ export const copyCommand: CommandSpec = {
   summary: "Copy files between this machine and a task's container",
   args: '<from> <to>',
   flags: [
-    { flags: '-a, --archive', help: 'Preserve file ownership (default: root in the container, your user locally)' },
+    {
+      flags: '-a, --archive',
+      help: 'Preserve file ownership (default: root in the container, your user locally)',
+    },
   ],
   refused: {
     'follow-link': 'links are copied as links',

@@ -22,7 +22,10 @@ export const tokenCommands: readonly CommandSpec[] = [
     summary: 'Create a token and print it (shown only once)',
     args: '<name>',
     flags: [
-      { flags: '--role <ROLE>', help: 'Token role: admin, operator, deploy, view or a custom role (required)' },
+      {
+        flags: '--role <ROLE>',
+        help: 'Token role: admin, operator, deploy, view or a custom role (required)',
+      },
       { flags: '--stack <STACK>', help: 'Limit the token to this stack', isList: true },
       {
         flags: '-l, --label <KEY=VALUE>',
@@ -34,7 +37,10 @@ export const tokenCommands: readonly CommandSpec[] = [
         help: 'Grant an extra right for services, such as host-path=/srv/data or network=proxy',
         isList: true,
       },
-      { flags: '--expires <DURATION>', help: 'Token lifetime, such as 12h or 90d (default: unlimited)' },
+      {
+        flags: '--expires <DURATION>',
+        help: 'Token lifetime, such as 12h or 90d (default: unlimited)',
+      },
       {
         flags: '--docker-context <NAME>',
         help: 'Also create a Docker context with the same permissions',

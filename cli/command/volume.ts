@@ -154,7 +154,11 @@ const pruneCommand: CommandSpec = {
   args: '',
   flags: [
     { flags: '-a, --all', help: 'Also remove unused named volumes' },
-    { flags: '--filter <KEY=VALUE>', help: 'Filter the volumes to remove by label or label!', isList: true },
+    {
+      flags: '--filter <KEY=VALUE>',
+      help: 'Filter the volumes to remove by label or label!',
+      isList: true,
+    },
     { flags: '-f, --force', help: 'Do not ask for confirmation' },
   ],
   examples: ['tsswarm volume prune --all --filter label!=keep'],

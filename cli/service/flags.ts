@@ -16,9 +16,15 @@ export const WAIT_FLAGS: readonly FlagSpec[] = [
 
 export const SETTING_FLAGS: readonly FlagSpec[] = [
   { flags: '--replicas <N>', help: 'Number of tasks, or total runs for a job' },
-  { flags: '--max-concurrent <N>', help: 'Maximum number of job tasks running at once (default: all)' },
+  {
+    flags: '--max-concurrent <N>',
+    help: 'Maximum number of job tasks running at once (default: all)',
+  },
   { flags: '--replicas-max-per-node <N>', help: 'Maximum number of tasks per node (0: no limit)' },
-  { flags: '--placement-strategy <STRATEGY>', help: 'Placement strategy: spread or binpack (default spread)' },
+  {
+    flags: '--placement-strategy <STRATEGY>',
+    help: 'Placement strategy: spread or binpack (default spread)',
+  },
   { flags: '--rebalance', help: 'Move tasks one at a time to nodes that join or come back' },
   {
     flags: '--max-unavailable <N>',
@@ -33,8 +39,14 @@ export const SETTING_FLAGS: readonly FlagSpec[] = [
   { flags: '-i, --interactive', help: 'Keep standard input open for task attach' },
   { flags: '--init', help: 'Run an init process that forwards signals and reaps zombies' },
   { flags: '--stop-signal <SIGNAL>', help: 'Signal that stops the container' },
-  { flags: '--stop-grace-period <DURATION>', help: 'Time between the stop signal and SIGKILL (default 10s)' },
-  { flags: '--oom-score-adj <N>', help: 'Out-of-memory score, -1000 to 1000 (higher is killed first)' },
+  {
+    flags: '--stop-grace-period <DURATION>',
+    help: 'Time between the stop signal and SIGKILL (default 10s)',
+  },
+  {
+    flags: '--oom-score-adj <N>',
+    help: 'Out-of-memory score, -1000 to 1000 (higher is killed first)',
+  },
   { flags: '--limit-cpu <N>', help: 'Maximum number of CPUs' },
   { flags: '--limit-memory <SIZE>', help: 'Memory limit' },
   {
@@ -48,13 +60,19 @@ export const SETTING_FLAGS: readonly FlagSpec[] = [
   { flags: '--limit-pids <N>', help: 'Maximum number of processes (0: no limit)' },
   { flags: '--reserve-cpu <N>', help: 'CPUs to reserve for each task' },
   { flags: '--reserve-memory <SIZE>', help: 'Memory to reserve for each task' },
-  { flags: '--restart-condition <WHEN>', help: 'When to restart tasks: none, on-failure or any (default any)' },
+  {
+    flags: '--restart-condition <WHEN>',
+    help: 'When to restart tasks: none, on-failure or any (default any)',
+  },
   { flags: '--restart-delay <DURATION>', help: 'Delay between restart attempts (default 5s)' },
   {
     flags: '--restart-max-delay <DURATION>',
     help: 'Double the delay with each consecutive restart, up to this limit (default 0s: constant delay)',
   },
-  { flags: '--restart-max-attempts <N>', help: 'Maximum number of restart attempts (default: no limit)' },
+  {
+    flags: '--restart-max-attempts <N>',
+    help: 'Maximum number of restart attempts (default: no limit)',
+  },
   { flags: '--restart-window <DURATION>', help: 'Time window for counting restart attempts' },
   {
     flags: '--disconnect-lost-after <DURATION>',
@@ -68,9 +86,15 @@ export const SETTING_FLAGS: readonly FlagSpec[] = [
     flags: '--disconnect-keep <TASK>',
     help: 'Task to keep when its node comes back: replacement or original (default replacement)',
   },
-  { flags: '--update-parallelism <N>', help: 'Number of tasks to update at once (0: all; default 1)' },
+  {
+    flags: '--update-parallelism <N>',
+    help: 'Number of tasks to update at once (0: all; default 1)',
+  },
   { flags: '--update-delay <DURATION>', help: 'Delay between task updates (default 0s)' },
-  { flags: '--update-order <ORDER>', help: 'Update order: stop-first or start-first (default stop-first)' },
+  {
+    flags: '--update-order <ORDER>',
+    help: 'Update order: stop-first or start-first (default stop-first)',
+  },
   {
     flags: '--update-monitor <DURATION>',
     help: 'Time to watch each updated task for failure (default 5s)',
@@ -79,15 +103,27 @@ export const SETTING_FLAGS: readonly FlagSpec[] = [
     flags: '--update-failure-action <ACTION>',
     help: 'Action if an update fails: pause, continue or rollback (default pause)',
   },
-  { flags: '--update-max-failure-ratio <RATIO>', help: 'Fraction of tasks that may fail in an update, 0 to 1 (default 0)' },
-  { flags: '--rollback-parallelism <N>', help: 'Number of tasks to roll back at once (0: all; default 1)' },
+  {
+    flags: '--update-max-failure-ratio <RATIO>',
+    help: 'Fraction of tasks that may fail in an update, 0 to 1 (default 0)',
+  },
+  {
+    flags: '--rollback-parallelism <N>',
+    help: 'Number of tasks to roll back at once (0: all; default 1)',
+  },
   { flags: '--rollback-delay <DURATION>', help: 'Delay between task rollbacks (default 0s)' },
-  { flags: '--rollback-order <ORDER>', help: 'Rollback order: stop-first or start-first (default stop-first)' },
+  {
+    flags: '--rollback-order <ORDER>',
+    help: 'Rollback order: stop-first or start-first (default stop-first)',
+  },
   {
     flags: '--rollback-monitor <DURATION>',
     help: 'Time to watch each rolled-back task for failure (default 5s)',
   },
-  { flags: '--rollback-failure-action <ACTION>', help: 'Action if a rollback fails: pause or continue (default pause)' },
+  {
+    flags: '--rollback-failure-action <ACTION>',
+    help: 'Action if a rollback fails: pause or continue (default pause)',
+  },
   {
     flags: '--rollback-max-failure-ratio <RATIO>',
     help: 'Fraction of tasks that may fail in a rollback, 0 to 1 (default 0)',
@@ -112,8 +148,14 @@ export const SETTING_FLAGS: readonly FlagSpec[] = [
     flags: '--privileged',
     help: 'Grant all capabilities and devices, and mask no paths (same as root on the node)',
   },
-  { flags: '--pid <MODE>', help: "PID namespace: host to see the node's processes (default private)" },
-  { flags: '--ipc <MODE>', help: "IPC namespace: host to use the node's shared memory (default private)" },
+  {
+    flags: '--pid <MODE>',
+    help: "PID namespace: host to see the node's processes (default private)",
+  },
+  {
+    flags: '--ipc <MODE>',
+    help: "IPC namespace: host to use the node's shared memory (default private)",
+  },
   { flags: '--shm-size <SIZE>', help: 'Size of /dev/shm (default 64m)' },
   {
     flags: '--storage-opt <OPTION>',
@@ -123,8 +165,14 @@ export const SETTING_FLAGS: readonly FlagSpec[] = [
   { flags: '--health-cmd <COMMAND>', help: "Shell command that checks the container's health" },
   { flags: '--health-interval <DURATION>', help: 'Time between health checks (default 30s)' },
   { flags: '--health-timeout <DURATION>', help: 'Time limit for each health check (default 30s)' },
-  { flags: '--health-retries <N>', help: 'Consecutive failed health checks before the container is stopped (default 3)' },
-  { flags: '--health-start-period <DURATION>', help: 'Startup time during which failed health checks do not count' },
+  {
+    flags: '--health-retries <N>',
+    help: 'Consecutive failed health checks before the container is stopped (default 3)',
+  },
+  {
+    flags: '--health-start-period <DURATION>',
+    help: 'Startup time during which failed health checks do not count',
+  },
   {
     flags: '--health-start-interval <DURATION>',
     help: 'Time between health checks in the start period (default 5s)',
@@ -144,7 +192,11 @@ export const CREATE_FLAGS: readonly FlagSpec[] = [
   { flags: '-e, --env <KEY=VALUE>', help: 'Set an environment variable', isList: true },
   { flags: '--env-file <FILE>', help: 'Read environment variables from a file', isList: true },
   { flags: '-l, --label <KEY=VALUE>', help: 'Set a label on the service', isList: true },
-  { flags: '--container-label <KEY=VALUE>', help: "Set a label on the service's containers", isList: true },
+  {
+    flags: '--container-label <KEY=VALUE>',
+    help: "Set a label on the service's containers",
+    isList: true,
+  },
   {
     flags: '--constraint <EXPRESSION>',
     help: 'Placement constraint, such as node.role==worker',
@@ -155,8 +207,16 @@ export const CREATE_FLAGS: readonly FlagSpec[] = [
     help: 'Placement preference, such as spread=node.labels.zone',
     isList: true,
   },
-  { flags: '--affinity <SERVICE>', help: 'Only use nodes that run this service: service=NAME', isList: true },
-  { flags: '--anti-affinity <SERVICE>', help: 'Avoid nodes that run this service: service=NAME', isList: true },
+  {
+    flags: '--affinity <SERVICE>',
+    help: 'Only use nodes that run this service: service=NAME',
+    isList: true,
+  },
+  {
+    flags: '--anti-affinity <SERVICE>',
+    help: 'Avoid nodes that run this service: service=NAME',
+    isList: true,
+  },
   {
     flags: '--generic-resource <KIND=N>',
     help: 'Generic resources to reserve for each task',
@@ -226,10 +286,22 @@ export const UPDATE_FLAGS: readonly FlagSpec[] = [
   { flags: '--constraint-add <EXPRESSION>', help: 'Add a placement constraint', isList: true },
   { flags: '--constraint-rm <EXPRESSION>', help: 'Remove a placement constraint', isList: true },
   { flags: '--placement-pref-add <PREFERENCE>', help: 'Add a placement preference', isList: true },
-  { flags: '--placement-pref-rm <PREFERENCE>', help: 'Remove a placement preference', isList: true },
-  { flags: '--affinity-add <SERVICE>', help: 'Only use nodes that run this service: service=NAME', isList: true },
+  {
+    flags: '--placement-pref-rm <PREFERENCE>',
+    help: 'Remove a placement preference',
+    isList: true,
+  },
+  {
+    flags: '--affinity-add <SERVICE>',
+    help: 'Only use nodes that run this service: service=NAME',
+    isList: true,
+  },
   { flags: '--affinity-rm <SERVICE>', help: 'Remove an affinity', isList: true },
-  { flags: '--anti-affinity-add <SERVICE>', help: 'Avoid nodes that run this service: service=NAME', isList: true },
+  {
+    flags: '--anti-affinity-add <SERVICE>',
+    help: 'Avoid nodes that run this service: service=NAME',
+    isList: true,
+  },
   { flags: '--anti-affinity-rm <SERVICE>', help: 'Remove an anti-affinity', isList: true },
   {
     flags: '--generic-resource-add <KIND=N>',
@@ -261,9 +333,16 @@ export const UPDATE_FLAGS: readonly FlagSpec[] = [
   { flags: '--device-rm <PATH>', help: 'Remove a device by its path on the node', isList: true },
   { flags: '--network-add <NETWORK>', help: 'Attach the service to a network', isList: true },
   { flags: '--network-rm <NETWORK>', help: 'Detach the service from a network', isList: true },
-  { flags: '--endpoint-mode <MODE>', help: "Resolve the service name to one virtual IP (vip) or to its tasks' addresses (dnsrr)" },
+  {
+    flags: '--endpoint-mode <MODE>',
+    help: "Resolve the service name to one virtual IP (vip) or to its tasks' addresses (dnsrr)",
+  },
   { flags: '--publish-add <PORT>', help: 'Publish a port', isList: true },
-  { flags: '--publish-rm <PORT>', help: 'Remove a published port by its target port', isList: true },
+  {
+    flags: '--publish-rm <PORT>',
+    help: 'Remove a published port by its target port',
+    isList: true,
+  },
   PLAN_FLAG,
   ...WAIT_FLAGS,
 ]

@@ -11,7 +11,11 @@ export const PROJECT_FLAGS: readonly FlagSpec[] = [
     help: 'Compose file, or - for stdin; later files override earlier ones (default compose.yaml)',
     isList: true,
   },
-  { flags: '-c, --compose-file <FILE>', help: 'Same as --file, for compatibility with Docker', isList: true },
+  {
+    flags: '-c, --compose-file <FILE>',
+    help: 'Same as --file, for compatibility with Docker',
+    isList: true,
+  },
   { flags: '--profile <NAME>', help: 'Include the services in this profile', isList: true },
   {
     flags: '--env-file <FILE>',
