@@ -32,3 +32,9 @@ test('an excluded folder is only searched if a file in it may be included', () =
 test('an invalid pattern is refused', () => {
   expect(() => parseIgnoreRules('a\n[z-a]')).toThrow('syntax error in the pattern "[z-a]"')
 })
+
+test('a pattern with many stars does not block the thread', () => {
+  const { excludes } = parseIgnoreRules(`**/${'*a'.repeat(20)}b`)
+
+  expect(['a'.repeat(200), `x\n/${'a'.repeat(20)}b`].map(excludes)).toEqual([false, true])
+})

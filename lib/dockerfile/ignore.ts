@@ -4,10 +4,17 @@
  * that applies wins. A pattern that starts with `!` includes the file again.
  */
 import { SwarmError } from '../errors.ts'
+import { compileLinear } from '../linear-regexp.ts'
+
+/**
+ * Patterns with more wildcards than this use the slower linear-time regexp engine, because
+ * backtracking could block the thread.
+ */
+const STARS_MAX = 2
 
 type Pattern = {
   readonly isExcluding: boolean
-  readonly expression: RegExp
+  readonly expression: Pick<RegExp, 'test'>
   /** The pattern's literal prefix, up to its first wildcard. */
   readonly start: string
 }
@@ -72,9 +79,11 @@ function newPattern(line: string): Pattern {
   return { isExcluding, expression: compile(path), start: path.replace(/[*?[\\].*$/s, '') }
 }
 
-function compile(path: string): RegExp {
+function compile(path: string): Pattern['expression'] {
   try {
-    return new RegExp(`^${toExpression(path)}$`, 's')
+    const text = `^${toExpression(path)}$`
+    const stars = path.match(/\*\*?/g)?.length ?? 0
+    return stars > STARS_MAX ? compileLinear(text) : new RegExp(text)
   } catch (cause) {
     const message = `.dockerignore: syntax error in the pattern "${path}"`
     throw new SwarmError('invalid-argument', message, { cause })
@@ -87,8 +96,8 @@ function compile(path: string): RegExp {
  */
 function toExpression(path: string): string {
   return path.replace(/\*\*\/?|\*|\?|\[(?:\\.|[^\]\\])*\]|\\.|[^*?[\\]|[[\\]/gs, (part) => {
-    if (part === '**/') return '(?:.*/)?'
-    if (part === '**') return '.*'
+    if (part === '**/') return '(?:[^]*/)?'
+    if (part === '**') return '[^]*'
     if (part === '*') return '[^/]*'
     if (part === '?') return '[^/]'
     if (part.length > 1) return part

@@ -17,7 +17,7 @@ import { EventTeller } from './event-teller.ts'
 import { measureNews, putIntoWords, type TaskNews } from './task-news.ts'
 
 /**
- * The memory limit of the event log, in bytes. It holds about 13,000 task events (docs/events.md).
+ * The memory limit of the event log, in bytes. docs/events.md says how many events fit.
  */
 const EVENT_BYTES_MAX: number = 8 * 2 ** 20
 /** The measured memory overhead of one event, excluding its strings, in bytes. */

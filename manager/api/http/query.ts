@@ -3,6 +3,7 @@
  * sizes. Also looks up objects by name, ID or ID prefix.
  */
 import { SwarmError } from '../../../lib/errors.ts'
+import { compileLinear, type LinearRegExp } from '../../../lib/linear-regexp.ts'
 import type { Ask } from './route.ts'
 import { OWN } from './shape/shape.ts'
 
@@ -104,12 +105,10 @@ export function passes(
   return filters.get(name)?.some(accepts) ?? true
 }
 
-/**
- * The maximum number of quantifiers, such as `*` and `+`, in a filter's regular expression. The
- * limit prevents catastrophic backtracking.
- */
-const QUANTIFIERS_MAX = 3
-const QUANTIFIER = /(?<!\\)[*+?{]/g
+/** The limit on quantifiers, and on `|` signs in groups, for the backtracking regexp engine. */
+const CHOICES_MAX = 3
+/** The maximum length of an expression for the linear-time engine, which is much slower. */
+const LINEAR_LENGTH_MAX = 256
 
 /**
  * Returns whether a name passes a filter. It passes if one of the filter's values equals the name,
@@ -119,9 +118,7 @@ const QUANTIFIER = /(?<!\\)[*+?{]/g
 export function passesPattern(filters: Filters, filter: string, name: string): boolean {
   return passes(filters, filter, (value) => {
     if (value === name) return true
-    const quantifiers = value.match(QUANTIFIER)?.length ?? 0
-    if (quantifiers > QUANTIFIERS_MAX || /\)[*+?{]/.test(value))
-      throw new SwarmError('invalid-argument', `invalid filter '${filter}=${value}': too complex`)
+    if (!isSimple(value)) return compileComplex(filter, value).test(name)
     try {
       return new RegExp(value).test(name)
     } catch {
@@ -129,6 +126,27 @@ export function passesPattern(filters: Filters, filter: string, name: string): b
       return false
     }
   })
+}
+
+/** Returns whether the regular expression is too simple to cause catastrophic backtracking. */
+function isSimple(pattern: string): boolean {
+  const syntax = pattern.replaceAll(/\\./gs, 'x')
+  const count = (signs: RegExp): number => syntax.match(signs)?.length ?? 0
+  const hasFewBranches = count(/\(/g) <= 1 || count(/\|/g) <= CHOICES_MAX
+  return hasFewBranches && count(/[*+?{]/g) <= CHOICES_MAX && !/\)[*+?{]/.test(syntax)
+}
+
+function compileComplex(filter: string, pattern: string): LinearRegExp {
+  const refuse = (cause?: unknown): SwarmError =>
+    new SwarmError('invalid-argument', `invalid filter '${filter}=${pattern}': too complex`, {
+      cause,
+    })
+  if (pattern.length > LINEAR_LENGTH_MAX) throw refuse()
+  try {
+    return compileLinear(pattern)
+  } catch (cause) {
+    throw refuse(cause)
+  }
 }
 
 /**
