@@ -31,8 +31,8 @@ const BESIDE: readonly RegExp[] = [
   // The official definition no longer contains `BuilderSize`, but clients with API versions before
   // 1.42 read it.
   /^GET \/system\/df\.BuilderSize$/,
-  // Docker's official API definition no longer contains `Container` and `ContainerConfig`, but
-  // clients with API versions before 1.45 read these members.
+  // Clients with API versions before 1.45 read the fields `Container` and `ContainerConfig`, which
+  // Docker's official API definition no longer lists.
   /^GET \/images\/\{name\}\/json\.Container(?:Config)?$/,
   /\.UpdateStatus\.State=rollback_(?:started|paused|completed)$/,
   // Members that tsswarm adds to its replies. Docker does not have them.

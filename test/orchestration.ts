@@ -84,8 +84,8 @@ export function changedTasks(tasks: readonly string[]): Changed {
 }
 
 /**
- * Runs a new control loop over all objects and returns the changes that it proposes. The loop may
- * need several rounds. The changes are not applied, so every round sees the same state.
+ * Runs a new control loop over all objects, for as many rounds as it needs, and returns the changes
+ * that it proposes. The changes are not applied, so every round sees the same state.
  */
 export function lookAtAll(reconcile: Reconcile, view: View, now = 1_000): Outcome {
   const random = newSeededRandom('look')
@@ -118,8 +118,8 @@ export class Orchestration {
   #loops: ControlLoops
 
   /**
-   * `loops` creates the control loops to run. A test can pass a real leader's loops, to use the
-   * real scheduler instead of the simple one.
+   * `loops` creates the control loops to run. The default loops use a simplified scheduler. To use
+   * the real scheduler, pass the production loops.
    */
   constructor(world: World, seed: number | string = 1, loops: () => readonly Loop[] = newLoops) {
     this.#newLoops = loops
@@ -148,8 +148,8 @@ export class Orchestration {
   }
 
   /**
-   * Reports all tasks that are waiting to be prepared as prepared. Returns false if there were
-   * none.
+   * Simulates the agents: each assigned task whose desired state is `ready` is reported as
+   * prepared. Returns false if there is no such task.
    */
   #prepare(): boolean {
     const held = [...(this.isPreparing ? this.view.tasks.by('desired', 'ready') : [])].filter(
@@ -200,8 +200,8 @@ export class Orchestration {
   }
 
   /**
-   * Lets each control loop check all objects, as in its first run on a new leader. Returns the
-   * changes that each loop would make.
+   * Runs each control loop over all objects, as a new leader does at startup. Returns the changes
+   * that each loop proposes, without applying them.
    */
   lookAtAll(): ReadonlyMap<string, Outcome> {
     return new Map(

@@ -77,8 +77,8 @@ type Faults = {
   /** Probability that a container disappears without a trace when its agent crashes. */
   readonly containerLost: number
   /**
-   * The probability that a container runtime operation fails. `exit` is the probability that a
-   * running container exits in each 10 ms step.
+   * `operationFailure` is the probability that a container runtime operation fails. `exit` is the
+   * probability that a running container exits, per 10 ms step.
    */
   readonly operationFailure: number
   readonly exit: number
@@ -134,8 +134,9 @@ type AgentHost = {
   /** The log position of the newest task list that the agent ever saved to disk. */
   mark: AssignmentMark
   /**
-   * The kind of data that the host has lost so far: the agent's saved state, its containers, or
-   * none. A host never loses both, because nothing would then show which tasks it had started.
+   * Which data the host has lost so far: the agent's saved state, its containers, or neither. The
+   * simulation never takes away both, because the agent could then not know which tasks it had
+   * started.
    */
   losses: 'none' | 'state' | 'containers'
   /** Whether the agent has received its complete list of tasks since its last start. */
@@ -453,8 +454,8 @@ export class SessionWorld {
   }
 
   /**
-   * Applies the log entries that the manager is missing. If the manager has a `lag`, many calls are
-   * no-ops, so that it stays behind the leader.
+   * Applies the log entries that the manager is missing. If the manager has a `lag`, this randomly
+   * does nothing, so that the manager stays behind the leader.
    */
   #follow(manager: ManagerHost): void {
     const isLeader = manager === this.#managers[this.#leader]
@@ -496,9 +497,8 @@ export class SessionWorld {
   }
 
   /**
-   * Resets the start counter of each task that the managers do not know to have started. Called
-   * when the agent loses its saved state, which was its only record of those starts. The agent is
-   * then allowed to start these tasks again.
+   * Called when the agent loses its saved state. Allows a task to start again if the managers never
+   * heard that it started, because the lost state was the only record of that start.
    */
   #forgetUnheardStarts({ nodeId }: AgentHost): void {
     for (const { id, status } of this.#truth.view().tasks.by('node', nodeId))
@@ -604,9 +604,9 @@ export class SessionWorld {
     checkOperation(this.#truth.view(), operation)
     this.#after(this.#random.integer(400), () => {
       const isAlive = host.life === life && host.agent === agent
-      // An operation that a dead agent requested still runs half of the time. But skip it if the
-      // agent also lost its saved state, because the restarted agent could not know about the
-      // operation.
+      // If the agent died after requesting the operation, run the operation with a probability of
+      // 50%. Never run it if the agent also lost its saved state, because the restarted agent could
+      // not know about it.
       if (!isAlive && (host.losses === 'state' || this.#chance(500))) return
       const result = this.#runOperation(host, operation)
       if (isAlive) agent.step({ kind: 'operation-done', id, result })
@@ -897,8 +897,8 @@ function checkOperation(view: View, operation: Operation): void {
   if (operation.kind === 'start')
     assert(object?.desiredState !== 'ready', 'a task was started that was held back', facts)
   if (operation.kind === 'stop') {
-    // An agent may also stop a task whose desired state is still running, if the start of its
-    // container failed or was interrupted.
+    // An agent may stop a task that should be running if the task's container failed to start or
+    // its start was interrupted.
     const wasStarting = compareTaskState(object?.status?.state ?? 'new', 'running') < 0
     const isWantedStill = object !== undefined && isWanted(object.desiredState)
     const isGivenUp = isTerminal(object?.status?.state ?? 'new')

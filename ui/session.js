@@ -22,8 +22,8 @@ export async function signIn() {
       headers: { 'Content-Type': 'application/json' },
       body: JSON.stringify({ Code: code }),
     })
-    // If the sign-in link is refused, drop any earlier session too. That session may have different
-    // permissions than the link would have granted.
+    // If the sign-in link is refused, also drop any earlier session. Otherwise, the user would
+    // continue with that session's permissions, which may differ from those of the link.
     if (reply.ok) localStorage.setItem(STORAGE_KEY, (await reply.json()).Session)
     else localStorage.removeItem(STORAGE_KEY)
   }

@@ -22,8 +22,8 @@ const EDITS: readonly Edit[] = [
     from: 'export const CLUSTER_VERSION = 3\n',
     to: 'export const CLUSTER_VERSION = 4\n',
   },
-  // A new field in agent reports. Agents send it regardless of the cluster version, so older
-  // managers must preserve it as an unknown field.
+  // Add a field to the node description that agents report. Agents send it even before all managers
+  // are upgraded, so older managers must preserve it as an unknown field.
   {
     path: 'proto/objects.proto',
     from: 'message NodeDescription {\n',
@@ -39,7 +39,7 @@ const EDITS: readonly Edit[] = [
     from: '      Hostname: description?.hostname,\n',
     to: '      Hostname: description?.hostname,\n      Motd: description?.motd,\n',
   },
-  // A new field that managers write only when all managers support the new cluster version.
+  // Add a field to configs. Managers write it only after all of them are upgraded.
   {
     path: 'proto/objects.proto',
     from: 'message Config {\n',

@@ -205,8 +205,8 @@ test('a dead node is removed, and new tasks start', async () => {
 })
 
 test('a running node is removed by force after its tasks have moved', async () => {
-  // Remove these two services first, because their tasks may be unable to move to another node. The
-  // image of `typo` does not exist, and `bound` has a placement constraint.
+  // First remove the two services whose tasks may be unable to move to another node. The service
+  // `typo` has an image that does not exist, and the service `bound` has a placement constraint.
   for (const name of ['typo', 'bound'])
     await cluster.insist(cluster.host(1), 'DELETE', `/services/${name}`)
   const leaving = await cluster.nodeOf(cluster.host(1), cluster.host(2))

@@ -158,7 +158,7 @@ test('in mode host a port is refused if the node lacks the address, and follows 
   await expect(open({ interface: 'vip1' })).rejects.toThrow(
     'interface "vip1", which has no address',
   )
-  // Once the host has the address, the port can be published on it.
+  // Add the address to the host. Publishing the port on that address must now succeed.
   ip('-n', first.namespace, 'address', 'add', '198.18.246.41/32', 'dev', 'eth0')
   await open({ address: '198.18.246.41' })
   expect(await call(OUTSIDE, '198.18.246.41', 8_080)).toBe(OUTSIDE_ADDRESS)

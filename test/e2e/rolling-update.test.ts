@@ -96,8 +96,8 @@ class Watch {
   }
 
   /**
-   * Stops sampling and returns the highest counts of any sample. The counts in `runs` come from the
-   * machine's process list. Those in `said` come from the managers' responses.
+   * Stops sampling and returns the highest counts seen in any sample. `runs` has the counts
+   * according to the machine's process list. `said` has the counts according to the managers.
    */
   async stop(): Promise<{ readonly runs: Count; readonly said: Count }> {
     this.#isOver = true
@@ -215,8 +215,8 @@ test.each([
   expect(runs.extra, `of ${runs.looks} looks`).toBeLessThanOrEqual(most.extra)
   expect(said.down, `of ${said.looks} answers`).toBeLessThanOrEqual(most.down)
   expect(said.extra, `of ${said.looks} answers`).toBeLessThanOrEqual(most.extra)
-  // Some sample must show three slots being replaced at once. If none does, sampling was too
-  // infrequent to prove anything.
+  // At least one sample must show three slots being replaced at once. Otherwise, the samples were
+  // too far apart to have caught a violation.
   expect(Order === 'stop-first' ? runs.down : runs.extra).toBe(PARALLELISM)
   await cluster.insist(cluster.host(1), 'DELETE', `/services/${name}`)
 })

@@ -10,13 +10,13 @@ import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 
 const PORT = 8_086
 /**
- * The timeout of a call. It is long enough for a busy machine, so that only calls to the silent
- * node fail.
+ * The timeout for a call to the service. It is generous, so that calls to responsive nodes do not
+ * time out on a busy machine.
  */
 const PATIENCE_MS = 4_000
 /**
- * New calls may fail for this long after the node stops responding. The managers alone would need
- * ten seconds to detect the failure.
+ * How long new calls may keep failing after the node stops responding. This is far less than the
+ * ten seconds that the managers need to detect the failure.
  */
 const HARM_MS = 2_000
 /** How long the other nodes may take to resume sending traffic to a node that comes back. */

@@ -17,8 +17,9 @@ import { type Cluster, openCluster } from './cluster.ts'
 
 const OPTIONS = {
   ...{ hosts: 1, managers: 1 },
-  // Turn off image exchange between nodes, or tsswarm would pin a loaded image to its digest. The
-  // output would then differ from the recording, because Docker Engine cannot pin loaded images.
+  // Turn off image exchange between nodes, because it makes tsswarm pin images from `docker load`
+  // to their digests. Docker Engine does not pin such images, so the output would differ from the
+  // recording.
   flags: ['--image-exchange', 'off'],
   prepare: async ({ stateDirectory }: Host): Promise<void> =>
     writeFileSync(join(stateDirectory, '..', 'images', 'web.tar'), newImageArchive()),

@@ -29,8 +29,8 @@ type Condition = {
   /** Whether the last health check result that the daemon received was a failure. */
   isFailing: boolean
   /**
-   * Whether the daemon may have forgotten the last successful health check, because it died after
-   * receiving check results.
+   * Whether the daemon has died since it received health check results for this container. If so,
+   * it may have forgotten the last successful check.
    */
   isInDoubt: boolean
 }

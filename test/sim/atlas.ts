@@ -40,8 +40,8 @@ export class Atlas {
   #world: World
   #damage: Damage | undefined
   /**
-   * Managers that have a damaged log and were removed from the cluster while they were down. They
-   * notice their removal only when they start again.
+   * Managers that were removed from the cluster while they were down with a damaged log. They learn
+   * of their removal only after they restart.
    */
   readonly #left: Map<SimNode, Damage> = new Map()
   /**

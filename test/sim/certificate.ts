@@ -31,8 +31,8 @@ export function certify(claims: CertificateClaims, rootCa: RootCa = emptyRootCa)
 }
 
 /**
- * Returns the digest of the root certificate that signs new certificates. The leader compares it
- * with the issuing root that each node reports.
+ * Returns the digest of the root certificate that signs new certificates. Each node reports which
+ * root signed its certificate, and the leader compares that root with this digest.
  */
 export function digestOfSigner(rootCa: RootCa = emptyRootCa): string {
   return signingRoot(rootCa).digest

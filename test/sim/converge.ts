@@ -1,13 +1,13 @@
 /**
- * Checks that the cluster converges to a correct, stable state within a bounded time after the
- * faults end. If it does not, the first remaining problem is reported as a violation.
- * docs/simulator.md explains the rule codes, such as L4.
+ * Checks that the cluster converges to a correct, stable state within a time limit after the faults
+ * end. Otherwise, it reports the first remaining problem as a violation. docs/simulator.md explains
+ * the rule codes, such as L4.
  *
  * The check compares the hosts with the committed state, and adds a host if tasks are waiting for
- * resources. Finally, it checks the clients' history.
+ * resources. Finally, it checks the history of client requests.
  *
- * Some runs heal only a subset of the nodes, called the core. The remaining nodes must be marked as
- * down and are not examined further.
+ * In some runs, only a subset of the nodes recovers. The other nodes must be marked as down, and
+ * nothing else is checked for them.
  */
 
 import { isCertifiedBy, trustedRoots } from '../../manager/model/root-ca.ts'

@@ -1,9 +1,9 @@
 /**
- * Chooses the core: the nodes that are healed when a run's faults end. All other nodes stay broken.
+ * Chooses which nodes recover when a run's fault phase ends. These nodes are called the core. All
+ * other nodes stay broken.
  *
  * The core is a random quorum of managers plus some workers, and it must be able to make progress
- * alone. Its managers must therefore have undamaged logs, and no membership change may be pending
- * when it is chosen.
+ * alone. Its managers must therefore have undamaged logs, and no membership change may be pending.
  */
 import type { SeededRandom } from '../../lib/random.ts'
 import type { SimNode } from './sim-node.ts'

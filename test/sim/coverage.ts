@@ -1,7 +1,7 @@
 /**
  * Counts how often a range of simulator seeds hit each fault class and each landmark (an important
- * event, such as an election or a snapshot). The range fails if a required count is 0, because a
- * pass would then prove little.
+ * event, such as an election or a snapshot). The check fails if a required one was never hit,
+ * because the runs then did not test that case.
  */
 import { FAULT_CLASSES, type FaultClass } from './faults/fault.ts'
 import type { RunOutcome } from './simulator.ts'

@@ -106,8 +106,8 @@ const SEEDS = [1, 2, 3, 4, 5]
 test.for(SEEDS)('one survivor continues alone and stops no task (seed %s)', (seed) => {
   const world = newWorld(seed)
   const survivor = followerOf(world)
-  // Wait until the surviving manager has all acknowledged writes, so that none are lost with the
-  // other managers.
+  // Wait until the manager that will survive has every committed write, so that killing the other
+  // managers loses no data.
   until(world, () => survivor.manager?.view().index === world.checkers.reference.view().index)
   const gone = world.listManagers().filter((node) => node !== survivor)
   const before = running(world)
@@ -228,8 +228,8 @@ test.for(SEEDS)(
     until(world, () => world.findLeader() === survivor)
     watchOverRest(world, 1, gone)
 
-    // The node is demoted twice: once before quorum is lost, and once by the simulated operator.
-    // Both times, the test promotes it again before it notices the demotion.
+    // Twice, promote the node again before it notices that it was demoted. The first demotion
+    // happened before the quorum was lost. The simulated operator makes the second one.
     setRole(world, id, { role: 'manager' })
     until(world, () => stored()?.spec?.role === 'manager')
     world.network.heal()

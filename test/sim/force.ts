@@ -29,8 +29,8 @@ export type Surviving = {
 }
 
 /**
- * Makes this manager the only member of a new Raft group with the next epoch, and starts its
- * daemon.
+ * Simulates `--force-new-cluster`. The manager becomes the only member of a new Raft group, and its
+ * daemon is restarted.
  */
 export function forceNewCluster(world: World, node: SimNode): void {
   node.crash('all')

@@ -67,8 +67,9 @@ export class SimKernel implements Kernel {
   readonly #tables: Map<string, SimTable> = new Map()
   readonly #gateways: Set<string> = new Set()
   /**
-   * The host interfaces that can be a macvlan parent, by name. The value is the interface's group
-   * number if it was created only for macvlan networks, and undefined otherwise.
+   * The host interfaces that can be the parent of a macvlan link, by name. An interface that was
+   * created just for macvlan networks maps to its interface group number. All others map to
+   * undefined.
    */
   readonly #parents: Map<string, number | undefined> = new Map([['uplink', undefined]])
   #isForwarding = false
@@ -224,7 +225,7 @@ export class SimKernel implements Kernel {
       try {
         if (change.kind === this.#failing) {
           this.#failing = undefined
-          // A new namespace is left behind even if creating its link fails.
+          // When adding a link fails, the namespace that was created for the link is left behind.
           if (change.kind === 'add-link' && !change.hasNamespace)
             this.#tasks.set(change.namespace, newTask(undefined))
           refuse(`the kernel refused ${change.kind}`)

@@ -9,8 +9,8 @@ import type { Schedule } from './schedule.ts'
 /** The retransmission interval for lost messages. */
 const RESEND_MS = 200
 /**
- * The simulator breaks a stream that delivers nothing for this long. Both ends have stopped using
- * it by then.
+ * A stream breaks if it delivers nothing for this long. By then, both of its ends have already
+ * given up on it.
  */
 const GIVEN_UP_MS = 15_000
 
@@ -25,8 +25,8 @@ type Lane = {
    */
   lastMs: number
   /**
-   * The first lost message, followed by all messages queued behind it. `sinceMs` is when the first
-   * one was lost.
+   * The messages that are waiting for retransmission: the first lost message, then all later ones.
+   * `sinceMs` is when the first one was lost.
    */
   waiting: Message[]
   sinceMs: number

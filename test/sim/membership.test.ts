@@ -59,8 +59,8 @@ test.for([1, 2, 3])(
 test('a node that did not receive its new certificate asks again', () => {
   const world = calmCluster(1)
   setRole(world, 'w1', { role: 'manager' })
-  // The managers have recorded the node's certificate for its new role, but the node crashes before
-  // it receives the certificate.
+  // Wait until the managers have issued a certificate for the node's new role. Then crash the node
+  // before it receives that certificate.
   until(world, () => stored(world, 'w1')?.certificateRole === 'manager')
   const isLost = nodeOf(world, 'w1').role === 'worker'
   nodeOf(world, 'w1').crash('all')
@@ -169,7 +169,7 @@ test("a manager's agent also finds managers that only its own log names", () => 
   breakAgain()
   world.join('m4', 'manager')
   until(world, () => node.manager?.status().members.length === 4)
-  // Cut the node off from every manager that it learned about in its sessions.
+  // Cut the node off from all managers that its agent has heard about in a session.
   for (const other of others) {
     world.network.cut(node.id, other.id)
     world.network.cut(other.id, node.id)
@@ -218,7 +218,8 @@ test('a demoted manager without a session learns of its demotion by asking for i
   cutOff(world, [node])
   setRole(world, node.id, { role: 'worker' })
   until(world, () => stored(world, node.id)?.member === undefined)
-  // Hang the container runtime, so that the restarted agent cannot open a session.
+  // Restart the node with a hung container runtime, which prevents its agent from opening a
+  // session.
   node.crash('all')
   node.runtime.hungUntilMs = Number.POSITIVE_INFINITY
   world.restart(node)

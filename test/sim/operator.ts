@@ -26,8 +26,8 @@ const LOOK_MS = 500
 export function isWhole(world: World, missed?: SimNode): boolean {
   const leader = world.findLeader()
   const voters = findVoters(world) ?? []
-  // No log may be lost while managers are still missing after a loss of quorum. The survivor may
-  // hold the only copy of the newest state.
+  // After a loss of quorum, do not risk any log until the lost managers are back. The surviving
+  // manager may hold the only copy of the newest state.
   if (voters.length < 3 || world.lost.size > 0) return false
   return voters.every(
     (node) =>
@@ -95,7 +95,8 @@ export function takeOut(world: World, node: SimNode): void {
   world.nodes.delete(id)
   world.retired.add(id)
   const { history } = world
-  // The operator may retry the node's removal, but the client history must record it only once.
+  // The operator may send the removal request several times, but the request history must record
+  // only one removal.
   let removal: Call | undefined
   const removed = (): void => {
     if (removal === undefined || removal.answeredAt !== undefined) return

@@ -1,7 +1,7 @@
 /**
- * Tests which pending requests the simulated runtime still completes after its daemon dies. In
- * production, a request may already be in flight to containerd, and the restarted daemon finds the
- * resulting process.
+ * Tests which pending requests the simulated runtime completes after the daemon dies. This mirrors
+ * production, where containerd may still carry out a request from a dead daemon. The restarted
+ * daemon then finds the process that the request started.
  */
 import { expect, test } from 'vitest'
 import type { OperationKind } from '../../agent/task.ts'

@@ -224,25 +224,24 @@ export class SimRuntime {
   }
 
   /**
-   * Called when the daemon dies. Cancels image pulls and drops the operations that have not begun.
-   * Otherwise, a leftover `start` operation could run after the restarted daemon has stopped the
-   * container.
+   * Called when the daemon dies. Cancels image pulls and drops the operations that the runtime has
+   * not begun. Otherwise, a leftover `start` operation could run after the restarted daemon has
+   * stopped the container.
    */
   abandon(): void {
     this.#probes.clear()
     this.ailments.forgotten()
     const isHung = this.#schedule.nowMs < this.hungUntilMs
     for (const underway of [...this.#underway]) {
-      // An operation that a runtime hang delayed may not have started yet, even if the runtime has
-      // recovered.
+      // If a runtime hang delayed the operation, treat it as not started, even if the hang is over.
       const isBegun = !isHung && !underway.isHeld && underway.kind !== 'prepare'
       if (!isBegun) this.#underway.delete(underway)
     }
   }
 
   /**
-   * Called after `--force-new-cluster`. A task may start a second time if the surviving manager has
-   * no record of its start and its container is gone.
+   * Called after `--force-new-cluster`. Allows a task to start a second time if its container is
+   * gone and the surviving manager does not know that it ever started.
    */
   restored(hasBegun: (taskId: string) => boolean): void {
     for (const taskId of this.#started)
@@ -250,8 +249,8 @@ export class SimRuntime {
   }
 
   /**
-   * Allows a task to start a second time, because the managers lost its assignment and may assign
-   * it again. Called just before the agent forgets the task.
+   * Allows a task to start a second time. Called just before the agent forgets a task whose
+   * assignment the managers lost, because they may assign the task again.
    */
   startLost(taskId: string): void {
     this.#started.delete(taskId)
@@ -347,8 +346,8 @@ export class SimRuntime {
 
   /**
    * Replaces the host's containers with an older copy, as if the machine had been restored from a
-   * backup. A task that started after the backup is allowed to start again, unless the managers
-   * know of its first start (`isStartKnown`).
+   * backup. A task that started after the backup may start a second time, unless `isStartKnown`
+   * says that the managers know it started.
    */
   restoreContainers(copy: ContainersCopy, isStartKnown: (taskId: string) => boolean): void {
     this.#containers = new Map([...copy].map(([taskId, container]) => [taskId, { ...container }]))

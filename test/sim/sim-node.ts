@@ -133,8 +133,9 @@ export class SimNode {
    */
   epoch = 1
   /**
-   * The epoch of the newer Raft group that excluded this member, or 0 if there is none. Each
-   * `--force-new-cluster` starts a group with a higher epoch. The value is stored on disk.
+   * Nonzero once this member has learned that `--force-new-cluster` replaced its Raft group. The
+   * value is the new group's epoch, a counter that each `--force-new-cluster` increments. It is
+   * stored on disk.
    */
   shutOutBy = 0
   /** The certificate on disk; undefined before the node has joined. */
@@ -155,8 +156,10 @@ export class SimNode {
   /** Whether this host is a clone: a second host with the same identity as another. */
   isClone = false
   /**
-   * The agent's current session. `at` is the manager. Each side numbers sessions on its own: `held`
-   * is the manager's number for this session, and `own` is the agent's.
+   * The agent's current session:
+   * - `at` is the manager that it is connected to.
+   * - `held` is the session number that the manager assigned.
+   * - `own` is the session number that the agent assigned.
    */
   #session: (Stream & { readonly own: number }) | undefined
   /** The manager of the agent's last session. */
@@ -193,8 +196,8 @@ export class SimNode {
   /** Called with each state that the agent saves. */
   onAgentSaved: ((state: Uint8Array) => void) | undefined
   /**
-   * The mean sync latency, in milliseconds, while a fault slows down this node's disk. A value
-   * below the run's normal latency has no effect.
+   * The mean sync latency while a fault slows down this node's disk, in milliseconds. It is ignored
+   * if it is lower than the normal latency.
    */
   diskSlowMs = 0
   /** Whether the agent cannot save its state, because the disk is full. */
@@ -204,7 +207,7 @@ export class SimNode {
    * planned.
    */
   crashPoint: (typeof CRASH_POINTS)[number] | undefined
-  /** The cluster version that the node's software reports. */
+  /** The version that the node reports: the newest cluster version that its software supports. */
   version: number = CLUSTER_VERSION
   /**
    * How far the host's wall clock is ahead of the correct time. It is negative if the clock is
@@ -212,8 +215,10 @@ export class SimNode {
    */
   wallOffsetMs = 0
   /**
-   * The host's drifting clock. `speed` is its current rate, which was last changed at the simulated
-   * time `setMs`. At that moment, the clock showed `showedMs`.
+   * The host's drifting clock:
+   * - `speed` is its current rate.
+   * - `setMs` is the simulated time of the last rate change.
+   * - `showedMs` is the clock's reading at that time.
    */
   #clock = { speed: 1, setMs: 0, showedMs: 0 }
 
@@ -280,8 +285,8 @@ export class SimNode {
   }
 
   /**
-   * The simulated time of the main thread's last tick, which is a lower bound for that thread's
-   * clock.
+   * The simulated time of the main thread's last tick. That thread's clock shows this time or a
+   * later one.
    */
   get tickedMs(): number {
     return this.#daemon?.tickedMs ?? 0
@@ -457,8 +462,8 @@ export class SimNode {
 
   restoreContainers(copy: ContainersCopy): void {
     const { tasks } = this.#world.checkers.reference.view()
-    // A task that the managers have already removed counts as started, so that a second start is
-    // reported as a violation.
+    // If the managers have already removed a task, assume that they know it started. Starting it
+    // again is then reported as a violation.
     const isStartKnown = (taskId: string): boolean =>
       TaskStateNumber[tasks.get(taskId)?.status?.state ?? 'remove'] >= TaskStateNumber.starting
     this.runtime.restoreContainers(copy, isStartKnown)
@@ -576,8 +581,8 @@ export class SimNode {
   }
 
   /**
-   * Records that a newer Raft group excluded this member, and shuts down the node's manager
-   * component.
+   * Records that this manager's Raft group is obsolete, because `--force-new-cluster` replaced it.
+   * The node then stops acting as a manager.
    */
   shutOut(epoch: number): void {
     if (this.isPaused || this.shutOutBy > 0 || this.consensus === undefined) return
@@ -810,8 +815,8 @@ export class SimNode {
   }
 
   /**
-   * Passes a whole batch of events to the manager before its main thread performs any of the
-   * resulting work, as in production.
+   * Passes a batch of events to the manager. As in production, the work that they trigger starts
+   * only after the whole batch has been delivered.
    */
   #readEvents(daemon: Daemon, events: readonly MainEvent[]): void {
     this.guard(() => {
@@ -999,8 +1004,8 @@ export class SimNode {
   }
 
   /**
-   * Makes the daemon exit if its version is too old for the cluster, as the real daemon does. It
-   * later restarts with the cluster's version, as if an operator had upgraded it.
+   * Makes the daemon exit if its version is too old for the cluster, as the real daemon does. The
+   * daemon later restarts at the cluster's version, as if an operator had upgraded it.
    */
   #endIfDowngraded(): void {
     const view = this.manager?.view()
@@ -1091,8 +1096,9 @@ export class SimNode {
   }
 
   /**
-   * Receives a session message from a manager. `stream` holds the manager's number for the session.
-   * The agent's own number would be ambiguous, because it may repeat after a restart.
+   * Receives a session message from a manager. `stream` identifies the session by the number that
+   * the manager assigned. The agent also numbers its sessions, but may reuse a number after a
+   * restart.
    */
   sessionReceived(stream: Stream, message: SessionMessage): void {
     this.#whenAwake(() => this.#sessionReceived(stream, message))

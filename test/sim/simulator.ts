@@ -145,9 +145,9 @@ function play(world: World, workload: Workload, chaos: Chaos): void {
 }
 
 /**
- * Chooses the core, which is the subset of nodes to heal. It waits until a valid choice exists, and
- * no new faults or requests start meanwhile. If the wait times out, there is no core and all nodes
- * are healed.
+ * Chooses which nodes will recover after the faults (`world.core`). If no valid choice exists yet,
+ * it waits for one, without starting new faults or requests. If the wait times out, all nodes will
+ * recover.
  */
 function findCore(world: World): void {
   const random = world.random.split('core of nodes')

@@ -7,8 +7,8 @@ import type { SimNode } from './sim-node.ts'
 import type { World } from './world.ts'
 
 /**
- * Two different snapshots sent to the same member within this time count as back-to-back snapshots
- * for fault coverage.
+ * If two different snapshots are sent to the same member within this time, the fault coverage
+ * counts them as back-to-back snapshots.
  */
 const SHORTLY_MS = 5_000
 
@@ -87,8 +87,8 @@ export class SnapshotWatch {
   }
 
   /**
-   * Called when the membership of the node's Raft group changes. Removing a member while a snapshot
-   * is in flight to it counts as fault M8 in docs/simulator.md.
+   * Called when the membership of the node's Raft group changes. Records fault M8
+   * (docs/simulator.md) if a member was removed while a snapshot was being sent to it.
    */
   membersChanged(node: SimNode, members: readonly { readonly nodeId: string }[]): void {
     for (const to of this.#underWay(node)) {

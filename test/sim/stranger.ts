@@ -12,8 +12,9 @@ import type { SimNode } from './sim-node.ts'
 import type { World } from './world.ts'
 
 /**
- * How long the simulated operator waits before rejoining a host that knows none of the current
- * managers. During the wait, one of the nodes that the host knows may become a manager.
+ * How long the simulated operator waits before making a stranded host rejoin the cluster. A host is
+ * stranded if it knows none of the current managers. Waiting may be enough, because a node that the
+ * host knows may become a manager.
  */
 const STRANGE_MS = 30_000
 

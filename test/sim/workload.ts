@@ -133,8 +133,8 @@ export class Workload {
   }
 
   /**
-   * Prepares for the end of the run: activates every node and has the hosts of removed nodes
-   * rejoin. Call it repeatedly, because requests may fail.
+   * Prepares for the end of the run. It makes every node active, and rejoins the hosts whose nodes
+   * were removed. Call it repeatedly, because its requests may fail.
    */
   settle(): void {
     this.#isOver = true
@@ -358,9 +358,8 @@ export class Workload {
     if (node?.spec === undefined) return
     const edited = edit(node.spec)
     const from = labelOf(node)
-    // Each write stores a unique label in the object, prefixed with the label from the object's
-    // creation. A node has no such label because clients do not create nodes, so its id is the
-    // prefix.
+    // Each write tags the object with a unique label, and all labels of one object share a prefix.
+    // A node has no label before its first update, so use its id as the prefix.
     const to = this.#world.history.nextLabel(from === '' ? node.id : from)
     const version = node.meta?.version ?? 0
     this.#client.write(

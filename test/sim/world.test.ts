@@ -133,8 +133,8 @@ test.for([1, 2, 3, 4, 5])(
     world.run(world.schedule.nowMs + 500)
     world.restart(leader)
     until(world, () => world.findLeader() !== undefined)
-    // Keep the follower's state stale by dropping all entries and snapshots sent to it. It still
-    // has contact with the leader and forwards the worker's messages.
+    // Keep the follower's state stale by dropping all entries and snapshots sent to it. The
+    // follower stays in contact with the leader and still forwards the worker's messages.
     const isEntries = (type: string): boolean => type === 'append' || type === 'snapshot'
     world.drops = (message) => message.to === follower.raftId && isEntries(message.type)
     world.network.heal()

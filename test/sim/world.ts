@@ -100,7 +100,8 @@ export class World {
    */
   readonly coverage: Map<Line, number> = new Map()
   /**
-   * The core: ids of the nodes that are healed after the faults. Undefined if all nodes are healed.
+   * The ids of the nodes that recover when the fault phase ends. The other nodes stay broken.
+   * Undefined if all nodes recover.
    */
   core: ReadonlySet<string> | undefined
   /** Whether the fault phase is over. Nodes that join after that are healthy. */
@@ -121,8 +122,8 @@ export class World {
   readonly cloned: Set<string> = new Set()
   /**
    * Nodes that ever had a clone (a second host with the same identity). The store may still contain
-   * the clone's reports. The original host corrects them once its agent receives its complete task
-   * list.
+   * task statuses that the clone reported. The original host corrects them after its agent receives
+   * a complete task list.
    */
   readonly wereCloned: Set<string> = new Set()
   #clones = 0
@@ -135,8 +136,8 @@ export class World {
   /** Services whose containers exit right after they start. */
   readonly crashLoops: Set<string> = new Set()
   /**
-   * Whether several managers of a former Raft group may return together and form a quorum. Only
-   * some tests allow this.
+   * Whether several managers that `--force-new-cluster` left behind may come back together and form
+   * a quorum of their old Raft group. Only some tests allow this.
    */
   letsOldGroupsAnswer = false
   /**
@@ -176,8 +177,8 @@ export class World {
   }
 
   /**
-   * The cluster version, which rises once all managers support a newer version and never falls.
-   * Before the cluster exists, this returns the software's own version.
+   * The cluster version. It increases once all managers support a newer version, and it never
+   * decreases. Before the cluster is created, this returns the version that the code supports.
    */
   get clusterVersion(): number {
     const [cluster] = this.checkers.reference.view().clusters.list()
@@ -361,16 +362,17 @@ export class World {
   }
 
   /**
-   * Joins a node to the cluster with a token. A manager with a wrong clock may sign a certificate
-   * that is not valid. A real node would then rejoin under a new id, but the simulator retries
-   * later under the same id.
+   * Joins a node to the cluster with a token. If a manager's clock is wrong, the certificate that
+   * it signs may be invalid. The simulated node then retries later with the same id, whereas a real
+   * node would get a new id.
    */
   join(id: string, role: 'worker' | 'manager'): SimNode {
     const node = this.addNode(id)
     let claims = this.#claimsOf(id, { role, wallMs: this.wallMs() })
     this.retry(
       () => {
-        // After the fault phase, unhealed managers may never respond, so join through a healed one.
+        // Some managers may stay broken after the fault phase and never respond, so join through
+        // one that has recovered.
         const signer = this.anyManager(({ id: manager }) => this.core?.has(manager) !== false)
         if (signer === undefined) return undefined
         const signed = this.#claimsOf(id, { role, wallMs: signer.wallMs() })
@@ -484,8 +486,9 @@ export class World {
   }
 
   /**
-   * Simulates a manager's connection attempt to a peer's Raft address. If a member of a newer Raft
-   * group answers there, the manager learns that it is excluded.
+   * Simulates a manager connecting to a peer's Raft address. The peer may belong to a Raft group
+   * that was created later by `--force-new-cluster`. In that case, the manager learns that its own
+   * group is obsolete.
    */
   #meet(node: SimNode, raftAddr: string): void {
     for (const peer of this.nodes.values()) {

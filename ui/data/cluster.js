@@ -34,8 +34,9 @@ let lastLineMs = Date.now()
 let lastService = ''
 
 /**
- * The service that the user viewed last. The overview stream includes this service's ended tasks.
- * Changing the value reopens the stream, so it is kept when the user leaves the service's screen.
+ * The service that the user viewed last. The cluster state stream includes the ended tasks of this
+ * service. The value is kept when the user leaves the service's screen, because each change reopens
+ * the stream.
  */
 const history = computed(() => {
   const [section, name] = route.value.parts

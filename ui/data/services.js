@@ -56,7 +56,7 @@ export async function pinImage(spec) {
     return { spec: { ...spec, TaskTemplate } }
   } catch (error) {
     if (!(error instanceof ApiError)) throw error
-    // Do not warn about the missing digest if the status means one of the following:
+    // Do not warn about the missing digest if the HTTP status indicates one of these cases:
     // - The image was loaded manually.
     // - The nodes do not use images.
     // - The update will be refused anyway.

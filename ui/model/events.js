@@ -34,8 +34,9 @@ const TONES = {
 const NAMES = { desiredstate: 'desired state', updatestate: 'rollout' }
 
 /**
- * Describes an event for the event table. Returns undefined for task events that neither create a
- * task nor change its state or health, because they would drown out the others.
+ * Describes an event for the event table. A task event is shown only if it creates the task or
+ * changes its state or health. Returns undefined for all other task events, because they would
+ * flood the table.
  * @param {SwarmEvent} event
  * @returns {{ tone: Tone, word: string, details: string } | undefined}
  */

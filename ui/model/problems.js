@@ -114,7 +114,8 @@ function judgeService(service) {
 /** @param {Service} service @param {number} nowMs @returns {Problem[]} */
 function judgeRollback(service, nowMs) {
   const { Name, Rollout, PreviousImage, Err } = service
-  // Unlike a manual rollback, an automatic one leaves the service without a previous spec.
+  // An automatic rollback clears the service's previous spec, but a manual one does not. So an
+  // empty `PreviousImage` means that the rollback was automatic.
   const isAutomatic = Rollout?.State === 'rollback-completed' && PreviousImage === ''
   if (!isAutomatic || nowMs - Rollout.Completed > ROLLBACK_MS) return []
   const title = `${Name}: an update failed and was rolled back`
@@ -141,8 +142,8 @@ function judgeNetworks({ networks }) {
 
 /** @param {ClusterState} state @param {Finding} finding @returns {Problem[]} */
 function judgeFinding(state, { Node, Check, Result, Message, Advice }) {
-  // Skip `tsswarm doctor` findings that the live cluster state already covers: services, down nodes
-  // and node warnings.
+  // Skip `tsswarm doctor` findings about services, down nodes and node warnings. The dashboard
+  // already derives those problems from the live cluster state.
   const node = state.nodes.get(Node)
   if (Check === 'services' || node?.State === 'down') return []
   if (node?.Warnings.some((warning) => Message.includes(warning))) return []

@@ -64,9 +64,9 @@ function SpecDialog({ service, verb, words, edit, onClose, children }) {
     const imageOf = (/** @type {Spec} */ spec) => spec.TaskTemplate.ContainerSpec.Image
     const pinned =
       edited && imageOf(edited) !== imageOf(stored.Spec) ? await pinImage(edited) : undefined
-    // A rollback needs the service's latest version number, which keeps rising during a rollout, so
-    // read the service again. An edit can use the old number, because the server merges edits with
-    // concurrent changes.
+    // For a rollback, read the service again, because the request needs the latest version number
+    // and that number keeps rising during a rollout. An edit can use the old number, because the
+    // server merges it with concurrent changes.
     const base = edited ? stored : await readUnchanged(stored)
     const warnings = await writeService(base, pinned?.spec ?? edited)
     for (const warning of [pinned?.warning, ...warnings]) if (warning) notify('waiting', warning)

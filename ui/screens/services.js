@@ -42,8 +42,8 @@ const UPDATED = {
 /** @param {{ state: ClusterState }} props */
 export function ServicesScreen({ state }) {
   const services = sortByName(state.services).filter((service) => !isJob(service))
-  // The creation dialog sets no labels. A token that is restricted to certain stacks or labels
-  // cannot create such a service, so its user does not get the button.
+  // Check whether the user may create a service with no labels, because the dialog sets none. This
+  // hides the button from users whose token is restricted to certain stacks or labels.
   const mayCreate = may('service:create', {})
   return html`
     <${Heading} title="Services" summary=${plural(services.length, 'service')}>

@@ -51,8 +51,9 @@ function FileTab({ name, isEditable }) {
 function RemoveDialog({ stack, count, onClose }) {
   const run = async () => {
     const screen = location.hash
-    // Also show errors as a notice, because the dialog may have closed by then. It closes when the
-    // stack disappears from the screen, which happens before the stack's networks are removed.
+    // Show errors as a notice too, because the dialog may already be closed. The dialog closes as
+    // soon as the stack disappears from the screen, but removing the stack's networks can fail
+    // after that.
     await send(`DELETE /tsswarm/v1/stacks/${encodeURIComponent(stack)}`).catch((error) => {
       notify('failed', `Cannot remove ${stack}: ${error.message}`)
       throw error

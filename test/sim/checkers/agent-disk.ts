@@ -42,11 +42,11 @@ export class AgentDiskChecker {
   }
 
   /**
-   * Checks that the agent saved the reason for a container operation before running it. An agent
-   * with a full disk cannot save, so it may still stop any task and remove any started task.
+   * Checks that the agent saved the reason for a container operation before running it. If its disk
+   * is full, the agent may stop any task and remove any started task without saving first.
    *
    * `hasRun` says whether the host has started the container. An agent that lost its saved state
-   * can still learn this from the container.
+   * can still find this out by inspecting the container.
    */
   operation(
     nodeId: string,
@@ -72,8 +72,9 @@ function findDifference(known: KnownTask, kind: OperationKind, task: Task): stri
   if (kind === 'start' && known.status?.state !== 'starting')
     return `its disk has it as ${known.status?.state}`
   const isWanted = !known.forgotten && TaskStateNumber[task.desiredState] <= TaskStateNumber.running
-  // An agent must save its reason for stopping a container first, or it could not tell after a
-  // crash why the container exited. No reason is needed if the task has already ended.
+  // Before an agent stops a container that should be running, it must save its reason to disk.
+  // Otherwise, after a crash it would not know why the container exited. No reason is needed if the
+  // task has already ended.
   const state = known.status?.state ?? 'new'
   const isOver = TaskStateNumber[state] > TaskStateNumber.running
   if (kind === 'stop' && isWanted && !isOver) {

@@ -38,8 +38,8 @@ export class AskedChecker {
 }
 
 /**
- * Returns the spec without its secret and config versions. The cluster, not the client, sets these
- * versions when it replaces the data of a secret or config.
+ * Returns the spec without the versions of its secrets and configs. Clients do not control these
+ * versions: the cluster updates them when the data of a secret or config is replaced.
  */
 function withoutVersions(task: TaskSpec = emptyTaskSpec): TaskSpec {
   const { container } = task

@@ -19,7 +19,7 @@ import { isFenced, isMissing, isWanted, stateOf } from './task-facts.ts'
 export class BudgetChecker implements StepChecker {
   /**
    * The ids of the tasks that existed when the cluster was restored from one surviving manager.
-   * Their agents may still act on log entries that were lost.
+   * Their agents may still act on log entries that the restore discarded.
    */
   readonly #restored: Set<string> = new Set();
 
@@ -86,9 +86,9 @@ function* checkService(
 }
 
 /**
- * Whether no node had enough resources to run the slot's new task alongside the old one. One log
- * entry may stop the old task and create the new one on the same node. The checker then assumes
- * that resources were short.
+ * Whether the cluster lacked the resources to run the slot's new task alongside the old one. The
+ * checker also assumes so if one log entry stops the old task and creates the new one on the same
+ * node.
  */
 function isCrowded({ before, after }: Pick<Step, 'before' | 'after'>, slot: string): boolean {
   const ended = [...before.tasks.by('slot', slot)].filter(runs)
@@ -101,9 +101,9 @@ function isCrowded({ before, after }: Pick<Step, 'before' | 'after'>, slot: stri
 }
 
 /**
- * Counts the slots that have no running task before the log entry and still have none after it.
- * Slots in `taken` do not count. Neither do slots that the entry removed and recreated by scaling
- * the service down and up again.
+ * Counts the slots that have no running task both before and after the log entry. Slots in `taken`
+ * are excluded. So are slots that the entry removed and recreated by scaling the service down and
+ * up again.
  */
 function countDown(before: View, after: View, id: string, taken: ReadonlySet<string>): number {
   const then = listDown(before, id)

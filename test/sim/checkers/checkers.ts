@@ -102,7 +102,10 @@ export class Checkers {
    * lost quorum.
    */
   #epoch = 1
-  /** The committed entries and state of each former Raft group, by epoch. */
+  /**
+   * The committed entries and state of each Raft group that `--force-new-cluster` replaced. The key
+   * is the group's epoch (its sequence number).
+   */
   #over = new Map<number, Over>()
   /**
    * Maps each Raft term to its leader. The key is `epoch/term`, where the epoch is the number of
@@ -113,14 +116,15 @@ export class Checkers {
   #reference = new Store()
   #seen = new Map<string, Seen>()
   /**
-   * For each committed change, the version that the object had before the change. The key has the
-   * form `epoch/table/id/index`.
+   * Maps each committed change to the version that the object had before it. Keys have the form
+   * `epoch/table/id/index`, where `epoch` identifies the Raft group and `index` is the change's log
+   * index.
    */
   #foundVersions = new Map<string, number>()
   /**
-   * Records when the last secret or config with a given name was removed. Keys have the form
-   * `epoch/table/name/index`. The epoch is the Raft group's number, and the index is the removal's
-   * log index.
+   * Records each log entry that removed the last secret or config with a given name. Keys have the
+   * form `epoch/table/name/index`, where `epoch` identifies the Raft group and `index` is the
+   * entry's log index.
    */
   #goneNames = new Set<string>()
   /** Ids of all nodes that were ever part of the cluster. */
@@ -222,8 +226,8 @@ export class Checkers {
       for (const entry of log.entries) if (entry.index > view.index) this.#extend(wordsOf(entry))
     } else this.#goBack(log)
     this.#beginEpoch()
-    // The new Raft group knows only the tasks in the surviving log, so its managers cannot wait for
-    // other tasks' containers to stop.
+    // The new Raft group knows only the tasks in the surviving manager's log. It cannot wait for
+    // the containers of other tasks to stop, so the checks must allow for that.
     const { tasks } = this.#reference.view()
     for (const { runtime } of this.#world.nodes.values()) {
       const running = runtime.listRunning()
@@ -240,8 +244,9 @@ export class Checkers {
   }
 
   /**
-   * Rebuilds the reference store from the surviving manager's log after a permanent loss of quorum.
-   * Replaying a previously committed entry must produce the same state as the first time.
+   * Rebuilds the checker's copy of the cluster state from the surviving manager's log after a
+   * permanent loss of quorum. An entry that was committed earlier must produce the same state when
+   * it is replayed.
    */
   #goBack({ snapshot, entries }: Surviving): void {
     const before = this.#committed
@@ -395,9 +400,9 @@ export class Checkers {
   sent(node: SimNode, message: Message): void {
     const { durable, lastIndex, ends } = this.#seenOf(node)
     if (message.type === 'vote-response' && !message.reject) {
-      // A vote response is sent only after a disk write, and the node may store a higher term
-      // meanwhile. The vote is still safe, because the node can never vote in the earlier term
-      // again.
+      // Also accept the vote if the disk now has a higher term. The node may store a higher term
+      // while the response waits for a disk write. The vote is still safe, because the node can
+      // never vote in the earlier term again.
       const isDurable =
         durable.term > message.term ||
         (durable.term === message.term && durable.vote === message.to)
@@ -451,8 +456,8 @@ export class Checkers {
     if (known === undefined) return
     const digest = hex(manager.digest())
     // Managers of an old Raft group may keep running after `--force-new-cluster`. The checker has
-    // no expected digest for their state, so it compares them with the first one that reports a
-    // digest.
+    // no expected state digest for them. So it takes the first digest reported at each index as the
+    // expected one.
     if (known.digest === '') this.#committedBy(node)?.set(index, { ...known, digest })
     else if (digest !== known.digest)
       this.#violation(`S8: ${node.id} has digest ${digest} at index ${index}, not ${known.digest}`)
@@ -498,12 +503,12 @@ export class Checkers {
     const isUnhealthy = node.runtime.ailments.mayEnd(task)
     if (kind === 'stop' && isUnhealthy) this.#world.reached('unhealthy tasks stopped')
     const mark = node.agent?.status().mark ?? ZERO_MARK
-    // After `--force-new-cluster`, an agent keeps following the former Raft group's task lists
-    // until it learns of the new group.
+    // After `--force-new-cluster`, an agent keeps obeying the old Raft group until it learns of the
+    // new one. So check such an agent against the old group's state.
     const over = this.#over.get(mark.epoch)
     const isLost = over === undefined && this.#lost.isLost(task.id, mark)
-    // This task's assignment was lost along with the quorum, so the managers do not know that the
-    // task started. They may assign it again, so allow its container to start a second time.
+    // If the task's assignment was lost in a quorum loss, the managers do not know that the task
+    // started. They may assign it again, so allow its container to start a second time.
     if (kind === 'remove' && isLost) node.runtime.startLost(task.id)
     const operation = { kind, taskId: task.id, hasRun, isUnhealthy, isLost }
     const problem = checkEnding(over?.view ?? this.#reference.view(), node.id, operation)
@@ -531,9 +536,9 @@ export class Checkers {
   }
 
   /**
-   * Checks a write that was acknowledged to a client. The log entry at the acknowledged index must
-   * contain the change (rule S5), and the change must have been applied to the version that the
-   * client saw (rule S10).
+   * Checks a write that was acknowledged to a client:
+   * - The log entry at the acknowledged index must contain the change (rule S5).
+   * - The change must have been applied to the object version that the client had read (rule S10).
    */
   acknowledged(
     index: number,
@@ -547,8 +552,8 @@ export class Checkers {
     this.counts.acknowledged++
     const what = `${write.table}/${write.id}`
     const found = this.#foundVersions.get(`${this.#epoch}/${what}/${index}`)
-    // One log entry may both create and remove an object, which then never appears in any state. So
-    // the write also counts as applied if its entry removed the last object with this name.
+    // If one log entry both creates and removes an object, the checker never sees the object. So
+    // also accept the write if its log entry removed the last object with this name.
     const isGone = this.#goneNames.has(`${this.#epoch}/${write.table}/${write.name}/${index}`)
     if (index > this.#reference.view().index)
       this.#violation(`S5: ${what} was acknowledged at ${index} before it was committed`)
@@ -713,9 +718,9 @@ export class Checkers {
    * Checks that an agent reports a task as running only after its health check, if any, has passed
    * (rule H1).
    *
-   * There is an exception for clones, which are hosts that share one node identity. An agent that
-   * lost its saved state adopts the task status that the managers have. It may therefore repeat a
-   * `running` report that came from its clone.
+   * There is an exception for a node that had a clone (a second host with the same identity). An
+   * agent that lost its saved state takes each task's status from the managers. It may therefore
+   * repeat a `running` status that the clone reported.
    */
   #checkHealth(node: SimNode, taskId: string): void {
     const task = this.#reference.view().tasks.get(taskId)
@@ -776,8 +781,8 @@ function storeOf({ index, data }: Snapshot): Store {
 }
 
 /**
- * Returns the unique labels that clients wrote into the object's current spec and into its previous
- * spec (the target of a rollback).
+ * Returns the labels of the object's current spec and of its previous spec, which a rollback would
+ * restore. Clients tag each spec that they write with a unique label.
  */
 function findWritten(
   view: View,

@@ -66,8 +66,8 @@ function* checkSuccessor({ before, after }: Step, made: Task): Iterable<string> 
   const ran = was.desiredState === 'running' && !isMissing(was) && stateOf(was) === 'running'
   const lostMs = findLostMs(after, was)
   if (!ran || stateOf(is) !== 'running' || lostMs === undefined || isMisplaced(after, was)) return
-  // The log entry that replaces a task can also change its node's state, so accept a task that
-  // counts as lost either before or after the entry.
+  // The log entry that replaces a task can also change the state of the task's node. So the
+  // replacement is valid if the node had been down long enough either before or after the entry.
   const wasLost = (findLostMs(before, was) ?? Number.POSITIVE_INFINITY) <= after.timeMs
   if (!wasLost && after.timeMs < lostMs)
     yield `D1: task ${was.id} is replaced ${Math.round(lostMs - after.timeMs)} ms before it is lost`
@@ -86,9 +86,10 @@ function isMisplaced(view: View, { nodeId, serviceId, spec }: Task): boolean {
 }
 
 /**
- * Checks a task that was replaced because its node was down too long. Once the node returns, either
- * this task or its replacement may keep running, but not both (rule D4). This task must not be shut
- * down while its node could still return in time (rule D5).
+ * Checks a task that was replaced because its node was down too long:
+ * - After the node returns, either this task or its replacement may keep running, but not both
+ *   (rule D4).
+ * - This task must not be shut down while it could still take its slot back (rule D5).
  */
 function* checkReturn({ before, after }: Step, was: Task, is: Task): Iterable<string> {
   const slot = [...after.tasks.by('slot', slotOf(is))]

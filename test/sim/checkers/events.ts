@@ -22,14 +22,13 @@ const BYTES_MAX = 48 * 1024
 const EVENTS_WAITING_MAX = 1_000
 const FOLLOWED_MAX = 2
 /**
- * The checker follows two managers at a time. It drops one for another manager if the followed one
- * applies no entries during this many checker runs. The checker runs whenever any manager applies
- * entries.
+ * The checker watches two managers at a time. If one of them applies no log entries during this
+ * many checks, another manager takes its place. A check runs whenever any manager applies entries.
  */
 const SILENT_MAX = 100
 /**
- * The number of checker runs between two reads by the simulated client that switches between
- * managers.
+ * A simulated client reads events from one manager after another. It reads once in this many
+ * checks.
  */
 const ROUNDS_BETWEEN_READS = 40
 
@@ -38,8 +37,8 @@ type Followed = {
   readonly manager: Pick<Manager, 'feed' | 'view'>
   readonly log: EventLog
   /**
-   * Appends the events for the manager's newly applied changes to `log`, the checker's own event
-   * log for that manager.
+   * Generates the events for the changes that the manager has just applied, and appends them to
+   * `log`.
    */
   readonly tell: () => void
   next: number

@@ -35,8 +35,8 @@ function watch(
 }
 
 /**
- * Returns the problems that the checker finds while hosts n1 and n2 each run one of the given
- * tasks. The `part` callback overrides n1's properties for each second.
+ * Runs the checker while hosts n1 and n2 each run one of the given tasks, and returns the problems.
+ * `part` is called for each second and returns overrides for the properties of n1.
  */
 function inspect(
   checker: FenceChecker,
@@ -80,8 +80,8 @@ test('an unknown container is exempt, but older ones beside it are not', () => {
 })
 
 test('a forgotten container does not count beside newer tasks', () => {
-  // A newer task can have an earlier creation time, because `--force-new-cluster` may set cluster
-  // time back to the surviving manager's time.
+  // The newer task has the earlier creation time here. This can happen because
+  // `--force-new-cluster` may set the cluster's clock back to the surviving manager's time.
   const checker = new FenceChecker()
   const forgotten = fenced('forgotten', 20)
   checker.forget([forgotten])

@@ -1,11 +1,11 @@
 /**
  * Checks fenced tasks, which an agent must stop when it loses contact with the managers
  * (docs/disconnect.md). Rule D3 has two parts:
- * - While a fenced task's container runs, no other container of its slot runs. Hosts that could not
- *   stop the container are exempt, for example if the daemon was dead or the runtime hung.
- * - An agent that has contact with the managers must not stop a fenced task on its own.
+ * - While a fenced task's container runs, no other container of its slot may run. This does not
+ *   apply if the host was unable to stop the container, for example because its daemon was dead.
+ * - An agent must not stop a fenced task on its own while it has contact with the managers.
  *
- * The checker derives the time of the last contact from the messages that were sent and delivered.
+ * The checker determines the time of the last contact by observing the agent's messages.
  */
 import type { AgentMessage, SessionMessage } from '../../../proto/gen/dispatcher.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
@@ -18,8 +18,8 @@ import { isFenced } from './task-facts.ts'
  */
 const STOP_MAX_MS = 15_000
 /**
- * The bound on clock drift between two nodes: the minimum rate of the slower clock relative to the
- * faster one.
+ * The limit on clock drift: one node's clock runs at least this fraction of the speed of any other
+ * node's clock.
  */
 const RATE_MIN = 0.9
 
@@ -40,9 +40,9 @@ type Contact = {
   readonly sent: Map<number, number>
   isTold: boolean
   /**
-   * When the agent sent the last heartbeat that was answered. Before the first answer, this is the
-   * time of the agent's first message. It counts as contact with the managers only once the agent
-   * has received its complete task list.
+   * When the agent sent its latest heartbeat that got an answer. Until one is answered, this is
+   * when the agent opened the session. This time counts as contact with the managers only after the
+   * agent has received its complete task list.
    */
   pendingMs: number | undefined
   lastMs: number | undefined
@@ -92,16 +92,16 @@ export class FenceChecker {
   }
 
   /**
-   * Excludes the containers of these tasks from the checks, because their agent may lack the data
-   * that it needs to stop them in time.
+   * Excludes these tasks from the checks, because their agents may lack the information needed to
+   * stop them in time.
    */
   exempt(running: readonly Task[]): void {
     for (const { id } of running) this.#exempt.add(id)
   }
 
   /**
-   * Excludes tasks from the checks after the managers lose all record of them. The managers cannot
-   * wait for unknown containers to exit before they start new tasks.
+   * Excludes these tasks from the checks, because the managers have lost all record of them. The
+   * managers therefore cannot know that a new task has to wait for these containers to exit.
    */
   forget(running: readonly Task[]): void {
     for (const { id } of running) this.#forgotten.add(id)
@@ -137,11 +137,11 @@ export class FenceChecker {
   }
 
   /**
-   * Returns whether the agent process may stop the task for lack of contact with the managers. This
-   * applies only to fenced tasks, which may run without contact for a limited time.
+   * Returns whether the agent may stop the task because it has lost contact with the managers. This
+   * applies only to fenced tasks, which must stop after a set time without contact.
    *
-   * The checker does not track contact across restarts. So a new process may stop fenced tasks at
-   * any time before its first contact.
+   * The checker forgets the last contact when an agent restarts. It therefore lets a restarted
+   * agent stop fenced tasks at any time until the agent reaches a manager.
    */
   stops(process: Process, task: Task, nowMs: number): boolean {
     if (!isFenced(task)) return false

@@ -29,10 +29,7 @@ export class GroupChecker {
   readonly #world: World
   /** The position of the last durable log entry on each member, by Raft id. */
   readonly #durable = new Map<number, Position>()
-  /**
-   * Maps each leader to the position of the last entry that it knew to be committed when it was
-   * elected.
-   */
+  /** Maps each leader to its term and its commit index at the time of its election. */
   readonly #elected = new Map<string, Position>()
   /**
    * Each current leader's term, commit index and configuration as of the last event that it
@@ -80,8 +77,9 @@ export class GroupChecker {
   }
 
   /**
-   * Checks that everything a leader has committed is stored on a quorum. Call it after each input
-   * to the leader, because the next input may change the configuration that defines the quorum.
+   * Checks that every entry that a leader has committed is stored on a quorum. Call it after each
+   * event that the leader processes, because the next event may change the membership and thus the
+   * quorum.
    */
   *stepped(node: SimNode): Iterable<string> {
     const { consensus } = node
@@ -109,8 +107,8 @@ export class GroupChecker {
   ): Iterable<string> {
     if (consensus === undefined) return
     const { role, term, commit } = consensus.status()
-    // Skip the check if the node's role or term changed after the election began, because its
-    // configuration may have changed too.
+    // Skip the check if the node's role or term has changed since the election began. Its Raft
+    // configuration may then differ from the one that it campaigned with.
     if (role !== began.role || term !== began.term) return
     const change = this.#changes.get(id)?.findLast((at) => at <= commit)
     const known = change === undefined ? undefined : this.#confAt.get(`${epoch}/${change}`)
@@ -154,8 +152,8 @@ export class GroupChecker {
       if (isOlder && own?.term === term && commit > own.index)
         yield `S4: ${node.id} leads term ${term} and commits index ${commit} of term ${last.term} by counting`
     }
-    // Committed entries reach the checker in batches, but the node's configuration already reflects
-    // all batches. So check the configuration only after the last batch.
+    // The checker receives committed entries in batches, but the node's Raft configuration already
+    // reflects all of them. So wait for the last batch before checking the configuration.
     if (last.index === commit) yield* this.#checkConfState(node, commit, confState)
   }
 

@@ -96,8 +96,8 @@ test('heartbeats of a clone count only after it has replaced the original', () =
 
   node.crash('all')
   until(world, () => {
-    // The clone, a second host with the same identity, sends heartbeats to the leader, like an
-    // agent that tries one manager after another.
+    // Keep sending heartbeats to the leader from the clone (a second host with the same identity).
+    // A real clone would reach the leader too, because an agent tries each manager in turn.
     world.checkers.heartbeat(clone, leaderOf(world))
     return stored()?.state === 'down'
   })

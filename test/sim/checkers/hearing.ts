@@ -43,8 +43,8 @@ export class HearingChecker {
   }
 
   /**
-   * Called when a leader is elected. Like the new leader, the checker starts without any record of
-   * earlier heartbeats or of refused clones (second hosts with the same identity).
+   * Called when a leader is elected. Clears the recorded heartbeats and the refused clones (second
+   * hosts with the same identity), because a new leader knows neither.
    */
   elected(leader: SimNode): void {
     this.#leader = leader
@@ -78,8 +78,9 @@ export class HearingChecker {
    */
   turnedDown(nodeId: string, manager: SimNode): string | undefined {
     if (manager !== this.#leader) return undefined
-    // Once the node is marked as down, the leader may accept a previously refused clone (a second
-    // host with the same identity).
+    // The leader may have been refusing a clone of this node (a second host with the same
+    // identity). Forget that refusal, because the leader may accept the clone once the node is
+    // marked as down.
     this.#refused.delete(nodeId)
     const { nowMs } = this.#world.schedule
     const heard = this.#heard.get(nodeId) ?? []
@@ -88,9 +89,9 @@ export class HearingChecker {
     let count = 0
     let lastMs = nowMs - DOWN_AFTER_MS
     for (const { atMs, instance } of heard) {
-      // Count nearly simultaneous heartbeats only once. Two hosts with the same node identity may
-      // send them at the same moment. A manager forwards both to the leader in one message, so both
-      // can be lost together.
+      // Count nearly simultaneous heartbeats as one, because they can be lost together. This
+      // happens when two hosts share a node identity and a manager forwards both of their
+      // heartbeats in one message.
       const isCounted = count === 0 ? atMs > lastMs : atMs >= lastMs + APART_MS
       if (!isCounted || atMs >= nowMs - ON_ITS_WAY_MS || !wasPassedOn(instance)) continue
       count++

@@ -15,8 +15,8 @@ export type Request =
   | { readonly kind: 'update'; readonly from: string; readonly to: string }
   | { readonly kind: 'rollback'; readonly from: string }
   /**
-   * Removes an object. For a secret or config, each version is a separate object, so the request
-   * removes only the version that the client last saw. `from` is the unique label of that version.
+   * Removes an object. Each version of a secret or config is a separate object, so the request
+   * removes only the version that the client last saw. `from` identifies that version.
    */
   | { readonly kind: 'remove'; readonly creation: string; readonly from?: string }
   /**
@@ -42,8 +42,9 @@ export type Answer =
   | { readonly kind: 'changed' }
   | { readonly kind: 'unknown' }
   /**
-   * The result of a read. Each write stores a unique label in the object, and this is the label
-   * that the client saw. It is empty if the object does not exist.
+   * The result of a read: the label that the client saw in the object, or an empty string if the
+   * object does not exist. The label shows which write was read, because each write stores a unique
+   * one.
    */
   | { readonly kind: 'value'; readonly label: string }
 
@@ -77,8 +78,8 @@ export class History {
    */
   readonly rollsBack: Set<string> = new Set()
   /**
-   * The service specs that the cluster has rewritten to refer to a new version of a secret or
-   * config. Each spec is identified by the unique label that a client wrote into it.
+   * The service specs that the cluster has modified on its own, to make them refer to a new version
+   * of a secret or config. Each spec is identified by its unique label.
    */
   readonly movedOn: Set<string> = new Set()
   #events = 0
@@ -121,8 +122,9 @@ export class History {
   }
 
   /**
-   * Records that `--force-new-cluster` reset all objects to the surviving manager's values, which
-   * `find` returns. Earlier unanswered requests may still reach the new Raft group.
+   * Records that `--force-new-cluster` reset every object to its value on the surviving manager.
+   * `find` returns that value. Requests that are still unanswered may yet take effect in the new
+   * Raft group.
    */
   restore(
     find: (register: Register) => { readonly label: string; readonly previous: string },

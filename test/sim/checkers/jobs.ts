@@ -15,9 +15,9 @@ import type { Step, StepChecker } from './step.ts'
 import { isWanted, stateOf } from './task-facts.ts'
 
 /**
- * How long the leader has to shut down the old tasks when a job is rerun. A stalled leader cannot
- * act and is not at fault. So a leader counts as late only if it has also written `ENDING_ENTRIES`
- * log entries since the rerun.
+ * How long the leader may take to shut down the old tasks when a job is rerun. A stalled leader is
+ * not to blame for missing this deadline. So a violation also requires that `ENDING_ENTRIES` log
+ * entries were written since the rerun.
  */
 const ENDING_MS = 5_000
 const ENDING_ENTRIES = 20
@@ -133,7 +133,10 @@ function* checkCounts(view: View, id: string): Iterable<string> {
     yield `J2: job ${id} has ${taken.size} completed or active slots, ${totalCompletions} are requested`
 }
 
-/** Returns the task's service from the first view whose job iteration matches the task's. */
+/**
+ * Searches the given cluster states for the task's job. Returns the first version of the job that
+ * is in the same run (iteration) as the task.
+ */
 function findService(views: readonly View[], task: Task): Service | undefined {
   return views
     .map((view) => view.services.get(task.serviceId))

@@ -37,8 +37,8 @@ export type Verdict =
 type Configuration<S> = {
   readonly state: S
   /**
-   * The indexes, in ascending order, of operations that have taken effect but whose responses come
-   * later in the history.
+   * The operations that are assumed to have taken effect already, although their responses come
+   * later in the history. The list holds their indexes in ascending order.
    */
   readonly early: readonly number[]
   /** The indexes of operations that have taken effect but were never answered. */
@@ -79,9 +79,9 @@ export function judge<S extends string>(
 }
 
 /**
- * Advances the search past the response to `operations[wanted]`. Returns the configurations in
- * which that operation has taken effect, or undefined if there are too many to search. A
- * configuration is an object state plus the pending operations that produced it.
+ * Processes the response to `operations[wanted]`, which must have taken effect by now. Returns the
+ * configurations in which it has, or undefined if there are too many to search. A configuration is
+ * a possible state of the object, plus the pending operations that led to that state.
  */
 function demand<S extends string>(
   wanted: number,
@@ -95,8 +95,9 @@ function demand<S extends string>(
   const { operations, pending, configurationsMax } = search
   const seen = new Least<S>()
   const reached: Configuration<S>[] = []
-  // The configurations that remain to be searched. `open[n]` holds those that have applied `n`
-  // unanswered operations. They are searched in ascending order of `n`.
+  // The search queue, grouped by how many unanswered operations are assumed to have taken effect.
+  // `open[n]` holds the candidates with `n` such operations. Groups with a smaller `n` are searched
+  // first.
   const open: Configuration<S>[][] = []
   const push = (one: Configuration<S>): void => {
     const alike = open[one.lost.length] ?? []
@@ -120,8 +121,9 @@ function demand<S extends string>(
 }
 
 /**
- * Returns the configurations that result if the operation takes effect now; none if it cannot. A
- * configuration is a state of the object together with the pending operations that produced it.
+ * Applies the operation to a configuration, and returns the possible results. The list is empty if
+ * the operation cannot take effect now. A configuration is a possible state of the object, plus the
+ * pending operations that led to that state.
  */
 function after<S extends string>(
   { state, early, lost }: Configuration<S>,
@@ -139,22 +141,24 @@ function after<S extends string>(
 }
 
 /**
- * A set of configurations, each an object state plus the pending operations that produced it. The
- * set omits redundant configurations. A makes B redundant if they differ only in their unanswered
- * operations, and B has applied all those that A has.
+ * A set of search configurations that omits redundant ones. A configuration is a possible state of
+ * the object, plus the pending operations that led to that state.
+ *
+ * Configuration B is redundant if it equals configuration A, except that B has applied additional
+ * unanswered operations.
  */
 class Least<S extends string> {
   size = 0
   /**
-   * Maps each combination of `early` and `state` to the `lost` lists of the configurations that
-   * have it. A `lost` list holds the unanswered operations that a configuration applied.
+   * Groups the search configurations by their `early` and `state` fields. For each configuration,
+   * it stores the `lost` field: the unanswered operations that are assumed to have taken effect.
    */
   #lost = new Map<string, (readonly number[])[]>()
 
   /**
    * Adds a configuration unless it is redundant, and returns whether it was added. It is redundant
-   * if a member has the same `state` and `early`, and the member's `lost` is a subset of this
-   * `lost`. Callers must add configurations in ascending order of `lost.length`.
+   * if the set already has one with the same `state` and `early`, and with a subset of its `lost`.
+   * Callers must add configurations in ascending order of `lost.length`.
    */
   add({ state, early, lost }: Configuration<S>): boolean {
     const key = `${early.join(',')} ${state}`

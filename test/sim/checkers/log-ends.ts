@@ -1,11 +1,10 @@
 /**
- * Records how far one disk's durable log reached in each Raft term. This is used to check that a
- * node acknowledges only durable entries (rule S7 in docs/simulator.md). Within a term, only the
- * last recorded index counts.
+ * Records the last durable log index of one disk for each Raft term. The simulator uses this to
+ * check that a node acknowledges only durable entries (rule S7 in docs/simulator.md).
  *
- * Terms are tracked separately because an acknowledgement applies only to its own term. On a slow
- * disk, one sync may cover both a leader's entries and the next leader's entries that overwrite
- * them. The acknowledgement to the first leader is still valid, as if there had been two syncs.
+ * Terms are tracked separately, because an acknowledgement applies only to its own term. On a slow
+ * disk, one sync may cover both leader A's entries and leader B's entries that overwrite them. The
+ * acknowledgement to A is still valid, as if there had been two syncs.
  */
 import type { Persist } from '../../../manager/consensus/consensus-interface.ts'
 
@@ -37,9 +36,10 @@ export class LogEnds {
   }
 
   /**
-   * Whether the disk justifies acknowledging `index` in `term`. One of these must be true:
-   * - After the last write in that term, the log ended at or beyond `index`.
-   * - The log now ends at or beyond `index`, and the stored term is at least `term`.
+   * Whether the disk has stored enough for the node to acknowledge log entry `index` in `term`. One
+   * of these must be true:
+   * - The log reached `index` after the last write in that term.
+   * - The log reaches `index` now, and the stored term is at least `term`.
    */
   reached(term: number, index: number): boolean {
     const isNow = term <= this.#term && index <= this.#index

@@ -1,6 +1,6 @@
 /**
- * Tests how long an agent is allowed to stop a task whose assignment was lost along with the
- * quorum.
+ * Tests the case where a quorum loss erases a task's assignment. The agent is then allowed to stop
+ * the task, but only until the task is assigned again.
  */
 import { expect, test } from 'vitest'
 import { newEntry } from '../../../manager/store/entry.ts'

@@ -1,11 +1,12 @@
 /**
- * Tracks tasks whose node assignment was lost along with the quorum. According to the surviving
- * manager's log, such a task is still waiting for a node. An agent may already be running it,
- * though. That agent stops the task when it finds the task missing from its next task list. The
- * checkers must accept this stop, even though the task's desired state is `running`.
+ * Tracks tasks whose assignment to a node was lost in a quorum loss.
  *
- * This exception ends when the managers reassign the task and the agent receives the new
- * assignment. The class therefore records the log index of each reassignment.
+ * The surviving manager's log shows such a task as waiting for a node, but an agent may already be
+ * running it. The agent's next task list omits the task, so the agent stops it. The checkers must
+ * allow this, although the task's desired state is `running`.
+ *
+ * The exception ends when the managers assign the task again and the agent receives that
+ * assignment. This class therefore records the log index of each new assignment.
  */
 
 import type { View } from '../../../manager/store/view.ts'
@@ -17,8 +18,8 @@ import { stateOf } from './task-facts.ts'
 
 export class LostAssignments implements StepChecker {
   /**
-   * Maps each task whose node assignment was lost to the log index of its reassignment, or to
-   * undefined while it is waiting for a node.
+   * Tracks the tasks whose node assignment was lost in a quorum loss. The value is the log index at
+   * which the task was assigned again, or undefined if that has not happened yet.
    */
   #assignedAt = new Map<string, number | undefined>()
 
@@ -38,9 +39,9 @@ export class LostAssignments implements StepChecker {
   }
 
   /**
-   * Whether the agent may still stop a task whose assignment was lost with the quorum. This is
-   * allowed until the agent receives the new assignment. `index` is the log index of the agent's
-   * last task list.
+   * Whether the agent may stop the task because the task's assignment was lost in a quorum loss. It
+   * may do so until it receives a task list with the new assignment. `index` is the log index of
+   * the agent's latest task list.
    */
   isLost(taskId: string, { index }: Pick<AssignmentMark, 'index'>): boolean {
     const assignedAt = this.#assignedAt.get(taskId)

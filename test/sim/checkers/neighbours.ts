@@ -40,8 +40,8 @@ function* checkFar(view: View, task: Task): Iterable<string> {
 
 /**
  * Checks that a task with an affinity was placed on a node that has a task of the target service.
- * The check is skipped if the same log entry changed the target service's tasks. One of those may
- * have been on the node at the moment of placement.
+ * The check is skipped if the same log entry changed any task of the target service. That task may
+ * have been on the node when the placement was decided.
  */
 function* checkNear({ before, after, tasks }: Step, task: Task): Iterable<string> {
   for (const { service, isAnti } of task.spec?.placement?.affinities ?? []) {

@@ -67,8 +67,8 @@ function listHeld(view: View, table: string, id: string): readonly NetworkAddres
 }
 
 /**
- * Whether the task's network interfaces may still exist on its node, which is true until its agent
- * reports that the task has ended.
+ * Whether the task's network interfaces may still exist on its node. They may exist until the
+ * task's agent reports that the task has ended.
  */
 function mayBeThere(task: Task): boolean {
   const isManagersWord =
@@ -110,9 +110,8 @@ function keyOf({ protocol, publishedPort }: PortConfig): string {
 }
 
 /**
- * Checks that the node's network tables do not route connections to a task that never ran (rule
- * W3). Returns a description of any such task. `view` must be at least as new as the state that the
- * tables were built from.
+ * Checks that the node's network tables route no connections to a task that never ran (rule W3).
+ * Returns the problem, if there is one. `view` must not be older than the tables.
  */
 export function findUnbornBackend(
   view: View,

@@ -21,8 +21,8 @@ export type Host = {
   /** Whether the host is up and its agent has a session. */
   readonly isReached: boolean
   /**
-   * Whether a second host ever had this host's identity. That clone may have reported task states
-   * that do not match this host's containers.
+   * Whether this host ever had a clone (a second host with the same identity). If so, the reported
+   * task states may come from the clone and may not match this host's containers.
    */
   readonly isCloned: boolean
   /** Tasks whose containers run on the host. */
@@ -59,8 +59,8 @@ export class OverlapChecker {
     this.#sinceMs = sinceMs
     for (const running of slots.values())
       for (const one of running.length > 1 ? running : []) {
-        // An overlap is allowed if both tasks should be running, because an update may start new
-        // tasks before it stops old ones. Other checkers cover those updates.
+        // Skip a task that should be running. A `start-first` update legitimately runs the old and
+        // the new task together, and other checkers cover that case.
         if (view.tasks.get(one.task.id)?.desiredState === 'running') continue
         const since = isReached(view, one.host) ? (before.get(one.task.id) ?? nowMs) : nowMs
         sinceMs.set(one.task.id, since)

@@ -34,9 +34,9 @@ export function listPlaced(view: View, nodeId: string): readonly Task[] {
 }
 
 /**
- * Returns the peak demand for a resource among one node's tasks. `amountOf` returns a single task's
- * demand. If a successor is waiting to take over an old task's resources, only the larger of their
- * two demands counts.
+ * Returns how much of a resource one node's tasks need in total. `amountOf` returns the amount for
+ * a single task. If a new task is waiting to take over an old task's resources, only the larger of
+ * their two amounts counts.
  */
 export function sumNeeds(there: readonly Task[], amountOf: (task: Task) => number): number {
   return there.reduce((sum, task) => {
@@ -46,8 +46,10 @@ export function sumNeeds(there: readonly Task[], amountOf: (task: Task) => numbe
 }
 
 /**
- * Checks a new task that is waiting to take over an old task's resources. It must share the old
- * task's node and slot, be the only task waiting for them, and not be running yet.
+ * Checks a new task that is waiting to take over an old task's resources. The new task must:
+ * - have the same node and slot as the old task
+ * - be the only task that is waiting for these resources
+ * - not be allowed to run yet
  */
 function* checkHandover({ after: view }: Step, task: Task): Iterable<string> {
   const old = task.takesRoomOf === '' ? undefined : view.tasks.get(task.takesRoomOf)
@@ -95,8 +97,8 @@ const AMOUNTS = [
 ] as const
 
 /**
- * Checks the per-node replica limit (rule T5). If one log entry places several tasks of a service
- * and their specs have different limits, the highest one applies.
+ * Checks the per-node replica limit (rule T5). One log entry may place several tasks of a service
+ * whose specs have different limits. The highest limit then applies.
  */
 function* checkReplicas(
   placed: readonly Task[],

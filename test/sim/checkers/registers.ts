@@ -13,8 +13,9 @@ import { judge, type Operation } from './linearizable.ts'
 const SHOWN = 12
 
 /**
- * An object's state, written as `label previous`. Every client write has a unique label: `label`
- * identifies the current spec, and `previous` the spec that a rollback would restore.
+ * An object's state, as a string of the form `label previous`. Each part is the unique label of a
+ * client write. `label` identifies the current spec, and `previous` identifies the spec that a
+ * rollback would restore.
  */
 type State = string
 
@@ -66,9 +67,9 @@ function nextOf(register: Register, { request, answer }: Call, state: State): re
       if (!isDone) return [state]
       return label === request.from && previous !== '' ? [`${previous} ${label}`] : []
     case 'remove':
-      // The removed object must be the one that the client meant, not a later one with the same
-      // name. The label from the object's creation tells them apart. Clients never create nodes, so
-      // for a node the id is enough.
+      // A removal must hit the object that the client meant, not a later object with the same name.
+      // Each object gets a unique label at creation, so compare that label. Nodes have no such
+      // label and are compared by id.
       if (isDone) return isSame(register, label, request.creation) ? [' '] : []
       return answer.kind === 'missing' && isThere(register, request, label) ? [] : [state]
     case 'read':
@@ -98,9 +99,9 @@ function isSame({ kind }: Register, label: string, creation: string): boolean {
 }
 
 /**
- * Whether the cluster could have refused the request in this way while the object's label was
- * `label`. A version conflict is always possible for services and nodes, because the cluster also
- * updates them on its own.
+ * Whether the recorded refusal is valid if the object held the write identified by `label`. A
+ * version conflict is always valid for services and nodes, because the cluster also updates them on
+ * its own.
  */
 function isRefusalPossible(
   register: Register,

@@ -20,8 +20,9 @@ export function selectRelevant(
   count: number,
 ): readonly string[] {
   const text = violations.join('\n')
-  // The report prefers trace lines about the objects that the violation names, such as tasks. It
-  // falls back to the named nodes, which match far more lines.
+  // Select the trace lines about the objects, such as tasks, that the violation mentions. If it
+  // mentions none, use the nodes that it mentions. Nodes are the second choice because they match
+  // far more lines.
   const objects = new Set(text.match(OBJECT) ?? [])
   const names = objects.size > 0 ? objects : new Set(text.match(NODE) ?? [])
   const isRelevant = (line: string, at: number): boolean =>

@@ -3,8 +3,8 @@
  * session (rule T9 in docs/simulator.md).
  *
  * If two hosts have the same node identity, the leader accepts one and refuses the other as a
- * clone. It must store none of the clone's reports. The checker uses the accepted host's heartbeats
- * to compute how long the clone must stay refused.
+ * clone. The leader must store none of the clone's reports. Each heartbeat from the accepted host
+ * extends the time for which the clone must be refused.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import type { AgentMessage, SessionMessage } from '../../../proto/gen/dispatcher.ts'
@@ -21,9 +21,9 @@ import type { Step, TaskStep } from './step.ts'
  */
 const REFUSED_MS = 8_000
 /**
- * The longest time for which the checker expects the leader to keep refusing a clone (a second host
- * with the same identity). The leader forgets a clone that has been silent for a minute, so this
- * value leaves a margin.
+ * An upper limit on how long the checker expects the leader to refuse a clone (a second host with
+ * the same identity). The leader forgets a clone after a minute of silence, so this limit is safely
+ * below one minute.
  */
 const REFUSAL_MAX_MS = 50_000
 
@@ -196,8 +196,8 @@ export class ReporterChecker {
   }
 
   /**
-   * Records the time on the leader's clock when a heartbeat reaches any manager. This is the
-   * earliest time at which the leader could receive the heartbeat.
+   * Called when a heartbeat reaches any manager. Records the current time on the leader's clock,
+   * which is the earliest time at which the leader can receive the heartbeat.
    */
   #heard(held: Held, sequence: number): void {
     if (this.#leader === undefined) return
@@ -206,8 +206,9 @@ export class ReporterChecker {
   }
 
   /**
-   * Processes the leader's response to a heartbeat. While the leader refuses a clone (a second host
-   * with the same identity), each answered heartbeat from the accepted host extends the refusal.
+   * Processes the leader's response to a heartbeat. The leader may be refusing a clone of the node
+   * (a second host with the same identity). Each answered heartbeat from the accepted host then
+   * prolongs that refusal.
    */
   #answered(held: Held, sequence: number): void {
     const heardMs = this.#heartbeats.get(held)?.get(sequence)
@@ -217,8 +218,9 @@ export class ReporterChecker {
     const { term, leaderId } = held.manager.manager?.status() ?? { term: 0, leaderId: 0 }
     const isPresent = this.#leader?.term === term && this.#leader.node.raftId === leaderId
     if (heardMs === undefined || !isPresent) return
-    // The leader must refuse the clone, a second host with the same identity, until `certainMs`.
-    // After that, the leader may accept the clone, so the checker no longer expects a refusal.
+    // A clone is a second host with the same node identity. The leader must refuse it until
+    // `certainMs`, but may accept it afterward. So stop tracking the refusal once that time has
+    // passed.
     if (this.#world.schedule.nowMs > refusal.certainMs) this.#refusals.delete(held.node.id)
     else refusal.certainMs = Math.max(refusal.certainMs, heardMs + REFUSED_MS)
   }

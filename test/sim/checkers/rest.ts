@@ -164,8 +164,8 @@ function isFinished(view: View, tasks: readonly Task[]): boolean {
   if (!hasEnded(newest)) return false
   if (condition === 'on-failure' && stateOf(newest) === 'complete') return true
   if (maxAttempts === 0) return false
-  // Count a job's attempts per run (iteration), not per spec version. One run can span several spec
-  // versions, because replacing a secret changes the spec.
+  // For a job, count the attempts in the current run (iteration) instead of those with the current
+  // spec version. The spec version can change during a run, for example when a secret is replaced.
   const isOfSameRow = (task: Task): boolean =>
     newest.jobIteration > 0
       ? task.jobIteration === newest.jobIteration
@@ -205,8 +205,8 @@ function isKeptAway(view: View, task: Task): boolean {
 }
 
 /**
- * Whether the update failed in this slot: the new task ended and is not being replaced, so the old
- * task keeps running.
+ * Whether the update failed in this slot. The new task has ended and gets no replacement, so the
+ * old task keeps running.
  */
 function wasGivenUp(tasks: readonly Task[], service: Service): boolean {
   return tasks.some(
@@ -220,8 +220,8 @@ function findLongHistory({ view, slots }: Survey, service: Service): string | un
   const limit = cluster?.spec?.taskHistoryLimit ?? 0
   if (limit < 0) return undefined
   for (const [slot, tasks] of slots) {
-    // Ended tasks from an ongoing update do not count toward the history limit. The managers keep
-    // them to track which slots the update has processed.
+    // Do not count an ongoing update's ended tasks toward the task history limit. The managers keep
+    // these tasks to know which slots the update has processed.
     const dead = tasks.filter(
       (task) =>
         !isWanted(task) &&
@@ -240,8 +240,9 @@ function findLongHistory({ view, slots }: Survey, service: Service): string | un
 }
 
 /**
- * Checks that a waiting task has a valid reason in its status, and that a task that should stop has
- * stopped unless its node is down (rules L4 and L7).
+ * Checks two rules for a task (L4 and L7):
+ * - If the task is waiting, its status must give a valid reason.
+ * - If the task should stop, it must have stopped, unless its node is down.
  */
 function findUnsettled(view: View, task: Task): string | undefined {
   const state = stateOf(task)
@@ -267,8 +268,9 @@ function findUnsettled(view: View, task: Task): string | undefined {
 }
 
 /**
- * Whether the task is still on a drained node after the drain deadline. Before the deadline, a task
- * may stay if it fits on no other node or its service's disruption budget is used up.
+ * Whether the task is still on a drained node after the drain deadline. Until the deadline, a task
+ * may stay for two reasons: it fits on no other node, or its service's disruption budget is used
+ * up.
  */
 function isOnDrained(view: View, task: Task): boolean {
   const node = view.nodes.get(task.nodeId)

@@ -28,8 +28,8 @@ export class SealChecker {
   /** The encryption key of each file being written, by path. */
   readonly #keys = new Map<string, string>()
   /**
-   * The encryption key of the most recently renamed log segment. The checker does not see a renamed
-   * file's new name, so it assigns this key to the next segment that is written.
+   * The encryption key of the log segment that was renamed last. The checker is not told a file's
+   * new name, so it uses this key for the next segment that is written.
    */
   #renamedKey: string | undefined;
 
@@ -49,9 +49,9 @@ export class SealChecker {
   }
 
   *#checkRecords(path: string, bytes: Uint8Array): Iterable<string> {
-    // A log segment is created under a temporary name and then renamed, and the checker does not
-    // see the new name. It therefore assumes that the next write to a segment belongs to the
-    // renamed one.
+    // A log segment is created under a temporary name and then renamed. The checker is not told the
+    // new name. So assume that the first segment written after a rename is the renamed file, and
+    // give it that file's key.
     if (this.#renamedKey !== undefined && path.endsWith(SEGMENT_SUFFIX)) {
       this.#keys.set(path, this.#renamedKey)
       this.#renamedKey = undefined

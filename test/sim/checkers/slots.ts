@@ -23,8 +23,8 @@ import {
 } from './task-facts.ts'
 
 /**
- * How long after a stop request the slot's next task must wait if the old task is never reported as
- * ended.
+ * How long a new task must wait for the old task in its slot if the old task is never reported as
+ * ended. The wait begins with the stop request.
  */
 const STOP_WAIT_MS = 60_000
 const STOP_GRACE_MS = 10_000
@@ -68,8 +68,9 @@ export class SlotChecker implements StepChecker {
     }
     const before = this.#taken.get(id) ?? 0
     const now = this.#countTaken(view, service)
-    // Include the waiting tasks in the limit for the next check. They may all get a node in the
-    // next log entry, which would legitimately increase the number of slots being replaced.
+    // Save the count for the next check, and add the tasks that are waiting for a node. The next
+    // log entry may place all of them, which legitimately raises the number of slots being
+    // replaced.
     this.#taken.set(id, now + countWaiting(view, id))
     const { parallelism = 1, order = 'stop-first' } = configOf(service) ?? {}
     if (parallelism > 0 && now > Math.max(parallelism, before))
@@ -78,10 +79,10 @@ export class SlotChecker implements StepChecker {
 
   /**
    * Returns how many slots the update is replacing. A slot counts until its new task has run or
-   * failed, unless that task fits on no node.
+   * failed. It does not count if that task fits on no node.
    *
-   * Slots with no running task and slots with two tasks are counted separately, because the
-   * parallelism limits each kind on its own. The result is the larger count.
+   * A slot that is being replaced has either no running task or two tasks. The parallelism limits
+   * these two groups separately, so the result is the size of the larger group.
    */
   #countTaken(view: View, service: Service): number {
     const down = new Set<string>()
@@ -106,8 +107,8 @@ export function isUnplaced(task: Task): boolean {
 }
 
 /**
- * Counts an update's new tasks that do not affect their slot yet, because they have no node or are
- * waiting while the old task runs.
+ * Counts an update's new tasks that have no effect on their slot yet. Such a task either has no
+ * node, or is waiting while the old task still runs.
  */
 function countWaiting(view: View, id: string): number {
   return [...view.tasks.by('service', id)].filter(
@@ -135,8 +136,8 @@ function isServed(view: View, task: Task): boolean {
 
 /**
  * Whether an update starts replacing the task's slot in this log entry. There are two cases:
- * - The update created `task` to replace a task that could have kept running.
- * - `task` already existed and has now become part of the update.
+ * - The update created `task` to replace an old task that could have kept running.
+ * - `task` already existed, and this entry marks it as belonging to the update.
  */
 function isTaker({ before, after }: Step, was: Task | undefined, task: Task): boolean {
   if (!task.madeByUpdate || was?.madeByUpdate === true) return false
@@ -153,8 +154,8 @@ function isTaker({ before, after }: Step, was: Task | undefined, task: Task): bo
 }
 
 /**
- * Whether the task is only a substitute for an earlier task in its slot. An update must have
- * created that earlier task with the current spec, and it must never have run.
+ * Whether the task merely takes the place of another new task that never ran. An update must have
+ * created that other task, in the same slot and with the current spec.
  */
 function standsIn({ before, after }: Pick<Step, 'before' | 'after'>, task: Task): boolean {
   const service = after.services.get(task.serviceId)
@@ -192,8 +193,10 @@ function isLetRun(task: TaskStep): task is TaskStep & { readonly after: Task } {
 }
 
 /**
- * Checks a task that the managers have just allowed to run. No other task of its slot may still be
- * running, unless the update order is start-first or the other task has to leave its node.
+ * Checks a task that the managers have just allowed to run. All other tasks of its slot must have
+ * stopped, with two exceptions:
+ * - The update order is `start-first`.
+ * - The other task has to leave its node.
  */
 function* checkLetRun({ before, after }: Step, task: Task): Iterable<string> {
   // With `start-first`, a new task may overlap with the old task in its slot, and with tasks that
@@ -221,8 +224,8 @@ function* checkLetRun({ before, after }: Step, task: Task): Iterable<string> {
 }
 
 /**
- * Whether the task is guaranteed to have stopped. Either its agent has reported this, or the agent
- * has been silent for so long that it must have stopped the task.
+ * Whether the task is guaranteed to have stopped. Either its agent has reported that, or the agent
+ * has been out of contact long enough to have stopped the task on its own.
  */
 function isOver(view: View, task: Task, nowMs: number): boolean {
   const node = view.nodes.get(task.nodeId)

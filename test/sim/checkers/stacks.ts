@@ -19,22 +19,23 @@ export class StackChecker implements StepChecker {
   /** The database images that have been healthy at least once. */
   readonly #healthy = new Set<string>()
   /**
-   * The migration images that may start, because the database of their deployment has been healthy.
+   * The images whose migration job is allowed to start, because the database of the same deployment
+   * has become healthy.
    */
   readonly #prepared = new Set<string>()
   /** The images whose migration has completed. */
   readonly #migrated = new Set<string>()
   /**
-   * The images whose migration must never run again, because it reported success before the job was
-   * rerun. A success that a lost node reports later does not count, because a user may have
-   * redeployed by then.
+   * The images whose migration job must never run again, because it reported success before it was
+   * rerun. A success that an unreachable node reports after the rerun does not count. A user may
+   * have redeployed by then, unaware of the success.
    */
   readonly #confirmed = new Set<string>()
   /** The images restored by a rollback. The start order rules do not apply to them. */
   readonly #restored = new Set<string>()
   /**
-   * The deployments seen so far in the stack's revisions. If one appears a second time, it is a
-   * rollback.
+   * The deployments seen so far in the stack's revision history. A revision that repeats one of
+   * them is a rollback.
    */
   readonly #deployments = new Set<string>();
 
@@ -59,8 +60,8 @@ export class StackChecker implements StepChecker {
   }
 
   /**
-   * Rebuilds the checker's records after `--force-new-cluster`, because the surviving manager's log
-   * may have more or fewer entries than this checker has seen.
+   * Rebuilds the checker's records after `--force-new-cluster`. The surviving manager's log may be
+   * shorter or longer than the log that this checker has seen.
    */
   restored(view: View): void {
     this.#migrated.clear()

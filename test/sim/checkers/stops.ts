@@ -1,21 +1,22 @@
 /**
- * Checks that an agent stops or removes a container only if a committed state requires it (rule T9
- * in docs/simulator.md). If an agent stops a running task that should keep running, it has acted on
- * stale state. These tasks are exempt:
- * - tasks that this host's agent never reported as running, even if a clone of the host did
+ * Checks that an agent stops or removes a container only if the committed state requires it (rule
+ * T9 in docs/simulator.md). An agent that stops a task that should keep running has acted on stale
+ * state. These tasks are exempt:
+ * - tasks that this host's agent never reported as running, even if another host with the same
+ *   identity did
  * - tasks that reached their limit of consecutive failed health checks
- * - tasks whose assignment was lost with the quorum
+ * - tasks whose assignment was lost in a quorum loss
  */
 import type { OperationKind } from '../../../agent/task.ts'
 import type { View } from '../../../manager/store/view.ts'
 import { TaskStateNumber } from '../../../proto/gen/types.ts'
 
 /**
- * Checks an operation of a node's agent against `view`, the committed state. Returns the problem,
- * if there is one.
- * - `hasRun`: the agent of this host has reported the task as running.
- * - `isUnhealthy`: enough health checks failed in a row.
- * - `isLost`: the task's assignment was lost with the quorum, and the agent has not received a new
+ * Checks that the committed state in `view` allows an agent to stop or remove a task's container.
+ * Returns the problem, if there is one. The operation has these flags:
+ * - `hasRun`: this host's agent has reported the task as running.
+ * - `isUnhealthy`: the task has reached its limit of consecutive failed health checks.
+ * - `isLost`: the task's assignment was lost in a quorum loss, and the agent has not received a new
  *   one.
  */
 export function checkEnding(

@@ -38,15 +38,16 @@ export function hasEnded(task: Task): boolean {
 }
 
 /**
- * Whether the task has a fence: its agent stops it when the agent loses contact with the managers.
+ * Whether the task is fenced, which means that its agent must stop it after losing contact with the
+ * managers.
  */
 export function isFenced(task: Task): boolean {
   return (task.spec?.disconnect?.stopAfterMs ?? 0) > 0
 }
 
 /**
- * Returns the longest outage of the task's node, in milliseconds, after which the task can still
- * reclaim its slot. Returns 0 if the task never reclaims its slot.
+ * Returns how long the task's node may be down before the task can no longer take its slot back
+ * from a replacement, in milliseconds. Returns 0 if the task can never take its slot back.
  */
 export function keepMsOf({ spec, jobIteration }: Task): number {
   const { disconnect } = spec ?? {}
@@ -55,7 +56,7 @@ export function keepMsOf({ spec, jobIteration }: Task): number {
 }
 
 /**
- * Returns the maximum time from a node going down until this fenced task has stopped, in
+ * Returns how long after its node is marked as down a fenced task is guaranteed to have stopped, in
  * milliseconds. A task is fenced if its agent must stop it after losing contact with the managers.
  */
 export function fenceMsOf({ spec }: Task): number {
@@ -73,13 +74,17 @@ export function isUpToDate(task: Task, service: Service): boolean {
   )
 }
 
-/** Whether the task was lost with its node and replaced, but may still return. */
+/**
+ * Whether the task was replaced because its node went down, but may still come back if the node
+ * returns.
+ */
 export function isMissing(task: Task): boolean {
   return task.lostClusterMs > 0 && isWanted(task)
 }
 
 /**
- * Whether one of the two tasks was placed to take over the other's resources after the other ends.
+ * Whether either task was placed so that it inherits the other task's resources when that task
+ * ends.
  */
 export function shareRoom(left: Task, right: Task): boolean {
   return left.takesRoomOf === right.id || right.takesRoomOf === left.id

@@ -70,9 +70,9 @@ export class TaskChecker implements StepChecker {
   readonly #reported = new Map<string, Set<string>>()
 
   /**
-   * Creates the checker. `wasCloned` returns whether a second host (a clone) ever had a node's
-   * identity. Published ports are not checked on such nodes, because the clone may have reported
-   * its own containers' ports.
+   * `wasCloned` returns whether a node ever had a clone (a second host with the same identity).
+   * Published ports are not checked on such nodes, because the clone may have reported the ports of
+   * its own containers.
    */
   constructor(wasCloned: (nodeId: string) => boolean = () => false) {
     this.#wasCloned = wasCloned
@@ -188,8 +188,8 @@ function* checkWrittenOnce(before: Task, after: Task): Iterable<string> {
 }
 
 /**
- * Checks that a task keeps its ports until it ends (rule T6). Its last report may omit them,
- * because an agent that lost its state does not know the ports.
+ * Checks that a task keeps its ports until it ends (rule T6). The report that ends the task may
+ * omit them, because an agent that lost its saved state no longer knows them.
  */
 function* checkPorts(before: Task, after: Task): Iterable<string> {
   if (hasEnded(after)) return

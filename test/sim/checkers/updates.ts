@@ -21,8 +21,8 @@ import { hasEnded, isUpToDate, isWanted, stateOf } from './task-facts.ts'
 /** How long an update monitors its new tasks if the service has no update config. */
 const MONITOR_MS = 5_000
 /**
- * An update's monitor period must be longer than its delay between tasks. If the configured period
- * is too short, the update uses the delay plus this margin.
+ * The margin by which an update's monitor period must exceed its delay between tasks. If the
+ * configured period is too short, the update uses the delay plus this margin instead.
  */
 const MARGIN_MS = 1_000
 
@@ -89,8 +89,8 @@ function* checkStatus(before: Service, after: Service): Iterable<string> {
 }
 
 /**
- * Whether one log entry could have completed a rollback and then moved on to the update state `is`.
- * The checker would not see the `rollback-completed` state in between.
+ * Whether the update may have reached the new state `is` by way of `rollback-completed`. Both
+ * transitions can happen in one log entry, and the checker then sees only the final state.
  */
 function isByCompletion(before: Service, is: State): boolean {
   const hasConverged = (before.updateStatus?.convergedClusterMs ?? 0) > 0
@@ -174,8 +174,8 @@ function isToRun(view: View, { nodeId, serviceId }: Task): boolean {
 }
 
 /**
- * Whether a manager may have told the task to stop before it ended. If one log entry contains both
- * changes, their order is unknown.
+ * Whether a manager may have told the task to stop before the task ended. If the stop request and
+ * the task's end are in the same log entry, either may have come first.
  */
 function isToldInTime(was: Task, task: Task): boolean {
   const wasOver = TaskStateNumber[stateOf(was)] >= TaskStateNumber.complete
@@ -198,8 +198,8 @@ function countSlots(view: View, id: string): number {
 }
 
 /**
- * Whether creating this task starts the update of its slot. The slot's update has already started
- * if the replaced task was itself created by an update to the same spec.
+ * Whether this new task is the first that the update creates in its slot. It is not the first if
+ * the task that it replaces was also created by an update to the same spec.
  */
 function isBegun({ before: view, after: now }: Step, { before, after }: TaskStep): boolean {
   if (before !== undefined || after?.madeByUpdate !== true) return false
@@ -210,8 +210,8 @@ function isBegun({ before: view, after: now }: Step, { before, after }: TaskStep
 }
 
 /**
- * Whether the slot has a new task because its old one exited on its own. A restarted task gets the
- * current spec anyway, so it does not count toward the update's parallelism.
+ * Whether the slot got its new task because the old task exited on its own. Such a replacement uses
+ * the current spec, but it is a restart and does not count toward the update's parallelism.
  */
 function isRestarted(view: View, serviceId: string, slot: string): boolean {
   const made = [...view.tasks.by('service', serviceId)].filter(
@@ -248,9 +248,9 @@ function* checkDelay({ before, after }: Step, id: string): Iterable<string> {
 type Busy = { readonly timeMs: number; readonly delayMs: number; readonly isAnyVersion?: boolean }
 
 /**
- * Returns the slots that the update is currently replacing. In such a slot, the new task has not
- * started yet or started less than `delayMs` ago. With `isAnyVersion`, tasks created by an earlier
- * update to the same spec also count as new.
+ * Returns the slots that the update is currently replacing. These are the slots whose new task has
+ * not started yet, or started less than `delayMs` ago. If `isAnyVersion` is set, the new task may
+ * also come from an earlier update to the same spec.
  */
 function listBusy(
   view: View,
@@ -268,8 +268,8 @@ function listBusy(
 }
 
 /**
- * Whether the task belongs to the current update. A task that was lost and replaced does not, even
- * though it may return with its node.
+ * Whether the task belongs to the current update. This excludes a task that was replaced because
+ * its node went down, even though the node may still return.
  */
 function isOfUpdate(task: Task, { specVersion }: Service): boolean {
   return task.madeByUpdate && task.specVersion === specVersion && task.lostClusterMs === 0

@@ -135,8 +135,8 @@ export class Chaos {
   }
 
   /**
-   * Upgrades the node to the newest version in the cluster, because the cluster may refuse older
-   * versions.
+   * Upgrades the node to the newest version that any node runs, because the cluster may refuse
+   * nodes with older versions.
    */
   #upgrade(node: SimNode): void {
     const newest = Math.max(...[...this.#world.nodes.values()].map(({ version }) => version))

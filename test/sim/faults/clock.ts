@@ -64,8 +64,8 @@ function signWrong(context: FaultContext, node: SimNode): boolean {
   const { world, random } = context
   const leader = world.findLeader()
   if (leader === undefined || leader === node || !age(context, node)) return false
-  // Usually set the signer's clock ahead. Nodes with the correct time then see the new certificate
-  // as not yet valid.
+  // In most cases, set the signing manager's clock ahead. Nodes with the correct time then see the
+  // new certificate as not yet valid.
   const sizeMs = DAY_MS + random.integer(4 * DAY_MS)
   const offsetMs = random.integer(4) > 0 ? sizeMs : eitherWay(context, sizeMs)
   // Any manager can sign a node's certificate, so skewing only the leader's clock may have no

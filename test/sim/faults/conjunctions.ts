@@ -16,8 +16,8 @@ import type { World } from '../world.ts'
 import type { Fault, FaultContext } from './fault.ts'
 
 /**
- * How long the leader's main thread stalls. During the stall, the fault transfers leadership to
- * another manager and back. A stall this short would not depose the leader by itself.
+ * How long the leader's main thread stalls while leadership moves to another manager and back. The
+ * stall alone is too short to make the leader step down.
  */
 const LONG_ROUND_MS = 2_800
 /**
@@ -43,13 +43,13 @@ const LAG_MS = 8_000
  */
 const FENCED_MS = 80_000
 /**
- * How often a fault cuts its network links again, because another fault may restore them when it
- * ends.
+ * The interval at which a fault re-cuts its network links. This is needed because another fault may
+ * restore the same links when it ends.
  */
 const CUT_AGAIN_MS = 500
 /**
- * How often, and how many times, a fault looks for a host with a fenced task. A task is fenced if
- * its agent must stop it after losing contact with the managers.
+ * The polling interval and the number of attempts when a fault searches for a host with a fenced
+ * task. A task is fenced if its agent must stop it after losing contact with the managers.
  */
 const FENCE_LOOK_MS = 10_000
 const FENCE_TRIES = 4
@@ -214,8 +214,8 @@ function readAt(world: World, node: SimNode): void {
 }
 
 /**
- * Makes two clients race to create a service with the same name. The second client must be refused,
- * but only after the first client's service is committed.
+ * Makes two clients race to create a service with the same name. The loser must get its error only
+ * after the winner's service is committed.
  */
 function writeTwice({ world, random }: FaultContext): boolean {
   const leader = world.findLeader()
@@ -227,8 +227,8 @@ function writeTwice({ world, random }: FaultContext): boolean {
     if (code === 'already-exists' && !world.checkers.wasThere(name))
       world.violation(`S10: ${name} was refused for a service that nobody has committed`)
   }
-  // Send two create requests with the same service name. If the leader changes before it processes
-  // them, either one may succeed.
+  // Send two requests that create a service with the same name. Either request may be the one that
+  // succeeds, because the leader may change before it processes them.
   for (let copy = 0; copy < 2; copy++) {
     const label = world.history.newLabel()
     const creation = newCreation(drawServiceSpec(name, label, random), label)

@@ -90,9 +90,10 @@ function slowDown(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Damages a manager's log, if the Raft group can survive without it. First it stops the manager and
- * waits for the leader to notice. Otherwise, the leader might count this manager toward the quorum
- * and allow another member to be demoted.
+ * Damages a manager's log, provided that the Raft group can survive without that log.
+ *
+ * The fault first stops the manager and waits for the leader to notice. Otherwise, the leader might
+ * still count this manager toward the quorum, and so let another member be demoted.
  */
 function damageLog(
   context: FaultContext,
@@ -176,8 +177,8 @@ function misdirect(context: FaultContext, node: SimNode): boolean {
 
 /** Copies a manager's log so that the `restoreLog` fault can restore it later. */
 function copyLog(_: FaultContext, node: SimNode): boolean {
-  // Do not copy the log of a Raft group's only member. The copy might be restored after other
-  // members have joined. The manager would then not know about them and would lead alone again.
+  // Do not copy the log if this manager is the only member of its Raft group. If that copy were
+  // restored after other members had joined, the manager would forget them and elect itself leader.
   const isAlone = (node.consensus?.confState.voters.length ?? 0) < 2
   if (node.manager === undefined || isAlone) return false
   copies.set(node, { raftId: node.raftId, copy: node.disk.snapshotDirectory(LOG) })
@@ -212,8 +213,8 @@ function bringForeignFile(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Returns another cluster's log files, encrypted with a key that repeats the byte `key`. Passing 7
- * gives the simulated cluster's own key.
+ * Returns the log files of another cluster. They are encrypted with a key in which every byte
+ * equals `key`. The simulated cluster's own key uses the byte 7.
  */
 function foreignLog(key: number): DirectoryCopy {
   const random = newSeededRandom('foreign')

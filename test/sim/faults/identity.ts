@@ -37,11 +37,11 @@ function expire(context: FaultContext, node: SimNode): boolean {
   const { epoch } = world.checkers
   world.schedule.after(10_000 + random.integer(30_000), () => {
     if (world.nodes.get(node.id) !== node) return
-    // A manager whose clock is behind may have accepted and renewed the expired certificate. In
-    // that case the node is still a member and must not be replaced.
+    // The certificate may be valid again, because a manager with a slow clock can accept and renew
+    // an expired one. The node is then still in the cluster and must not be replaced.
     if (node.claims !== undefined && node.claims.notAfterMs > world.wallMs()) return
     // Normally, the simulated operator replaces a node whose certificate has expired. If the fault
-    // phase is over or quorum was lost, the node just gets a valid certificate instead.
+    // phase is over or quorum was lost, give the node a valid certificate instead.
     const isMissed = world.lost.size > 0 || world.checkers.epoch !== epoch
     // The quorum may now depend on this manager, for example because another manager was demoted.
     // In that case, give it a valid certificate instead of replacing it.
@@ -172,16 +172,16 @@ function clone({ world, random }: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * A clone (a second host with the same identity) leaves wrong task reports behind. The original
- * host needs this much contact with the managers to correct them.
+ * How long a host needs contact with the managers to correct the wrong task statuses that its clone
+ * reported. A clone is a second host with the same identity.
  */
 const CLONE_SETTLES_MS = 30_000
 const LOOK_MS = 1_000
 
 /**
  * Removes a node from `world.cloned` after its clone (a second host with the same identity) is
- * gone. The clone may have left wrong task reports behind. So this first waits until the original
- * host has had enough contact with the managers to correct them.
+ * gone. The clone may have reported wrong task statuses. So the removal waits until the original
+ * host has had time to correct them.
  */
 export function settleLater(world: World, node: SimNode, toldMs = 0): void {
   if (toldMs >= CLONE_SETTLES_MS) {

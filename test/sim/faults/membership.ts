@@ -51,9 +51,9 @@ function loseLog(context: FaultContext, node: SimNode): boolean {
 }
 
 /**
- * Crashes the node and waits until the leader notices. Then it calls `act` if all other members are
- * healthy. Without the wait, the leader might count the crashed node toward the quorum and allow
- * another member to be demoted.
+ * Crashes the node, waits until the leader notices, and then calls `act` if all other members are
+ * healthy. Without the wait, the leader might still count the crashed node toward the quorum, and
+ * so let another member be demoted.
  */
 function whenMissed({ world, later }: FaultContext, node: SimNode, act: () => void): void {
   node.crash('none')

@@ -59,8 +59,8 @@ function partition(context: FaultContext): boolean {
 }
 
 /**
- * Partitions the network so that the leader's side has at most half of the other managers, and some
- * workers.
+ * Partitions the network into two sides. The leader's side gets some workers and at most half of
+ * the other managers.
  */
 function isolateLeader(context: FaultContext): boolean {
   const { world, random } = context

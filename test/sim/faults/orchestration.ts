@@ -74,9 +74,8 @@ function drainInUpdate(context: FaultContext): boolean {
 function drain(world: World, node: Node): void {
   if (node.spec === undefined) return
   const from = labelOf(node)
-  // Each write stores a unique label in the object, prefixed with the label from the object's
-  // creation. A node has no such label because clients do not create nodes, so its id is the
-  // prefix.
+  // Each write tags the object with a unique label, and all labels of one object share a prefix. A
+  // node has no label before its first update, so use its id as the prefix.
   const to = world.history.nextLabel(from === '' ? node.id : from)
   const annotations = withLabel(node.spec.annotations, to)
   const spec = { ...node.spec, annotations, availability: 'drain' as const }
@@ -99,8 +98,8 @@ function loopService(context: FaultContext): boolean {
   const service = beginUpdate(context)
   if (service === undefined) return false
   world.crashLoops.add(service.id)
-  // The crash loop ends after a random time. This timer must fire even if the fault phase ends
-  // first, or the service would never become stable.
+  // End the crash loop after a random time. Use a timer that also fires after the fault phase has
+  // ended, or the service would crash forever.
   world.schedule.after(5_000 + random.integer(25_000), () => world.crashLoops.delete(service.id))
   return true
 }

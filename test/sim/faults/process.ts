@@ -133,8 +133,8 @@ function restartInTurn(context: FaultContext): boolean {
 }
 
 /**
- * Upgrades the node to the next version of tsswarm. If the node is already ahead of the cluster
- * version, it is downgraded by one version instead.
+ * Upgrades the node to the next version of tsswarm. If the node's version is already newer than the
+ * cluster's, downgrades it by one version instead.
  */
 function changeVersion({ world }: FaultContext, node: SimNode): boolean {
   const isNew = node.version > world.clusterVersion

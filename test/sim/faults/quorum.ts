@@ -22,14 +22,17 @@ import type { Fault, FaultContext } from './fault.ts'
  */
 const DECIDE_MS = 3_000
 const DECIDE_SPREAD_MS = 10_000
-/** The maximum time that the surviving manager is starved of log entries before quorum is lost. */
+/**
+ * The maximum time for which the fault withholds log entries from the manager that will survive the
+ * quorum loss.
+ */
 const LAG_MAX_MS = 3_000
 const LOOK_MS = 500
 const RETURN_SPREAD_MS = 20_000
 /**
- * An old manager that does not know any member of the new Raft group cannot learn that it is
- * excluded. After this timeout, the simulated operator removes the node and rejoins its host as a
- * new manager.
+ * After `--force-new-cluster`, an old manager can learn that its Raft group was replaced only from
+ * a member of the new group. If it knows no such member for this long, the simulated operator
+ * removes the node. The host then rejoins as a new manager.
  */
 const STRANGER_MS = 10_000
 
@@ -57,8 +60,8 @@ function loseQuorum({ world, random }: FaultContext): boolean {
   for (const node of gone) world.lost.add(node.id)
   const decideMs = DECIDE_MS + random.integer(DECIDE_SPREAD_MS)
   world.schedule.after(lagMs, () => {
-    // Cancel the fault if the membership changed in the meantime, because the remaining managers
-    // might still form a quorum.
+    // Cancel the fault if the Raft membership has changed in the meantime. Killing the chosen
+    // managers might then not destroy the quorum.
     if (!isSame(voters, findVoters(world) ?? [])) {
       for (const node of gone) {
         world.lost.delete(node.id)
@@ -96,8 +99,8 @@ function starve(world: World, node: SimNode, ms: number): void {
 }
 
 /**
- * Restarts the lost managers in `gone`, one at a time. Each one waits until no other member of the
- * old Raft group is running or could restart on its own.
+ * Restarts the lost managers in `gone`, one at a time. Each restart waits until no other member of
+ * the old Raft group is running or could restart on its own.
  */
 export function bringBack(world: World, gone: readonly SimNode[]): void {
   const [next, ...rest] = gone
@@ -116,9 +119,9 @@ export function bringBack(world: World, gone: readonly SimNode[]): void {
 }
 
 /**
- * Whether the node could still act as a manager of an old Raft group, now or after a restart. It
- * could until it learns that a newer group has excluded it. Returns false for a node that stays
- * down or unreachable for the rest of the run.
+ * Whether the node could act as a manager of an old Raft group, now or after a restart. This is
+ * possible until the node learns that `--force-new-cluster` replaced its group. Returns false for a
+ * node that is being kept down or unreachable.
  */
 function mayReturn(world: World, node: SimNode): boolean {
   if (world.lost.has(node.id) || world.core?.has(node.id) === false) return false
@@ -130,9 +133,9 @@ function isOld(world: World, { raftId, epoch }: SimNode): boolean {
 }
 
 /**
- * Watches the nodes of the former Raft group until they learn that the new group excludes them.
- * This includes nodes that were removed from the former group without noticing. The nodes in `gone`
- * have not returned yet and are not watched.
+ * After `--force-new-cluster`, watches each node of the old Raft group until it learns that its
+ * group was replaced. This includes nodes that were removed from the old group but have not
+ * noticed. The nodes in `gone` are skipped, because they are not back yet.
  */
 export function watchOverRest(world: World, epoch: number, gone: readonly SimNode[]): void {
   for (const node of world.nodes.values())
@@ -140,8 +143,8 @@ export function watchOverRest(world: World, epoch: number, gone: readonly SimNod
 }
 
 /**
- * Waits until the node learns that a new Raft group excludes it, then adds it to the new group or
- * demotes it to a worker.
+ * Waits until the node learns that `--force-new-cluster` has replaced its Raft group. Then adds the
+ * node to the new group or demotes it to a worker.
  */
 function watchOver(world: World, node: SimNode, strangeMs = 0): void {
   if (world.nodes.get(node.id) !== node || !isOld(world, node)) return
@@ -164,8 +167,8 @@ function watchOver(world: World, node: SimNode, strangeMs = 0): void {
 }
 
 /**
- * Whether this running manager is unable to find the new Raft group that replaced the lost quorum.
- * This happens if neither its Raft log nor its agent has the address of any new member.
+ * Whether this running manager cannot find the new Raft group after `--force-new-cluster`. This is
+ * the case if neither its Raft log nor its agent has the address of any member of that group.
  */
 function isStranger(world: World, node: SimNode): boolean {
   const { manager, shutOutBy } = node

@@ -33,8 +33,8 @@ const TAIL_MS = 8_000
 const PARTED_MS = 5_000
 const LOOK_MS = 20
 /**
- * How long a restarted member is partitioned with a stalled main thread. The stall is short enough
- * that the member can still be elected.
+ * How long a restarted member stays partitioned and has its main thread stalled. The stall is too
+ * short to keep the member from being elected.
  */
 const STALL_MS = 2_800
 /** How long to wait before promoting a demoted manager again. */
@@ -58,12 +58,12 @@ export const tailFaults: readonly Fault[] = [
 ]
 
 /**
- * Makes a new leader overwrite log entries that exist only on one follower, which has a slow disk.
- * This covers two cases:
- * - The new leader's log ends before these entries. The slow disk then writes the old entries and
- *   their replacements together.
+ * Leaves log entries on only one follower, which has a slow disk, and makes a new leader overwrite
+ * them. This covers two cases:
+ * - The new leader's log is too short to conflict with these entries at first. The follower then
+ *   writes the old entries and their replacements to disk together.
  * - The new leader has different entries at the same indexes. The follower then rejects the
- *   leader's first append, and the rejection has to wait for the slow disk.
+ *   leader's first append, but cannot send the rejection until its disk catches up.
  */
 function leaveTail(context: FaultContext): boolean {
   const { world, later } = context
@@ -91,8 +91,8 @@ function leaveTail(context: FaultContext): boolean {
 }
 
 /**
- * Calls `done` when one of the nodes becomes the leader, or after a timeout of a few seconds. Half
- * of the time, it skips the first leader and waits for a second one.
+ * Calls `done` when one of the nodes becomes the leader, or after a timeout of a few seconds. With
+ * a probability of 50%, it waits for the second leader instead of the first.
  */
 function whenLed(
   { world, random, later }: FaultContext,
@@ -137,9 +137,9 @@ function dieUncommitted(context: FaultContext): boolean {
 }
 
 /**
- * Removes one member from the Raft group, then restarts another member that knows of the removal.
- * The restarted member has a slow main thread and cannot reach the others. Its election timer may
- * therefore expire before it has applied the removal.
+ * Removes member A from the Raft group, then restarts member B, which knows that the removal is
+ * committed. B cannot reach the other members, and its main thread is slow. So B's election timer
+ * may expire before B has applied the removal.
  */
 function returnBehindChange(context: FaultContext): boolean {
   const { world, random, later } = context
@@ -159,8 +159,8 @@ function returnBehindChange(context: FaultContext): boolean {
     if (world.schedule.nowMs > untilMs) return
     if (JSON.stringify(leader.consensus?.confState) === before) later(LOOK_MS, look)
     else {
-      // Write another entry, because the member learns that the membership change is committed only
-      // from the leader's next entry.
+      // Write more entries, because the follower learns that the membership change is committed
+      // only when the leader sends it another entry.
       writeAt(context, leader)
       later(WRITTEN_MS, () => restartAlone(context, node))
     }

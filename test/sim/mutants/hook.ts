@@ -14,8 +14,8 @@ const name = process.env[MUTANT_VARIABLE]
 if (name === undefined) throw new Error(`no mutant is named in ${MUTANT_VARIABLE}`)
 const mutant = getMutant(name)
 const url = urlOf(mutant)
-// Plant the bug eagerly, so that a mutant that no longer matches the code fails immediately, even
-// if its file is never loaded.
+// Apply the mutant (a deliberately planted bug) to the source text right away. A mutant that no
+// longer matches the source then fails at startup, even if its file is never imported.
 const source = plant(mutant, readFileSync(new URL(url), 'utf8'))
 
 registerHooks({

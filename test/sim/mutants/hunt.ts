@@ -83,8 +83,8 @@ async function passesWithout(seed: number): Promise<boolean> {
 }
 
 /**
- * Implements `--mutant NAME --seeds N [--from S]`. Prints the seed that found the mutant and the
- * command to replay it. Returns whether the mutant was found.
+ * Implements `--mutant NAME --seeds N [--from S]`, which searches for a seed that exposes one
+ * planted bug. Prints that seed and the command to replay it. Returns whether a seed was found.
  */
 export async function huntOne(name: string, seeds: Seeds): Promise<boolean> {
   const mutant = getMutant(name)

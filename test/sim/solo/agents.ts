@@ -38,8 +38,8 @@ export const GOOD_MOODS: Moods = { rejected: 0, failed: 0, ended: 0, sick: 0 }
 export type Now = { readonly nowMs: number; readonly wallMs: number }
 
 /**
- * The stub managers' interface to the simulated leader: its term and state, and functions for
- * sending it writes and heartbeats.
+ * The interface through which the stub managers reach the simulated leader. It exposes the leader's
+ * term and state, and accepts writes and heartbeats.
  */
 export type Link = {
   readonly term: number
@@ -48,8 +48,8 @@ export type Link = {
   isIdle(): boolean
   submit(request: WriteRequest): void
   /**
-   * Reports a heartbeat to the leader. Returns whether the node counts as ready, or undefined if
-   * the leader refuses this agent process.
+   * Reports a heartbeat to the leader. Returns whether the leader considers the node ready, or
+   * undefined if the leader refuses this agent process.
    */
   beat(nodeId: string, instance: string): boolean | undefined
 }

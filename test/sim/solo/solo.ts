@@ -154,8 +154,8 @@ class Solo {
   }
 
   /**
-   * Checks that containers run only where their tasks should run, and that each running task has a
-   * container (rule L2).
+   * Checks rule L2: every running container belongs to a task that should run, and every running
+   * task has a container.
    */
   #findStray(): string | undefined {
     for (const agent of this.#agents) {
@@ -215,8 +215,8 @@ class Solo {
   }
 
   /**
-   * Adds a host to the cluster while there is no leader. With no leader to propose the log entry
-   * that creates the node, this method applies it directly.
+   * Adds a host to the cluster. There is no leader at this point, so the log entry that creates the
+   * node is applied directly instead of being proposed.
    */
   #join(): void {
     const id = `w${++this.#hosts}`
@@ -251,8 +251,8 @@ class Solo {
     const isShort = this.#random.integer(4) === 0
     let looks = 0
     const isOver = (): boolean => isShort && looks++ > 3
-    // Advance the leader's clock in small steps. The leader would mistake a jump of eight seconds
-    // for a stall of its own process.
+    // Advance the leader's clock in small steps. If the clock jumped by eight seconds, the leader
+    // would conclude that its own process had stalled.
     while (this.#tickedMs < this.#nowMs) {
       this.#tickedMs = Math.min(this.#nowMs, this.#tickedMs + TICK_MS)
       this.#leadership.tick(this.#tickedMs, true)

@@ -97,8 +97,8 @@ export class Client {
       }
       this.counts.acknowledged++
       const id = outcome.id || write.seen?.id || ''
-      // Replacing a secret's data creates a new object with a new id. The client has seen no
-      // version of that object, so skip the version check.
+      // Skip the version check if the write returned a new id, which happens when a secret's data
+      // is replaced. The client has never read that new object.
       const isSeen = request.kind !== 'remove' && id === write.seen?.id
       const seen = isSeen ? write.seen?.version : undefined
       this.#world.checkers.acknowledged(outcome.index, { table: TABLES[kind], id, name, seen })
@@ -150,7 +150,10 @@ export class Client {
     for (const service of view.services.list()) this.#checkDone(view, service)
   }
 
-  /** Checks that the API response counts each of a job's completed slots exactly once (rule J2). */
+  /**
+   * Checks that the API reports the correct number of completed tasks for a job: one per completed
+   * slot (rule J2).
+   */
   #checkDone(view: View, service: Service): void {
     if (service.jobStatus === undefined) return
     const told = serviceStatusToJson(view, service)['CompletedTasks']

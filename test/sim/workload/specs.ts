@@ -153,9 +153,9 @@ function drawRestart(random: SeededRandom): RestartPolicy | undefined {
 }
 
 /**
- * Chooses a service's update config or rollback config. `last` is a third possible failure action,
- * besides `pause` and `continue`. It can be `rollback` only for an update config, because a
- * rollback cannot be rolled back.
+ * Chooses a service's update config or rollback config. The failure action is `pause`, `continue`
+ * or the value of `last`. Pass `rollback` as `last` only for an update config, because a rollback
+ * cannot be rolled back.
  */
 function drawUpdate(
   random: SeededRandom,
