@@ -1,14 +1,13 @@
 /**
  * Checks that a leader marks a node as down only after ten seconds without a heartbeat (rule L6 in
- * docs/simulator.md). A heartbeat counts if it reached a healthy manager that knew the leader and
- * could reach it. The checker allows for three special cases:
- * - A cut link may lose a heartbeat in transit, so a violation requires three ignored heartbeats.
- * - An agent process that sent only one heartbeat may have died before it was forwarded.
+ * docs/simulator.md). A heartbeat counts if it reached a healthy manager that could forward it.
+ * - A cut link can lose a heartbeat, so a violation requires at least three heartbeats.
+ * - If an agent process sent only one heartbeat, it does not count. The process may have died
+ *   before the heartbeat was forwarded.
  * - Heartbeats from a clone (a second host with the same identity) do not count while the leader
- *   refuses it (docs/sessions.md).
+ *   refuses the clone (docs/sessions.md).
  *
- * The checker reads the leader's decision from its log output, because the commit may come much
- * later.
+ * The checker reads the leader's decision from its log output, because the commit may come later.
  */
 import type { SimNode } from '../sim-node.ts'
 import type { World } from '../world.ts'
