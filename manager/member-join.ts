@@ -54,9 +54,9 @@ export function planMemberJoin(
   // The join request contains the Raft id of a former member. This id is no longer valid, so the
   // node must join again with an empty data directory.
   if (request.raftId !== 0) return { member: undefined, change: undefined }
-  // A member asks for a new Raft id only after losing its data directory. This member is connected,
-  // so it still has its directory, and the request must be stale. Accepting it would remove the
-  // node's current membership.
+  // A member asks for a new Raft id only after losing its data directory. This member is still
+  // connected under its current id, so it has not lost the directory, and the request must be
+  // stale. Accepting the request would remove a valid member.
   if (known?.isConnected === true)
     throw new SwarmError(
       'unavailable',

@@ -121,9 +121,9 @@ export class MemberRequests {
   }
 
   /**
-   * Rate-limits requests to remove Raft members. Returns the ids whose removal should be requested
-   * now. The result is empty if a recent request already covered all of `raftIds`. Otherwise it
-   * contains all of them.
+   * Rate-limits requests to remove Raft members. Returns an empty list if all of `raftIds` were
+   * included in a recent request. Otherwise returns `raftIds`, and the caller should request their
+   * removal now.
    */
   leave(raftIds: readonly number[], nowMs: number): readonly number[] {
     if (raftIds.length === 0) return []

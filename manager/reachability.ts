@@ -1,8 +1,8 @@
 /**
- * Reachability determines whether the other managers can connect to this one's control port. They
- * cannot if the port is closed, or if this manager has a wrong clock or an expired certificate. The
- * manager can still win an election, because Raft uses a different port. As the leader, it would
- * then get no heartbeats from other managers' agents.
+ * Reachability determines whether the other managers can connect to this manager's control port. A
+ * closed port, a wrong clock or an expired certificate can prevent that. Such a manager could still
+ * win an election, because Raft uses a different port. But as the leader, it would miss the
+ * heartbeats of agents that are connected to other managers.
  *
  * To detect this, the managers regularly probe each other by connecting to the control port. A
  * manager may lead only while it receives probes from a quorum. `consensus.ts` enforces this.
@@ -14,9 +14,9 @@ import type { MemberState } from './consensus/consensus-interface.ts'
 const VERSION = 3
 const PROBE_INTERVAL_MS = 1_000
 /**
- * A member that has sent no probe for this long is considered unable to reach this manager. The
- * value is half the default timeout for marking a silent node as down. An unreachable leader
- * therefore notices the problem before it wrongly marks nodes as down.
+ * If a member sends no probe for this long, it is assumed to be unable to reach this manager. This
+ * is half the default timeout for marking a silent node as down. A leader that others cannot reach
+ * therefore notices this before it wrongly marks their nodes as down.
  */
 const SILENT_MS = 5_000
 
@@ -50,8 +50,8 @@ export class Reachability {
   tick(nowMs: number, clusterVersion: number): boolean {
     this.#nowMs = this.#time.at(nowMs)
     if (clusterVersion < VERSION) {
-      // Managers send no probes at older cluster versions, so missing probes do not mean that this
-      // manager is unreachable.
+      // Probing is disabled at older cluster versions. Clear the probe times, so that the lack of
+      // probes does not make this manager look unreachable.
       this.#probedMs.clear()
       return false
     }

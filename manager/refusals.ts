@@ -4,10 +4,7 @@
  */
 import { SwarmError } from '../lib/errors.ts'
 
-/**
- * The error for a request that another manager forwarded here although this manager is not the
- * leader.
- */
+/** The error that a non-leader returns when another manager forwards a request to it. */
 export function newNotLeader(): SwarmError {
   return new SwarmError('unavailable', 'this manager is not the leader', { retriable: true })
 }

@@ -88,7 +88,8 @@ export const ADMIN: ApiCaller = {
 }
 
 /**
- * The anonymous caller of a public route. It has no permissions, and its token ID matches no token.
+ * Represents an unauthenticated caller of a public API endpoint. It has no permissions, and its
+ * token ID matches no token.
  */
 export const NOBODY: ApiCaller = {
   ...ADMIN,
@@ -105,8 +106,8 @@ export function findPermissions(view: View, role: string): readonly string[] | u
 }
 
 /**
- * Returns a copy of the identity that is restricted to the rights it shares with the given built-in
- * role.
+ * Returns a copy of the identity whose rights are capped at those of the given built-in role. The
+ * copy never gains a right that the identity lacks.
  */
 export function narrow({ tokenId, narrowedTo }: Identity, role: string): Identity {
   if (role === '' || role === 'admin') return { tokenId, narrowedTo }
@@ -223,7 +224,10 @@ export function checkUnscoped(caller: ApiCaller, action: string): void {
     throw newDenial(caller, `may not ${action}, because it is limited to stacks or labels`)
 }
 
-/** Returns the labels that put an object in the caller's scope, formatted for an error message. */
+/**
+ * Returns a phrase for error messages that lists the labels an object needs for this caller to
+ * access it.
+ */
 export function formatScope({ stacks, labels }: ApiCaller): string {
   const all = [...labels].map(([name, value]) => `${name}=${value}`).join(' and ')
   const choices = [...stacks.map((stack) => `${STACK_LABEL}=${stack}`), ...(all ? [all] : [])]

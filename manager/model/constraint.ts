@@ -15,7 +15,10 @@ export type Constraint = {
   readonly value: string
 }
 
-/** The constraint operators. If a string contains both, the one listed first wins. */
+/**
+ * The constraint operators, in the order they are searched for. A constraint that contains both is
+ * split at `==`.
+ */
 const OPERATORS = ['==', '!='] as const
 const KEY = /^[a-z_][a-z0-9\-_.]+$/i
 const VALUE = /^[a-z0-9:\-_ \t\n\f\r.*()?+[\]\\^$|/]+$/i

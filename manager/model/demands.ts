@@ -1,7 +1,8 @@
 /**
  * Demands are a task's requirements on a node: constraints, platforms, and the drivers and MTUs of
  * its networks. They do not depend on what else runs on the node. The scheduler uses them to choose
- * a node. An update also checks them before it stops a task to make room for the task's successor.
+ * a node. A rolling update also checks that a node meets them before it stops an old task to make
+ * room there.
  */
 import { isEncrypted } from '../../proto/encryption.ts'
 import type { Network, Node } from '../../proto/gen/objects.ts'
@@ -20,8 +21,8 @@ export type NetworkDemand = {
 export type Demands = {
   readonly constraints: readonly Constraint[]
   /**
-   * The requirements that the task's networks place on a node. The networks themselves are not
-   * stored, because many networks have identical requirements.
+   * The requirements that the task's networks place on a node. Only the requirements are stored,
+   * not the networks, so that the many networks with identical requirements can be treated alike.
    */
   readonly networks: readonly NetworkDemand[]
   readonly platforms: readonly Platform[]

@@ -85,9 +85,9 @@ function isDirtyBy(
 }
 
 /**
- * Returns whether this task's successor would run the same program with the same settings. This
- * compares the task's spec with the service's current spec, ignoring placement and registry
- * credentials.
+ * Returns whether the task's spec matches the service's current spec, ignoring placement and
+ * registry credentials. If so, a replacement task would run the same program with the same
+ * settings.
  */
 export function isSameProgram(task: Task, service: Service): boolean {
   return !compareSpecs(task, service).more

@@ -13,14 +13,14 @@ import type { TaskSpec } from '../../proto/gen/specs.ts'
 import { isJobTask } from './task.ts'
 
 /**
- * How long a node may be marked as down and still get its tasks back, unless their service sets its
- * own rule. The value covers a 30 s network outage, plus up to 10 s for the agent to find a
- * manager.
+ * If a node that is marked as down returns within this time, it gets its tasks back. Services can
+ * override this default. The value covers a 30 s network outage, plus up to 10 s for the agent to
+ * find a manager.
  */
 export const SHORT_OUTAGE_MS: number = 45 * SECOND_MS
 /**
- * With the `Keep` disconnect option, a node that is down gets its original task back if it returns
- * within this time. The service's `lostAfterMs` applies instead if it is longer.
+ * With the `Keep` disconnect option, a node that went down keeps its original task if it returns
+ * within this time. If the service's `lostAfterMs` is longer, that value is used instead.
  */
 const KEEP_MAX_MS = DAY_MS
 
@@ -38,9 +38,9 @@ const STOP_MARGIN_MS = 10 * SECOND_MS
 const RATE = { of: 11, in: 9 } as const
 
 /**
- * Returns the time from when a node is marked as down until a container with this spec is
- * guaranteed to have stopped, in milliseconds. This applies only if the spec tells the agent to
- * stop the container after losing contact with the managers. Otherwise returns 0.
+ * A spec can tell the agent to stop its container after losing contact with the managers. Returns
+ * how long to wait, after the node is marked as down, until that container is guaranteed to have
+ * stopped. The result is in milliseconds, and is 0 if the spec has no such setting.
  */
 export function getFenceMs(spec: TaskSpec | undefined): number {
   const stopAfterMs = spec?.disconnect?.stopAfterMs ?? 0
@@ -74,8 +74,8 @@ export function isKept(task: Task): boolean {
 }
 
 /**
- * Returns how long a node can be down before the task loses its slot for good, in milliseconds.
- * Returns 0 if the task can never get its slot back.
+ * Returns how long the task's node can be down and still keep the task when it returns, in
+ * milliseconds. Returns 0 if the task is never reinstated once it has been replaced.
  */
 export function getKeepMs(task: Task): number {
   const disconnect = task.spec?.disconnect

@@ -1,7 +1,7 @@
 /**
- * Compares settings that mean the same thing but are written differently by different clients.
+ * Recognizes settings that mean the same thing but are written differently by different clients.
  * `docker stack deploy` and `tsswarm stack deploy` turn the same Compose file into slightly
- * different specs, and switching between them must not restart a stack's tasks.
+ * different specs. Switching between the two commands must not restart a stack's tasks.
  */
 import { isEqual } from '../../lib/equal.ts'
 import {
@@ -96,8 +96,8 @@ function withoutDigest(image: string): string {
 }
 
 /**
- * Returns the requested spec, with each field set to its previous value if the old and new values
- * are equivalent. If all fields are equivalent, the result equals the previous spec.
+ * Returns the requested spec, but keeps the previous value of each field whose new value means the
+ * same thing. If no field changes in meaning, the result equals the previous spec.
  */
 export function keepEquivalent(before: ServiceSpec, asked: ServiceSpec): ServiceSpec {
   const spec = keepFields(before, asked, SERVICE)

@@ -123,7 +123,10 @@ export function claimGeneric(
   })
 }
 
-/** Returns a node's resources in use after adding (`sign` 1) or removing (`sign` -1) a task. */
+/**
+ * Returns a node's generic resource usage, updated for one task's resources (`given`). They are
+ * added if `sign` is 1, and removed if it is -1.
+ */
 export function withClaims(
   claims: Claims,
   given: readonly GenericResource[],
@@ -150,8 +153,8 @@ function countLeft(kind: string, total: readonly GenericResource[], claims: Clai
   const named = ofKind.filter(({ name }) => name !== '')
   const used = taken.count + taken.names.size
   if (named.length === 0) return ofKind.reduce((sum, { count }) => sum + count, -used)
-  // A task may still hold a named resource that was removed from the node's list. Such a resource
-  // does not reduce the free count.
+  // Count the free names directly instead of subtracting. A task may still hold a named resource
+  // that the node no longer offers, and that must not reduce the count.
   const free = named.filter(({ name }) => !taken.names.has(name)).length
   return free - taken.count
 }

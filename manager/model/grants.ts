@@ -22,8 +22,9 @@ const PLAIN_GRANTS = [
  */
 const VALUE_GRANTS = ['host-path', 'device', 'capability', 'secret', 'config', 'network', 'volume']
 /**
- * Matches the grants whose value is a name. Only these values may end with the wildcard `*`. A path
- * may not, because the paths that it would match can contain symlinks.
+ * Matches grants that refer to an object by name, such as `secret=db`. Only these grants may end
+ * with the wildcard `*`. Grants for host paths may not, because a matching path could contain
+ * symlinks.
  */
 const NAME_GRANTS = /^(?:secret|config|network|volume)=/
 
@@ -111,8 +112,9 @@ function listMountGrants(mount: Mount): readonly string[] {
   if (mount.type !== 'bind') return listVolumeGrants(mount.volumeOptions)
   if (API_SOCKETS.includes(mount.source)) return ['api-socket']
   const isReadOnly = mount.readOnly && !mount.readOnlyNonRecursive
-  // A path that contains a template or ends with `:ro` needs the unrestricted `host-path` grant.
-  // Otherwise, a writable mount of `/data:ro` would match the read-only grant for `/data`.
+  // Two kinds of paths need the unrestricted `host-path` grant. The real value of a path with a
+  // template is not known yet. A path ending in `:ro` is ambiguous: a writable mount of `/data:ro`
+  // would match the read-only grant for `/data`.
   if (mount.source.includes(TEMPLATE) || mount.source.endsWith(READ_ONLY)) return ['host-path']
   return [`host-path=${mount.source}${isReadOnly ? READ_ONLY : ''}`]
 }
@@ -152,8 +154,8 @@ function listAttachmentGrants(view: View, caller: ApiCaller, target: string): re
 }
 
 /**
- * Returns the grants that a task needs for its secrets, configs and volumes that are outside the
- * caller's scope.
+ * Returns the grants (extra permissions) needed because the task uses secrets, configs or volumes
+ * outside the caller's scope.
  */
 function listForeignGrants(view: View, caller: ApiCaller, task: TaskSpec): readonly string[] {
   const files = (['secret', 'config'] as const).flatMap((kind) =>
@@ -182,8 +184,9 @@ export function isOwnName(view: View, caller: ApiCaller, name: string): boolean 
 }
 
 /**
- * Returns a stack that may own this name and is outside the caller's scope. The longest matching
- * stack name wins: if both `shop` and `shop_eu` exist, `shop_eu_data` belongs to `shop_eu`.
+ * Objects in a stack are named `<stack>_<name>`. Returns a stack outside the caller's scope that
+ * this name could belong to, if there is one. The longest matching stack name wins: if both `shop`
+ * and `shop_eu` exist, `shop_eu_data` belongs to `shop_eu`.
  */
 export function findForeignStack(view: View, caller: ApiCaller, name: string): string | undefined {
   const own = caller.stacks.filter((stack) => name.startsWith(`${stack}_`))

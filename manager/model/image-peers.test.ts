@@ -58,8 +58,8 @@ test('of nodes that need an image at once, one asks the registry and each serves
 
   expect(first).toHaveLength(1)
   expect(Math.max(...readers.values())).toBe(2)
-  // The nodes fetch the image from each other in chains. Every chain must end at the node that
-  // pulls from the registry, which rules out a deadlock.
+  // Each node fetches the image from another node, forming chains. Every chain must end at the node
+  // that pulls from the registry. This rules out cycles, which would deadlock.
   for (const id of ids) if (id !== first[0]) expect(peersOf(view, id).at(-1)).toBe(first[0])
 })
 

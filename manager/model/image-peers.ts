@@ -20,8 +20,8 @@ import { getState } from './task.ts'
 const READERS_OF_NODE = 2
 const PEERS_MAX = 8
 /**
- * The maximum number of fallback nodes to return in case the preferred source of an image fails.
- * They all have the image already.
+ * The maximum number of fallback peers to list, for use if fetching an image from the preferred
+ * peer fails. Only nodes that already have the image are fallbacks.
  */
 const SPARE_MAX = 3
 
@@ -57,9 +57,9 @@ export function listImagePeers(view: View, nodeId: string, image: string): reado
 }
 
 /**
- * Returns whether the node may fetch the image from other nodes, which requires that one of its
- * tasks uses the image. Also returns whether any of those tasks has credentials for the image's
- * registry.
+ * Returns whether the node is allowed to fetch the image from other nodes. It is allowed only if
+ * one of its tasks uses the image. The result also says whether any such task has credentials for
+ * the image's registry.
  */
 export function findImageReader(view: View, nodeId: string, image: string): ImageReader {
   const key = imageKey(image)
@@ -106,15 +106,15 @@ export function findLoadedImage(
 }
 
 /**
- * Returns the ancestors of a node in the image distribution tree, from its parent up to the root.
- * Nodes are identified by their position in the sorted list, and `own` is this node's position.
- * `holders` is the number of nodes that already have the image.
+ * Nodes fetch an image from each other along a tree. Returns this node's ancestors in that tree,
+ * from its parent up to the root. Nodes are identified by their position in a sorted list, and
+ * `own` is this node's position. `holders` is the number of nodes that already have the image.
  */
 function listAbove(own: number, holders: number): readonly number[] {
   const above: number[] = []
   for (let at = own; at >= Math.max(holders, 1); ) {
-    // Computes the position of the parent that the node fetches the image from. If no node has the
-    // image yet, the node at position 0 is the root and pulls it from the registry.
+    // Move up to the parent in the distribution tree. Each node fetches the image from its parent.
+    // If no node has the image yet, position 0 is the root and pulls it from the registry.
     at = Math.floor((at - Math.max(holders, 1)) / READERS_OF_NODE)
     above.push(at)
   }

@@ -65,7 +65,10 @@ export function joinTaskName(
   return `${service}.${slot === 0 ? nodeId : String(slot)}.${id}`
 }
 
-/** Returns an error with Docker Swarm's message, which contains the refused name. */
+/**
+ * Returns the error for an invalid name. The message is Docker Swarm's wording (`rule`), followed
+ * by the name.
+ */
 function refusal(name: string, rule: string): SwarmError {
   const given = name === '' ? '' : `: "${name.slice(0, 100)}"`
   return new SwarmError('invalid-argument', `${rule}${given}`, { facts: { name } })

@@ -64,8 +64,8 @@ export function countGeneric(resources: readonly GenericResource[], kind: string
 }
 
 /**
- * Adds generic resource counts by kind, or subtracts them if `sign` is -1. The result has no names,
- * because those are picked later.
+ * Adds two lists of generic resources, or subtracts `right` if `sign` is -1. The result has only a
+ * count for each kind, because specific named resources are assigned later.
  */
 function sumGeneric(
   left: readonly GenericResource[],

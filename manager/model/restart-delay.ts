@@ -31,8 +31,8 @@ export function hasGrownFully(task: Task): boolean {
 }
 
 /**
- * Returns the number of consecutive restarts that led to this task. Returns 0 if the task ran for
- * at least the maximum restart delay, because it then counts as healthy.
+ * Returns the number of consecutive restarts that led to this task. If the task ran for at least
+ * the maximum restart delay, it counts as healthy and the count resets to 0.
  */
 function countInRow(task: Task): number {
   const maxMs = task.spec?.restart?.maxDelayMs ?? 0

@@ -36,8 +36,10 @@ export const NEW_FIELDS: Readonly<Record<string, NewPart>> = {
 }
 
 /**
- * The cluster version that introduced most log driver settings: the drivers that send logs to a
- * server, the `none` driver, and all options except the log size limits.
+ * The cluster version required for these logging features:
+ * - drivers that send logs to a server
+ * - the `none` driver
+ * - all driver options except the log size limits
  */
 const LOG_DRIVERS_SINCE = 3
 

@@ -51,8 +51,9 @@ export function listEnded(view: View, name: string): readonly Stack[] {
 const ENDED_MAX = 500
 
 /**
- * Returns the changes that delete the revisions of a stack with no services left. Only a tombstone
- * with the last revision number is kept. If there are too many tombstones, the oldest are deleted.
+ * Returns the changes that delete a stack's revision history once the stack has no services left. A
+ * tombstone is kept to record the last revision number. If there are too many tombstones, the
+ * oldest are deleted.
  */
 export function endRevisions(view: View, name: string): readonly Change[] {
   const [newest, ...older] = listStored(view, name)
@@ -77,7 +78,7 @@ function isEnded({ services }: Stack): boolean {
 
 /**
  * Returns the names of the services that were changed, added or removed since the stack's newest
- * revision, whether by `docker stack deploy`, by an update to a single service, or by an automatic
+ * revision. The cause can be `docker stack deploy`, an update to a single service, or an automatic
  * rollback.
  */
 export function listChangedSince(view: View, name: string): readonly string[] {

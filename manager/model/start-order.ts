@@ -28,11 +28,12 @@ export function isHeldBack(service: Service, { specVersion }: Pick<Task, 'specVe
 }
 
 /**
- * Returns the service with the spec that this task's successor should get. Usually that is the
- * service itself, unchanged.
+ * Returns the version of the service from which this task's replacement should be created. Usually
+ * that is the service itself, unchanged.
  *
  * While a service waits for its dependencies, tasks with its new spec must not start. If this task
- * has an earlier spec, the result uses that spec instead, so that the successor can start at once.
+ * has an earlier spec, the result is a copy of the service with that spec. The replacement can then
+ * start at once.
  */
 export function versionFor(service: Service, task: Task): Service {
   if (!isWaiting(service) || isHeldBack(service, task) || service.spec === undefined) return service

@@ -64,7 +64,8 @@ test('withDesired() stores the time of the change and refuses to go back', () =>
 
   expect([running.desiredState, running.desiredClusterMs]).toEqual(['running', 20])
   expect(withDesired(running, 'running', 99)).toBe(running)
-  // The task was told to stop at time 30. Removing it later does not change that timestamp.
+  // The task was told to stop at time 30. Marking it for removal later does not change that
+  // timestamp.
   expect(withDesired(ended, 'remove', 40).desiredClusterMs).toBe(30)
   expect(() => withDesired(ended, 'running', 50)).toThrow('never goes down')
 })

@@ -228,10 +228,11 @@ export function isUnseen(task: Task): boolean {
 }
 
 /**
- * Returns whether the task failed because of its daemon, host or container runtime, and its
- * predecessor did not fail that way. Such a task is replaced immediately and does not count as an
- * update failure. A second such failure in a row does count, because the task itself may be
- * crashing the daemon. `before` contains the slot's earlier tasks.
+ * Returns whether the task's failure is blamed on its daemon, host or container runtime. Such a
+ * task is replaced immediately and does not count as an update failure.
+ *
+ * Returns false for the second such failure in a row, because the task itself may be crashing the
+ * daemon. `before` contains the slot's earlier tasks.
  */
 export function wasUnseen(task: Task, before: readonly Task[]): boolean {
   if (!isUnseen(task)) return false

@@ -66,8 +66,8 @@ export function rollBack(
     previousSpec: undefined,
     specVersion,
     previousSpecVersion: 0,
-    // A rollback does not wait for dependencies, unless the service has never been allowed to start
-    // any tasks.
+    // A rollback normally does not wait for other services. The exception is a service that is
+    // still waiting to start for the first time.
     waitsFor: service.startedSpecVersion === 0 ? service.waitsFor : [],
     updateStatus: {
       ...emptyUpdateStatus,

@@ -30,8 +30,8 @@ function slot(number: number, part: Part<Task> = {}): Task {
 
 const starting: Part<Task> = { status: { state: 'starting' } }
 /**
- * This task's node is back, but the managers have not yet decided whether the task gets its slot
- * back.
+ * This task was declared lost while its node was down. The node is back, but the managers have not
+ * yet decided whether to keep the task.
  */
 const missing: Part<Task> = { lostClusterMs: 500, id: 'lost' }
 const ending: Part<Task> = { desiredState: 'shutdown' }

@@ -18,12 +18,13 @@ import { mayStart } from './global.ts'
 import { findFinished, isMissing, listSlots, listWanted } from './slots.ts'
 
 /**
- * Returns how many more slots may lose their last running task, or Infinity if the service has no
+ * Returns how many more slots may be left without a running task, or Infinity if the service has no
  * disruption budget.
  *
- * Each slot without a running task counts against the budget, unless it has finished for good. A
- * finished slot still counts if an update will start a new task in it. It also counts if one of its
- * earlier tasks may resume when its node returns.
+ * Every slot without a running task uses up part of the budget. The exception is a slot whose task
+ * has ended and will not be restarted. Even such a slot counts in two cases:
+ * - An update will start a new task in it.
+ * - One of its earlier tasks is on a down node and may resume when the node returns.
  */
 export function countDisruptionsLeft(
   { view, now }: Pick<Round, 'view' | 'now'>,
@@ -47,8 +48,9 @@ export function countDisruptionsLeft(
 }
 
 /**
- * Returns whether this is a global service's task that is being kept while its node is down. Such a
- * task does not count as a disruption: it cannot run anywhere else, and the node may never return.
+ * Returns whether this task belongs to a global service and is waiting for its down node to return.
+ * Such a task does not count against the disruption budget, because it cannot run anywhere else and
+ * the node may never return.
  */
 function isKeptAway(view: View, task: Task): boolean {
   return task.slot === 0 && isKept(task) && view.nodes.get(task.nodeId)?.status?.state === 'down'
@@ -64,8 +66,8 @@ function endsNow(view: View, task: Task, now: number): boolean {
 }
 
 /**
- * Returns whether an update will start a new task in a slot whose last task has finished. It will
- * if that task's spec is outdated and the update is not paused.
+ * Returns whether an update will start a new task in a slot whose last task has ended for good.
+ * This is the case if that task's spec is outdated and the update is not paused.
  */
 function isDue(view: View, service: Service, last: Task): boolean {
   if (isPaused(findCurrentStatus(service))) return false

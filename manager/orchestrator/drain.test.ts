@@ -15,8 +15,8 @@ import { getState } from '../model/task.ts'
 const START_FIRST: Part<ServiceSpec> = { update: { parallelism: 1, order: 'start-first' } }
 const ONE_AWAY: Part<ServiceSpec> = { disruptionBudget: { maxUnavailable: 1 } }
 /**
- * With this setting, an agent stops a task after 60 seconds without contact with the managers. The
- * task's successor may start only after the task has ended.
+ * Enables fencing: an agent stops the task after 60 seconds without contact with the managers. A
+ * replacement for a fenced task may start only after that task has ended.
  */
 const FENCED: Part<ServiceSpec> = { task: { disconnect: { stopAfterMs: 60_000 } } }
 const DEADLINE_MS = 100_000
@@ -125,9 +125,9 @@ describe.each([
     const story = begin({ ...ONE_AWAY, task }, 3)
     for (const id of ['n1', 'n2', 'n3']) story.set(id, 'drain')
 
-    // Every task that the drain stops must get a successor, even with the restart condition `none`.
-    // Without a successor, the slot would count as finished, and finished slots do not use up the
-    // disruption budget.
+    // Every task that the drain stops must be replaced, even with the restart condition `none`.
+    // Otherwise its slot would count as finished rather than unavailable, and the disruption budget
+    // would let the drain stop more tasks.
     expect(story.states().filter((state) => state === 'running').length).toBe(2)
     expect(new Set(story.wanted().map(({ slot }) => slot)).size).toBe(3)
   })
@@ -153,8 +153,8 @@ describe.each([
     story.set(first?.nodeId, 'drain')
     story.update()
 
-    // The drain replaces the task on the drained node, and the new task gets the new spec. The
-    // update replaces the other task.
+    // One task is replaced because its node is drained, and its replacement already gets the new
+    // spec. The other task is replaced by the update.
     for (let round = 0; round < 6; round++) {
       story.comeUp()
       story.stopOld()
@@ -303,7 +303,10 @@ class DrainStory {
     this.#world.advance(1_000)
   }
 
-  /** Sets whether the nodes automatically prepare tasks that must not start yet. */
+  /**
+   * Sets whether the simulated agents automatically prepare tasks with the desired state `ready`,
+   * which must not start yet.
+   */
   set isPreparing(is: boolean) {
     this.#world.isPreparing = is
   }

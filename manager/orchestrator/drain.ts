@@ -129,9 +129,8 @@ function getUntilMs(view: View, task: Task): number {
 }
 
 /**
- * Stops a slot's surplus tasks. `staying` contains the slot's tasks that may stay on their nodes.
- * If several are up to date, only the best one is kept. Outdated tasks are left for the update to
- * replace.
+ * Stops all but the best of a slot's up-to-date tasks. Only considers `staying`, the tasks that do
+ * not have to leave their nodes. Outdated tasks are left for the rolling update to replace.
  */
 function endSurplus({ round, service }: Drain, staying: readonly Task[]): readonly Change[] {
   const current = staying.filter(
@@ -142,10 +141,12 @@ function endSurplus({ round, service }: Drain, staying: readonly Task[]): readon
 
 /**
  * Replaces a task that must leave its node. A task that is not running yet is replaced at once. A
- * running task first gets a prepared successor, and is then stopped in any of these cases:
+ * running task keeps running while its replacement is prepared, and is stopped in any of these
+ * cases:
  * - Another task in the slot is running.
  * - The drain deadline has passed.
- * - The successor cannot start until the task stops, and the disruption budget allows the stop.
+ * - The replacement cannot start until the old task stops, and the disruption budget allows the
+ *   stop.
  */
 function moveOn(
   drain: Drain,
@@ -173,11 +174,11 @@ function moveOn(
 }
 
 /**
- * Returns whether the running task must stop before its successor can start. There are two such
+ * Returns whether the running task must stop before its replacement can start. There are two such
  * cases:
- * - The successor is prepared, but the two tasks must not run at the same time.
- * - The successor has waited too long for a node with room. This case does not apply if the task is
- *   being rebalanced or is allowed to stay until the drain deadline.
+ * - The replacement is prepared, but the two tasks must not run at the same time.
+ * - The replacement has been unschedulable for too long. However, a task is not stopped for this
+ *   reason if it is being rebalanced or may stay until the drain deadline.
  */
 function isToMakeRoom({ round, service }: Drain, task: Task, successor: Task): boolean {
   const { view, now } = round

@@ -1,12 +1,13 @@
 /**
  * Determines which tasks are moved to another node rather than just stopped. A task is moved if its
- * node is drained or no longer satisfies its constraints, or if `rebalance.ts` marked it. Before
- * the task stops, its successor is prepared on another node. If the two are allowed to overlap, the
- * successor also starts first.
+ * node is drained or no longer satisfies its constraints, or if `rebalance.ts` selected it. Its
+ * replacement is prepared on another node before the old task stops. If the two may run at the same
+ * time, the replacement also starts first.
  *
  * Only tasks of replicated services are moved, because other tasks are tied to their node. If no
- * node has room for the successor, the old task usually stops soon anyway. It stays until the drain
- * deadline only if its service has start-first updates or a disruption budget.
+ * node has room for the replacement, the old task is usually stopped soon anyway. The exceptions
+ * are services with start-first updates or a disruption budget, whose tasks keep running until the
+ * drain deadline.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
@@ -26,8 +27,8 @@ export function isMoved(service: Service): boolean {
 }
 
 /**
- * Returns whether a node drain waits for this task. If no other node has room for it, it stays on
- * the drained node until the drain deadline.
+ * Returns whether this task may stay on its drained node until the drain deadline if no other node
+ * has room for its replacement.
  */
 export function isWaitedFor(view: View, service: Service, task: Task): boolean {
   const isDrained = view.nodes.get(task.nodeId)?.spec?.availability === 'drain'
@@ -54,9 +55,9 @@ export function mayRunBeside(
 }
 
 /**
- * Returns whether the service has a single task that may write to a volume or bind mount. That
- * storage may be shared between nodes, so a second task could corrupt the data of a program that
- * expects to be the only writer.
+ * Returns whether the service has a single replica with a writable volume or bind mount. Its
+ * program may expect to be the only writer. The storage may be shared between nodes, so running a
+ * second task at the same time could corrupt the data.
  */
 function hasOwnData({ spec }: Service): boolean {
   const { mode } = spec ?? {}

@@ -175,9 +175,9 @@ test('a changed constraint rejects nothing: the update replaces tasks slot by sl
 test.each(['any', 'none'] as const)(
   'a service with a budget loses no more at once than that, restarted %s',
   (condition) => {
-    // The rejected task must get a successor, even with the restart condition `none`. Without a
-    // successor, its slot would count as finished rather than unavailable. The disruption budget
-    // would then allow the second task to be stopped too.
+    // The rejected task must be replaced, even with the restart condition `none`. Otherwise its
+    // slot would count as finished rather than unavailable. The disruption budget would then allow
+    // the second task to be stopped too.
     const world = running(3 * GIB, { disruptionBudget: { maxUnavailable: 1 } }, condition)
 
     world.setNode(SHRUNK)
@@ -194,8 +194,9 @@ test.each(['any', 'none'] as const)(
 test.each(['any', 'none'] as const)(
   'of fenced tasks it loses no more either, restarted %s, and each has a successor that waits for it',
   (condition) => {
-    // The task that is stopped here must get a successor, even with the restart condition `none`.
-    // Otherwise the disruption budget would not protect its slot.
+    // The stopped task must be replaced, even with the restart condition `none`. Otherwise its slot
+    // would not count as unavailable, and the disruption budget would allow stopping the other task
+    // too.
     const world = running(3 * GIB, { disruptionBudget: { maxUnavailable: 1 } }, condition, 12_000)
 
     world.setNode(SHRUNK)

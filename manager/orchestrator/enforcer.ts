@@ -1,13 +1,14 @@
 /**
  * The enforcer rejects tasks that no longer fit their node. When an active node changes, the
- * enforcer checks that it still has enough resources. If not, the longest-running tasks stay. The
- * enforcer also checks the constraints of jobs and global services. For other services, `drain.ts`
- * checks the constraints and moves the tasks.
+ * enforcer checks that it still has enough resources. If not, the longest-running tasks stay. It
+ * also checks the placement constraints of jobs and global services. For other services, `drain.ts`
+ * does that and moves the tasks.
  *
- * The enforcer only sets a task's observed state to `rejected`, and the restart reconciler then
- * stops and replaces the task. A fenced task (one that its agent stops after losing contact with
- * the managers) is told to stop instead. Only its agent may report that it ended. In both cases,
- * the enforcer first waits until the service's disruption budget allows the stop.
+ * The enforcer acts only when the service's disruption budget allows. It sets the task's observed
+ * state to `rejected`, and the restart reconciler then stops and replaces the task.
+ *
+ * Fenced tasks, which their agent stops after losing contact with the managers, are an exception.
+ * Only the agent may report that such a task has ended, so the enforcer tells it to stop instead.
  */
 import { defined } from '../../lib/assert.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
@@ -30,7 +31,10 @@ import { replaceTask } from './restart.ts'
 import { endTasks, listSlotTasks, updateTask } from './slots.ts'
 
 export function newEnforcer(): Reconcile {
-  /** The nodes with tasks that must stop but are blocked by a disruption budget, by service id. */
+  /**
+   * Maps a service id to the nodes where its tasks must be stopped once the disruption budget
+   * allows it.
+   */
   const waiting = new Map<string, Set<string>>()
   const budgets = new Budgets()
   return newReconciler({
@@ -50,8 +54,8 @@ type Waiting = Map<string, Set<string>>
 /**
  * Returns the ids of the nodes to check:
  * - Nodes that changed.
- * - Nodes where a disruption budget keeps a task from being stopped. These are rechecked only when
- *   that task's service, or any task of that service, changes.
+ * - Nodes with a task that must stop but is blocked by its service's disruption budget. They are
+ *   rechecked only when that service or one of its tasks changes.
  */
 function listTouched({ view, changed }: Round, waiting: Waiting): Iterable<string> {
   if (changed.all) return [...view.nodes.list()].map((node) => node.id)
@@ -67,7 +71,8 @@ function listTouched({ view, changed }: Round, waiting: Waiting): Iterable<strin
 }
 
 /**
- * Tracks how much of each disruption budget remains during one run, which may check several nodes.
+ * Tracks how many more tasks each service's disruption budget allows the current run to stop. The
+ * counts are shared by all nodes that the run checks.
  */
 class Budgets {
   #round: Round | undefined
@@ -130,9 +135,9 @@ function lookAt(round: Round, nodeId: string, { budgets, waiting }: Memory): Loo
 }
 
 /**
- * Stops a fenced task (one that its agent stops after losing contact with the managers). Its slot
- * must stay blocked until the agent reports that it ended, so the task is not marked as rejected.
- * It gets a successor unless the service is global.
+ * Tells a fenced task to stop, and creates a replacement unless the service is global. A fenced
+ * task is one that its agent stops after losing contact with the managers. Its replacement must not
+ * start until the agent reports that it ended, so it cannot simply be marked as rejected.
  */
 function end(round: Round, task: Task): readonly Change[] {
   const service = round.view.services.get(task.serviceId)

@@ -41,8 +41,8 @@ export function newGlobalReconciler(): Reconcile {
 }
 
 /**
- * Returns the keys to check: changed services, and slots whose node has changed or whose task has
- * ended.
+ * Returns the keys of the services and slots to check. A service is checked if it changed. A slot
+ * is checked if its node changed, or if its task ended or was told to stop.
  */
 function listTouched({ view, changed }: Round): Iterable<string> {
   const keys = new Set(changed.all ? listGlobalIds(view) : changed.ids.services)
@@ -64,8 +64,8 @@ function listGlobalIds(view: View): readonly string[] {
 }
 
 /**
- * Returns the slots of a global service to check next: one per node, plus one for each removed node
- * where the service still has tasks.
+ * Queues a check of each of a global service's slots. There is one slot per node, including removed
+ * nodes where the service still has tasks.
  */
 function lookAtService({ view }: Round, serviceId: string): Look {
   const service = view.services.get(serviceId)
@@ -104,8 +104,8 @@ function lookAtSlot(round: Round, key: string): Look {
 
 /**
  * Stops a global service's tasks on a node that is down. A task that was not running is stopped
- * immediately. A running task is stopped once it counts as lost and the deadline for resuming it
- * has passed.
+ * immediately. A running task is stopped only after it has been declared lost and the grace period
+ * for the node's return has ended.
  */
 function lookAtAway({ view, now }: Round, wanted: readonly Task[]): Look {
   const untilMs = (task: Task): number =>

@@ -225,7 +225,10 @@ function create(world: Orchestration, id: string, spec: Part<ServiceSpec>): void
   for (const task of world.wantedOf(id)) if (task.nodeId !== '') report(world, task, 'running')
 }
 
-/** Returns the change that gives the service a new image, along with the settings in `task`. */
+/**
+ * Returns a store change that updates the service to a new image and applies the settings in
+ * `task`.
+ */
 function newSpec(world: Orchestration, id: string, task: Part<TaskSpec> = {}): Change {
   const before = world.getService(id)
   const specVersion = before.specVersion + 1

@@ -21,8 +21,9 @@ import { endTasks, isUnplaced, updateTask } from './slots.ts'
 import type { SlotWork } from './update-slot.ts'
 
 /**
- * The cluster version that introduced `Task.takesRoomOf`, which makes a successor wait for an old
- * task's ports and resources. An older leader would start the successor too early.
+ * The cluster version that introduced `Task.takesRoomOf`. That field makes a new task wait until an
+ * old task releases its ports and resources. An older leader would ignore it and start the new task
+ * too early.
  */
 const HANDOVER_SINCE = 3
 const MESSAGE = 'assigned to the node of the old task, which has to end first'
@@ -36,14 +37,14 @@ export function needsHandover({ kind, keep }: SlotWork): boolean {
 }
 
 /**
- * Decides, for one run of the update reconciler, which new tasks take over the ports and resources
- * of old tasks.
+ * Decides which new tasks take over the ports and resources of old tasks. Its state covers a single
+ * run of the update reconciler.
  */
 export class Handovers {
   /**
-   * The nodes that were assigned a task in this run. Each node gets at most one task per run,
-   * because the view does not show these assignments yet. Two tasks could otherwise claim the same
-   * free resources.
+   * The nodes that have been assigned a task in this run. Each node gets at most one task per run,
+   * because the store does not show these assignments until the run ends. Two tasks could otherwise
+   * claim the same free resources.
    */
   readonly #nodeIds: Set<string> = new Set()
 
@@ -52,9 +53,10 @@ export class Handovers {
   }
 
   /**
-   * Returns the changes that assign the slot's new task to its old task's node, or undefined if
-   * this must be retried in the next run. If some managers are too old to support handovers, the
-   * old task is stopped instead, and the scheduler places the new one.
+   * Returns the changes that assign the slot's new task to the old task's node, so that it can take
+   * over the old task's resources. Returns undefined if this must be retried in the next run. If
+   * some managers are too old to support this, the old task is stopped instead, and the scheduler
+   * places the new one.
    */
   handOver({ view, now, wallMs }: Round, { keep, old }: SlotWork): readonly Change[] | undefined {
     const after = { ...defined(keep, 'the slot has a new task'), madeByUpdate: true }

@@ -136,8 +136,8 @@ test('it counts against the disruption budget', () => {
 
   world.turnNode('n2', 'ready', { spec: { availability: 'drain' }, drainUntilMs: 9e6 })
 
-  // No node could run the successor even if the old task stopped, so the old task must keep
-  // running.
+  // The replacement task could not be scheduled even if the old task stopped, so the old task must
+  // keep running.
   expect(states(world)).toEqual(['n1 running', 'n2 running', ' ready'])
 })
 

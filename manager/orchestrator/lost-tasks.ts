@@ -31,8 +31,8 @@ export function isLost(view: View, task: Task, now: number): boolean {
 }
 
 /**
- * Returns the deadline for the task's node to return if the task is to get its slot back, as
- * cluster time in milliseconds.
+ * Returns the cluster time, in milliseconds, by which the task's node must return. After that time,
+ * the task can no longer be reinstated.
  */
 export function getGiveUpMs(view: View, task: Task): number {
   return (view.nodes.get(task.nodeId)?.stateSinceMs ?? 0) + getKeepMs(task)

@@ -1,8 +1,8 @@
 /**
  * Tests all orchestrators together, with random user, node and agent actions and random leader
- * changes. Invariants are checked after every event. For example, a new leader must not find more
- * work than a leader that has seen every change. Once fault injection stops, the cluster must
- * converge.
+ * changes. Invariants are checked after every event. For example, a new leader that rechecks
+ * everything must find nothing that the previous leader missed. Once fault injection stops, the
+ * cluster must converge.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
@@ -122,8 +122,8 @@ class Play {
   /** Each task's desired state after the previous step, by task id. */
   #desired = new Map<string, string>()
   /**
-   * Per-service counts from the previous step: `#inFlight` counts the slots that were down because
-   * of the update, and `#doubled` those with two running tasks.
+   * Slot counts from the previous step, by service id. `#inFlight` counts the slots that an update
+   * left without a running task. `#doubled` counts the slots with two running tasks.
    */
   #inFlight = new Map<string, number>()
   #doubled = new Map<string, number>()
@@ -202,8 +202,8 @@ class Play {
           expect(wanted.length).toBeLessThanOrEqual(1)
       }
       expect(['paused', 'completed', undefined]).toContain(service.updateStatus?.state)
-      // Skips slots whose new task failed to prepare, because their outdated task is meant to keep
-      // running.
+      // Skip slots where the update's new task failed. If that task failed before it could start,
+      // the outdated task is supposed to keep running.
       const failedIds = service.updateStatus?.failedTaskIds ?? []
       const isLeft = ({ tasks }: Slot): boolean => tasks.some(({ id }) => failedIds.includes(id))
       const updated = filled.filter((slot) => !isLeft(slot))
@@ -290,8 +290,8 @@ class Play {
     ).length
     const doubled = slots.filter((slot) => this.#isDoubled(service, slot)).length
     // An update may exceed its parallelism in two cases:
-    // - Several new tasks were waiting for room and are all placed at once.
-    // - An old task exits on its own while its successor is being prepared.
+    // - Several new tasks were waiting for free resources and are all scheduled at once.
+    // - An old task exits on its own while its replacement is being prepared.
     const unplaced = slots.filter(({ tasks }) => tasks.some(isUnplaced)).length
     const beside = slots.filter(
       (slot) => this.#isBeingReplaced(service, slot) && isServing(slot),
@@ -355,7 +355,7 @@ class Play {
   }
 
   /**
-   * Returns whether the slot should have two tasks running at once because the update is replacing
+   * Returns whether two of the slot's tasks are meant to be running because an update is replacing
    * one with the other. Returns false if the new task has already failed.
    */
   #isDoubled(service: Service, slot: Slot): boolean {
@@ -406,9 +406,8 @@ function isServing(slot: Slot): boolean {
 }
 
 /**
- * Returns whether the orchestrator deliberately stopped this slot. That means the slot had a
- * running task, and has none in the later state `after`, although the task's node could have kept
- * running it.
+ * Returns whether the orchestrator chose to stop this slot's running task. This is true if the slot
+ * has no running task in the later state `after`, although the node could have kept running it.
  */
 function isTakenDown(slot: Slot, after: View, service: Service): boolean {
   const now = slot.tasks.map((task) => after.tasks.get(task.id) ?? task)

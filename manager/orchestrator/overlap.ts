@@ -32,8 +32,8 @@ function isOnHostNetwork({ spec }: Task): boolean {
 }
 
 /**
- * Returns whether the new task `after` fits on no node right now, but will fit on the node of the
- * old task `before` once that task ends.
+ * Returns whether the new task `after` needs the resources of the old task `before`. This is the
+ * case if `after` cannot be scheduled now, but would fit on the old task's node once `before` ends.
  */
 export function needsRoomOf(view: View, before: Task, after: Task): boolean {
   const node = view.nodes.get(before.nodeId)
@@ -62,9 +62,10 @@ export function listOthers(view: View, { id, nodeId }: Task): readonly Task[] {
 }
 
 /**
- * Returns the resources that the task needs in addition to those held by `others`. The task may
- * take over the resources of one of `others`. The two then never run together, so only the amount
- * above that task's reservation counts.
+ * Returns the extra resources that the task needs on a node that already has the tasks in `others`.
+ * Normally this is its whole reservation. If it takes the place of a task in `others`, the two
+ * never run together. It then needs only the amount by which its reservation exceeds the old
+ * task's.
  */
 export function getNeeds(task: Task, others: readonly Task[]): Resources {
   const before = findPredecessor(task, others)
@@ -88,8 +89,8 @@ function findPredecessor({ takesRoomOf }: Task, others: readonly Task[]): Task |
 }
 
 /**
- * Returns whether the node accepts tasks with this spec and has room for one more alongside its
- * current tasks.
+ * Returns whether the node meets the task's requirements and has room for it alongside the tasks
+ * already there.
  */
 export function couldRunOn(view: View, node: Node, task: Task): boolean {
   const others = [...view.tasks.by('node', node.id)].filter(isHolding)
@@ -152,8 +153,8 @@ function mayBeBeside(view: View, others: readonly Task[], task: Task): boolean {
 }
 
 /**
- * Returns whether the service has at most one task that is placed on a node and should run. That
- * task is the old one, which would stop to make room for the new one.
+ * Returns whether the old task that is being replaced is the service's only active task. A task is
+ * active if it is placed on a node and should run.
  */
 function isAlone(view: View, task: Task): boolean {
   const placed = [...view.tasks.by('service', task.serviceId)].filter(

@@ -125,8 +125,8 @@ test('the last task of a slot that is kept does not protect older ones', () => {
         spec: { restart },
         desiredState: 'shutdown',
         status: { state: 'failed' },
-        // Tasks d1 and d2 count as restart attempts, and d3 does not. When a slot's history is too
-        // long, restart attempts are deleted last.
+        // Mark d1 and d2 as restart attempts, but not d3. When old tasks are pruned from a slot's
+        // history, restart attempts are deleted last.
         ...(at < 3 && { replaces: `d${at - 1}`, startAfterMs: at }),
         createdClusterMs: at,
         endedClusterMs: at + 1,
@@ -311,7 +311,8 @@ test('a task that is deleted from its slot is not changed as well when its servi
   const reap = newReaper()
   const round = (changed: Round['changed']) =>
     reap({ view: store.view(), now: 2_000, wallMs: 0, random: newSeededRandom(1), changed })
-  // This reaper run only finds the slot that needs checking. The next run checks it.
+  // The reaper's first run only queues the slot for checking. The check itself happens in the next
+  // run.
   round({ ...changedTasks([]), all: true })
 
   applyTo(store, [{ kind: 'remove', table: 'services', id: 'web' }], 2_000)

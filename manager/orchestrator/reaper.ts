@@ -128,11 +128,10 @@ function trimSlot({ view, now }: Round, key: string): Look {
   if (limit < 0 || dead.length <= limit) return NOTHING
   const service = view.services.get(tasks[0]?.serviceId ?? '')
   const isFree = listWanted(tasks).length === 0
-  // Restart attempts are counted from the slot's ended tasks, so tasks that count as attempts are
-  // deleted last.
+  // Tasks that count as restart attempts are deleted last, because the restart policy enforces its
+  // limit by counting them.
   const isKeptLonger = (task: Task): boolean => getMaxAttempts(task) > 0 && isAttempt(task, tasks)
-  // Tasks that must be kept are filtered out first, so that the oldest are chosen only among those
-  // that can be deleted.
+  // First exclude the tasks that must be kept. The oldest of the remaining tasks are then deleted.
   const candidates = dead.filter(
     (task) =>
       !(isFree && task === tasks.at(-1)) &&
@@ -145,8 +144,8 @@ function trimSlot({ view, now }: Round, key: string): Look {
   ]
     .slice(0, dead.length - limit)
     .filter((task) => !isMadeByUpdateUnderWay(task, service) && getInWayMs(view, task) <= now)
-  // A task may have been kept only for the sake of one that is being deleted, so the slot is
-  // checked again.
+  // If tasks are deleted, check the slot again, because other tasks may have been kept only on
+  // their account.
   return { changes: removed.map(removeTask), more: removed.length === 0 ? [] : [key] }
 }
 
@@ -159,8 +158,9 @@ function isMadeByUpdateUnderWay(task: Task, service: Service | undefined): boole
 }
 
 /**
- * Returns whether this task failed during an update, and the slot kept its old task as a result.
- * The failed task must not be deleted, or the update would try to replace the old task again.
+ * Returns whether an update created this task, the task failed, and the old task was left running
+ * instead. Such a failed task must not be deleted, or the update would try to replace the old task
+ * again.
  */
 function isReasonToStay(task: Task, tasks: readonly Task[], service: Service | undefined): boolean {
   return (

@@ -1,9 +1,11 @@
 /**
  * The rebalance reconciler evens out a service's tasks across the nodes after a node returns or
- * joins (docs/scheduler.md). This is an opt-in extension to Docker Swarm. If one node has at least
- * two more tasks than another, the reconciler marks one of them to be moved. The drain reconciler
- * then starts a successor on another node before the task stops. If the successor fails, cannot be
- * placed in time or does not improve the balance, the mark is removed and the task stays.
+ * joins (docs/scheduler.md). This is an opt-in extension to Docker Swarm.
+ *
+ * If one node has at least two more tasks than another, the reconciler marks one of its tasks to be
+ * moved. The drain reconciler then starts a replacement on another node and stops the marked task.
+ * The move is canceled if the replacement fails, cannot be scheduled in time, or would not improve
+ * the balance.
  */
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { findLabel } from '../model/constraint.ts'
@@ -153,9 +155,9 @@ type Level = (node: Node) => string
 type Spread = { readonly loads: readonly NodeLoad[]; readonly levels: readonly Level[] }
 
 /**
- * Returns how the service's tasks are spread across the nodes. A task that is being moved counts on
- * its current node, and its successor does not count. The spread levels, such as zones and nodes,
- * are the same as in the scheduler.
+ * Returns how the service's tasks are spread across the nodes. A task that is being moved is
+ * counted on its current node, and its replacement is ignored. Nodes are grouped by the service's
+ * spread preferences, such as zones, just as in the scheduler.
  */
 function newSpread(view: View, service: Service, slots: readonly Slot[]): Spread {
   const byNode = new Map<string, Task[]>()
@@ -182,9 +184,9 @@ function newSpread(view: View, service: Service, slots: readonly Slot[]): Spread
 }
 
 /**
- * Returns a task to move to another node to improve the balance. Task counts are compared between
- * groups of nodes, such as zones, and then between individual nodes. Returns undefined if all
- * counts differ by less than two.
+ * Returns a task that should move to another node to improve the balance. Task counts are compared
+ * first between groups of nodes, such as zones, and then between the nodes in each group. Returns
+ * undefined if no two counts differ by more than one.
  */
 function findMove(
   loads: readonly NodeLoad[],

@@ -26,7 +26,7 @@ export type Look = {
 export type Plan = {
   /**
    * Returns the keys of all objects that may be affected by the changes since the last run. If
-   * `changed.all` is true, this can be any object.
+   * `changed.all` is true, every object must be treated as changed.
    */
   readonly listTouched: (round: Round) => Iterable<string>
   /**
@@ -76,9 +76,9 @@ export function newReconciler(plan: Plan): Reconcile {
       }
       const { changes, nextMs, more } = plan.lookAt(round, key)
       const ids = changes.map(changedId)
-      // All checks in one run see the same state, so a second change to an object would overwrite
-      // the first. If an earlier check already changed one of these objects, drop this check's
-      // changes and repeat it in the next run.
+      // If an earlier check in this run already changed one of these objects, discard these changes
+      // and retry in the next run. All checks in a run read the same state, so the second change
+      // would overwrite the first.
       if (ids.some((id) => changed.has(id))) {
         waiting.add(key)
         return []
@@ -92,7 +92,10 @@ export function newReconciler(plan: Plan): Reconcile {
   }
 }
 
-/** Returns the service for a key of the form `service` or `service/slot`. */
+/**
+ * Returns a reference to the service that a key belongs to. The key has the form `service` or
+ * `service/slot`.
+ */
 export function serviceOfKey(key: string): Subject {
   return { table: 'services', id: key.split('/', 1)[0] ?? key }
 }

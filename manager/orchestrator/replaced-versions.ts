@@ -13,8 +13,8 @@ import type { View } from '../store/view.ts'
 import { type Look, NOTHING, newReconciler } from './reconciler.ts'
 
 /**
- * How often to poll whether a task that has not started still needs an old version of a secret or
- * config. Polling avoids a check on every task change.
+ * An old version of a secret or config is kept while a task that has not started still needs it.
+ * This is the interval for rechecking that. Polling avoids a check on every task change.
  */
 const AGAIN_MS = 10 * SECOND_MS
 

@@ -1,9 +1,13 @@
 /**
- * The orchestrator for replicated services. It keeps the number of slots with a task equal to the
+ * The orchestrator for replicated services. It keeps the number of occupied slots equal to the
  * requested number of replicas. New tasks get the lowest free slot numbers. When scaling down, it
- * first removes slots without a running task, and then those on the nodes that run most of the
- * service's tasks. The restart reconciler replaces tasks that failed or lost their node, the update
- * reconciler replaces outdated tasks, and the reaper removes the tasks of removed services.
+ * first removes slots without a running task. It then removes slots from the nodes that run the
+ * most tasks of the service.
+ *
+ * Other control loops do the rest:
+ * - The restart reconciler replaces tasks that failed or lost their node.
+ * - The update reconciler replaces outdated tasks.
+ * - The reaper deletes the tasks of removed services.
  */
 import type { Service } from '../../proto/gen/objects.ts'
 import { isWanted } from '../../proto/task-state.ts'
@@ -94,8 +98,9 @@ function keepSlots(slots: readonly Slot[], count: number): readonly Slot[] {
     perNode.set(nodeId, rank + 1)
     return { slot, rank }
   })
-  // Put the first slot of each node first, then the second slot of each node, and so on. Keeping
-  // the first `count` slots then spreads the remaining tasks evenly across the nodes.
+  // Order the slots round-robin by node: one slot from every node, then a second from every node,
+  // and so on. Keeping the first `count` slots then leaves the tasks spread evenly across the
+  // nodes.
   ranked.sort((left, right) => (left.rank === right.rank ? 0 : left.rank < right.rank ? -1 : 1))
   return ranked.slice(0, count).map(({ slot }) => slot)
 }

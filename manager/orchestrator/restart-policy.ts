@@ -31,9 +31,9 @@ export function shouldRestart(task: Task, slot: readonly Task[], now: number): b
 }
 
 /**
- * Returns the task that completed this slot in the given run of a job. The task counts even if it
- * was replaced while its node was down. Returns undefined if no task completed or the service is
- * not a job.
+ * Returns the slot's task that completed successfully in the given run of a job. The task counts
+ * even if it was replaced while its node was down. Returns undefined if there is no such task or
+ * the service is not a job.
  */
 export function findDone(slot: readonly Task[], iteration: number): Task | undefined {
   return slot.findLast(
@@ -75,18 +75,19 @@ function endedByItself(task: Task): boolean {
 }
 
 /**
- * Returns whether the task went down with its host or runtime, or was rejected because its node
- * changed. Returns false for a rejected job task, because that rejection counts as one of the job's
- * attempts.
+ * Returns whether the task ended because of its node. Either its host or container runtime failed,
+ * or the task was rejected after a change to the node. Returns false for a rejected job task,
+ * because that rejection counts as one of the job's attempts.
  */
 export function endedThroughNode(task: Task): boolean {
   return isUnseen(task) || (wasEnforced(task) && !isJobTask(task))
 }
 
 /**
- * Counts the restarts of tasks with the same spec within the restart policy's window. The window
- * reaches back from the time when this task ended. Time spent in restart delays does not count
- * toward its length. Otherwise a window shorter than the delay would never contain a restart.
+ * Counts the slot's restarts with this task's spec that fall within the restart policy's time
+ * window. The window extends backward from the time when this task ended. Time spent in restart
+ * delays is not counted as part of the window. Otherwise a window shorter than the delay would
+ * never contain a restart.
  */
 function countAttempts(task: Task, slot: readonly Task[], now: number): number {
   const windowMs = task.spec?.restart?.windowMs ?? 0
@@ -111,9 +112,9 @@ function countAttempts(task: Task, slot: readonly Task[], now: number): number {
 }
 
 /**
- * Returns whether two tasks have the same spec, so that their restarts are counted together. Job
- * tasks are compared by job run instead, because a running job's spec can change when a secret is
- * replaced (docs/secrets.md).
+ * Returns whether two tasks count toward the same restart limit, which normally means that they
+ * have the same spec version. Job tasks must belong to the same run of the job instead. A job's
+ * spec can change during a run when a secret is replaced (docs/secrets.md).
  */
 function isOfSameSpec(task: Task, other: Task): boolean {
   return isJobTask(task)
@@ -122,11 +123,12 @@ function isOfSameSpec(task: Task, other: Task): boolean {
 }
 
 /**
- * Returns whether the task counts as a restart attempt: it replaces a task whose program exited on
- * its own. Such a task always has `startAfterMs` set, even if there is no restart delay.
+ * Returns whether the task counts as a restart attempt, meaning that it replaces a task whose
+ * program exited on its own. Such a task always has `startAfterMs` set, even if there is no restart
+ * delay.
  *
- * If a task is lost during its delay, its successor inherits `startAfterMs`. The two tasks together
- * count as one attempt.
+ * If a task's node is lost during the restart delay, the replacement inherits `startAfterMs`. The
+ * two tasks then count as a single attempt.
  */
 export function isAttempt(task: Task, slot: readonly Task[]): boolean {
   if (task.replaces === '' || task.madeByUpdate || task.startAfterMs === 0) return false

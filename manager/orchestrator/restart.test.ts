@@ -264,8 +264,8 @@ function crash(world: Orchestration, pauseMs: number): number {
 test.each([
   [{ maxAttempts: 3, delayMs: 0 }, 1_000, 4],
   [{ maxAttempts: 1, delayMs: 0 }, 1_000, 2],
-  // The task fails every 4 s. A restart window of 10 s never holds three attempts, so the restarts
-  // go on forever. A window of 15 s does, so they stop.
+  // The task fails every 4 s. With a 10 s window, the limit of three attempts is never reached, so
+  // the restarts go on forever. With a 15 s window, the limit is reached and the restarts stop.
   [{ maxAttempts: 3, delayMs: 0, windowMs: 10_000 }, 4_000, Number.POSITIVE_INFINITY],
   [{ maxAttempts: 3, delayMs: 0, windowMs: 15_000 }, 4_000, 4],
 ])('with policy %j a task that fails every %i ms is made %i times', (policy, pauseMs, expected) => {

@@ -88,9 +88,9 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   }
   for (const id of changed.ids.tasks) touch(view.tasks.get(id))
   for (const id of changed.ids.nodes) for (const task of view.tasks.by('node', id)) touch(task)
-  // Recheck the slots of held-back tasks, which have been created but may not start yet. Such a
-  // task can be unblocked when its service changes. It can also be unblocked by a change to the
-  // node of another task in its slot.
+  // Recheck slots with a task that has been created but is not allowed to start yet. A change to
+  // its service may unblock such a task. So may a change to a node that hosts another task of the
+  // same slot.
   const { nodes, services } = changed.ids
   if (nodes.size > 0 || services.size > 0)
     for (const task of [...view.tasks.by('desired', 'ready'), ...view.tasks.by('lost', 'lost')])
@@ -108,8 +108,8 @@ function lookAtService({ view }: Round, serviceId: string): Look {
 }
 
 /**
- * Returns whether a change to this task requires checking its slot. It does not if the task is
- * running as intended.
+ * Returns whether a change to this task requires checking its slot. No check is needed if the task
+ * is running as intended.
  */
 function concerns(view: View, task: Task): boolean {
   if (task.desiredState !== 'running' || isMissing(task)) return true
@@ -132,8 +132,8 @@ function lookAtSlot(round: Round, key: string): Look {
       nextMs = earlier(nextMs, getReplaceMs(round, slot, task))
     else {
       const replaced = replaceTask(round, slot, { task, loss })
-      // The task's node is down but may return, so the task has not been replaced. Recheck the slot
-      // at the deadline for the node's return.
+      // If nothing was replaced, the task's node is down but may still return. Check the slot again
+      // when the deadline for its return passes.
       if (replaced.length === 0) nextMs = earlier(nextMs, getGiveUpMs(round.view, task))
       changes.push(...replaced)
     }
@@ -149,13 +149,13 @@ function lookAtSlot(round: Round, key: string): Look {
 }
 
 /**
- * Returns the cluster time when the successor of an ended task is created. Usually it is created at
- * once and then waits out the restart delay. There are two exceptions:
+ * Returns the cluster time at which to create the replacement for an ended task. Usually the
+ * replacement is created at once, and then waits out the restart delay. There are two exceptions:
  * - The task failed while being prepared, before it was allowed to start. Its own delay must pass
  *   first, or the failure would repeat in a tight loop.
- * - The enforcer rejected the task, or it is the second task in a row to go down with its host or
- *   runtime. This must not count as a restart attempt, but any successor with a start delay counts
- *   as one. The successor is therefore created only after the delay.
+ * - The enforcer rejected the task, or it is the second task in a row to fail with its host or
+ *   runtime. The replacement must not count as a restart attempt, but every task with a start delay
+ *   does. So the delay passes first, and the replacement is created without one.
  */
 function getReplaceMs({ view, now }: Round, { tasks }: SlotView, task: Task): number {
   if (isHeld(task)) return task.startAfterMs
@@ -224,8 +224,8 @@ export function replaceTask(
       desired: 'ready',
       after: tasks.at(-1),
       replaces: task,
-      // If the old task was still in its restart delay when its node was lost, its successor waits
-      // at least until that delay ends.
+      // The old task may still have been waiting out its restart delay when its node was lost. If
+      // so, its replacement waits for the rest of that delay.
       startAfterMs: isHeld(task) ? Math.max(delayedMs, task.startAfterMs) : delayedMs,
       restartsInRow: countInRowAfter(version, task, loss),
       // If the old task was created by an update and has not run yet, its replacement also counts
@@ -239,8 +239,8 @@ export function replaceTask(
 }
 
 /**
- * Returns whether this is an update's new task that failed before it could start, while the slot's
- * old task is still running. The old task then keeps running, and the failed task is not restarted.
+ * Returns whether an update created this task, and it failed before starting while the old task was
+ * still running. In that case the old task keeps running, and the failed task is not restarted.
  * `update-failures.ts` decides how the update proceeds.
  */
 function isPreparedInVain(view: View, { service, tasks }: SlotView, task: Task): boolean {
@@ -255,8 +255,8 @@ function isPreparedInVain(view: View, { service, tasks }: SlotView, task: Task):
 }
 
 /**
- * Returns whether a task on an unreachable node can be left alone for now, because it may still be
- * running and the node may return in time.
+ * Returns whether a task on an unreachable node should be kept for now instead of being stopped.
+ * The task may still be running, and its node may return before the deadline.
  */
 function mayBeKept({ view, now }: Round, service: Service, task: Task): boolean {
   const node = view.nodes.get(task.nodeId)
@@ -271,9 +271,9 @@ function mayBeKept({ view, now }: Round, service: Service, task: Task): boolean 
 }
 
 /**
- * Returns whether the task is being moved to another node. If so, it gets a successor regardless of
- * the restart policy. This is true in any of these cases:
- * - The task's node is drained.
+ * Returns whether the task is being moved to another node, in which case it is replaced regardless
+ * of the restart policy. A task counts as being moved in any of these cases:
+ * - Its node is drained.
  * - The service has a disruption budget, and `enforcer.ts` rejected the task because its node
  *   changed.
  * - Another task in the slot must leave its node.
@@ -294,10 +294,9 @@ function countInRowAfter(service: Service, task: Task, loss: Loss): number {
 }
 
 /**
- * Decides whether the slot's newest held-back task (desired state `ready`) may start. It starts
- * when its restart delay is over and no other task blocks the slot. If another up-to-date task in
- * the slot already has the desired state `running`, the held-back task is redundant and is shut
- * down.
+ * Decides whether the slot's newest waiting task (desired state `ready`) may start. It starts when
+ * its restart delay is over and no other task blocks the slot. If an up-to-date task in the slot
+ * already has the desired state `running`, the waiting task is redundant and is shut down.
  */
 function lookAtHeld(round: Round, { service, tasks }: SlotView): Look {
   const held = tasks.findLast((task) => isHeld(task) && !isTerminal(getState(task)))
@@ -308,8 +307,8 @@ function lookAtHeld(round: Round, { service, tasks }: SlotView): Look {
   if (running.some((task) => !isDirty(task) && !isLeaving(round.view, service, task)))
     return { changes: endTasks([held], 'shutdown', round.now) }
   if (waitsForRoom(round.view, held)) return NOTHING
-  // A running old task does not block the new one if the two are allowed to overlap. The new task
-  // must first be prepared on its node, however.
+  // A running old task does not block the new one if the two may run at the same time. This applies
+  // only once the new task has been prepared on its node.
   const isLetBe = (task: Task): boolean =>
     running.includes(task) &&
     isPrepared(held) &&

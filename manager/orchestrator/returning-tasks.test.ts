@@ -10,8 +10,8 @@ import { node, type Part, service } from '../../test/build.ts'
 import { Orchestration } from '../../test/orchestration.ts'
 
 /**
- * Simulates a cluster where a task of the service `web` was lost because its node, n1, is down. Its
- * successor is running on n2.
+ * Simulates a cluster where node n1 went down while it ran a task of the service `web`. A
+ * replacement task is running on n2.
  */
 function replaced(spec: Part<ServiceSpec> = {}): Orchestration {
   const world = new Orchestration({

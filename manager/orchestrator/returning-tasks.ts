@@ -28,8 +28,9 @@ import { endTasks, isMissing, updateTask } from './slots.ts'
 const RETURN_SETTLE_MS = 5 * SECOND_MS
 
 /**
- * Decides the fate of a slot's missing tasks (those that were replaced because their nodes were
- * down). If several can resume, the oldest gets the slot back.
+ * Handles tasks that were replaced while their node was down. Each one is reinstated, stopped for
+ * good, or left to wait for its node. If several tasks in the slot could be reinstated, the oldest
+ * wins.
  */
 export function lookAtMissing(round: Round, service: Service, tasks: readonly Task[]): Look {
   const changes: Change[] = []
@@ -45,9 +46,9 @@ export function lookAtMissing(round: Round, service: Service, tasks: readonly Ta
 }
 
 /**
- * Decides the fate of a task that was replaced because its node was down: it either gets its slot
- * back (`kept`) or is stopped (`given-up`). If it is too early to decide, returns the cluster time
- * of the next check.
+ * Decides what happens to a task that was replaced while its node was down. It is either reinstated
+ * (`kept`) or stopped (`given-up`). If it is too early to decide, returns the cluster time of the
+ * next check.
  */
 function decideFate(
   { view, now }: Round,

@@ -20,8 +20,9 @@ describe.each([
     if (web.spec?.task === undefined) throw new Error('web has a spec')
     const specVersion = web.specVersion + 1
 
-    // After a rollback, a task can be outdated because the restored spec excludes its node. This
-    // test takes a shortcut and makes the tasks outdated by changing the spec.
+    // A task can be outdated even after a rollback, for example if the restored spec's constraints
+    // exclude its node. For simplicity, this test makes the tasks outdated by changing the spec
+    // instead.
     const spec = { ...web.spec, task: { ...web.spec.task, forceUpdate: 1 } }
     const updateStatus: UpdateStatus = {
       ...emptyUpdateStatus,
@@ -382,8 +383,8 @@ describe.each([
     for (const task of story.tasks('old')) story.report(task, 'starting')
     expect([story.tasks('old').length, story.running()]).toEqual([2, 0])
     story.update()
-    // Change only the update settings. The previous spec and the current spec then describe
-    // identical tasks, so the new tasks stay up to date after a rollback.
+    // Change only the update settings. The previous and current specs then describe identical
+    // tasks, so a rollback does not make the new tasks outdated.
     story.configure({ delayMs: 1_000 })
     story.advance(100)
 

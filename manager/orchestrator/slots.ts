@@ -19,13 +19,13 @@ import { getFencedUntilMs } from './lost-tasks.ts'
 import { shouldRestart } from './restart-policy.ts'
 
 /**
- * How long a new task waits at most for its slot's old task to stop, as in SwarmKit. The wait is
- * longer if the old task has a long stop grace period.
+ * The maximum time that a new task waits for the old task in its slot to stop, as in SwarmKit. The
+ * limit is raised if the old task has a long stop grace period.
  */
 export const STOP_WAIT_MS: number = MINUTE_MS
 /**
- * A new task waits for its slot's old task to stop. If the old task has a long stop grace period,
- * the wait times out after that period plus this margin.
+ * A new task waits for the old task in its slot to stop. If the old task has a long stop grace
+ * period, the timeout is that period plus this margin.
  */
 const STOP_MARGIN_MS = 10 * SECOND_MS
 
@@ -154,8 +154,8 @@ export function isUnplaced(task: Task): boolean {
 }
 
 /**
- * Returns the deadline, in cluster time, for finding a node for this new task. After the deadline,
- * the slot's old task no longer waits for the new one.
+ * Returns the deadline for scheduling this replacement task, in cluster time. If the task has no
+ * node by then, the managers stop waiting for it.
  */
 export function getHopelessMs(task: Task): number {
   return task.createdClusterMs + PLACE_WAIT_MS

@@ -175,7 +175,10 @@ describe('an update that waits', () => {
     expect(world.getService('web').waitsFor).toEqual(['migrate'])
   })
 
-  /** Changes the job `migrate` and the service `web`, which waits for it. */
+  /**
+   * Creates a cluster where the service `web` depends on the job `migrate`, and then updates both
+   * to v2.
+   */
   const migrate = (web: Part<ServiceSpec> = {}): Orchestration => {
     const world = newWorld({
       migrate: { mode: JOB, task: { restart: { condition: 'none' } } },

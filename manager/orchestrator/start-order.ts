@@ -62,9 +62,9 @@ export function listConcerned(
   waiting: ReadonlySet<string>,
 ): Iterable<string> {
   if (waiting.size === 0) return []
-  // If any service or node has changed, check every service that is waiting for a dependency. There
-  // is no way to tell which ones are affected. A removed service can no longer be looked up by
-  // name, and a changed node can affect any global service.
+  // If any service or node has changed, check every service that is waiting for a dependency,
+  // because the affected ones cannot be identified. Dependencies are listed by name, and a removed
+  // service's name is no longer known. A node change can affect any global service.
   const isVague = changed.ids.services.size + changed.ids.nodes.size > 0
   const changedIds = new Set([...changed.ids.tasks].map((id) => view.tasks.get(id)?.serviceId))
   const isAwaited = (id: string): boolean =>
@@ -93,10 +93,11 @@ export function findByName(view: View, name: string): Service | undefined {
 }
 
 /**
- * Returns whether a dependency has reached the required condition. It also counts as met in these
- * cases:
- * - It is optional, and its service is stuck or was removed.
- * - Its service was removed after the dependency had left the wait list (`waitsFor`).
+ * Returns whether a dependency is met. Normally this means that the other service has reached the
+ * required condition. A dependency also counts as met in these cases:
+ * - It is optional, and the other service is stuck or was removed.
+ * - The other service was removed, but had already met the condition and is no longer in
+ *   `waitsFor`.
  */
 function isMet(
   round: Round,
@@ -141,9 +142,9 @@ function isChecked(task: Task): boolean {
 }
 
 /**
- * Returns a predicate for whether a task belongs to the service's current version. A job's spec can
- * change without a rerun, for example when a secret is replaced. In that case its last run still
- * counts as current.
+ * Returns a predicate that tests whether a task is up to date with the service. For a job, every
+ * task of the latest run counts as up to date. That is because a job's spec can change without a
+ * rerun, for example when a secret is replaced.
  */
 export function newCurrentTest({ view }: Round, service: Service): (task: Task) => boolean {
   if (isJob(service)) return (task) => !isOfOldIteration(task, service)

@@ -16,7 +16,7 @@ type Works = readonly SlotWork[]
 type Limits = {
   readonly config: UpdateConfig
   readonly now: number
-  /** The number of slots that may lose their running task under the service's disruption budget. */
+  /** The number of running tasks that the service's disruption budget allows the update to stop. */
   readonly budget: number
   readonly room: Room
 }
@@ -33,8 +33,8 @@ export function chooseSlots(works: Works, { config, now, budget, room }: Limits)
   const due = works.filter((work) => work.kind === 'due' && !isGoing(work))
   const occupied = works.filter((work) => work.busyUntilMs > now && !due.includes(work))
   const beside = occupied.filter(isOldServing).length
-  // Slots that are down get priority for repair. Their parallelism limit therefore counts only the
-  // replacements in progress whose old task is no longer running.
+  // Slots without a running task are replaced first. When the parallelism limit is applied to them,
+  // it counts only those replacements in progress whose old task has already stopped.
   const down = occupied.filter(({ isOldUp }) => !isOldUp).length
   const idle = take(
     due.filter(({ isServing, isOldUp }) => !isServing && !isOldUp),
@@ -68,8 +68,8 @@ export function chooseSlots(works: Works, { config, now, budget, room }: Limits)
 }
 
 /**
- * Returns whether the slot's replacement may proceed regardless of the update's parallelism. This
- * applies if the spec changed again during the replacement and the slot has no running task.
+ * Returns whether the slot has no running task and its replacement was interrupted by another spec
+ * change. Such a slot is replaced again at once, regardless of the update's parallelism.
  */
 function isGoing({ kind, busyUntilMs, isServing }: SlotWork): boolean {
   return kind === 'due' && busyUntilMs === Infinity && !isServing
@@ -94,9 +94,9 @@ function endForPrepared(
 /**
  * Returns the slots whose new task is prepared and whose old task may be stopped now.
  *
- * A start-first update stops an old task early only if no node has room for both tasks. It does
- * this for one slot at a time. It also waits for all other replacements in progress, because they
- * may free enough room.
+ * A start-first update normally starts the new task first. It stops the old task first only if no
+ * node has room for both, and only in one slot at a time. Before doing so, it waits for all other
+ * replacements in progress, because they may free enough resources.
  */
 function listPrepared(works: Works, { config, now }: Pick<Limits, 'config' | 'now'>): Works {
   const prepared = works.filter(({ kind }) => kind === 'prepared')
@@ -108,9 +108,9 @@ function listPrepared(works: Works, { config, now }: Pick<Limits, 'config' | 'no
 }
 
 /**
- * Returns the cluster time from which the resources of stopped old tasks count as free. This is one
- * second after the last old task ended or was told to stop. Until then, pending tasks may still
- * claim those resources.
+ * Returns the cluster time at which the update may treat the resources of stopped old tasks as
+ * free. This is one second after the last old task ended or was told to stop. The delay gives
+ * pending tasks time to claim those resources.
  */
 export function getSettledMs(works: Works): number {
   const leftMs = works
@@ -122,9 +122,9 @@ export function getSettledMs(works: Works): number {
 }
 
 /**
- * Returns whether the update should adopt the slot's new task. This applies if another control loop
- * created that task and the old task is still running. An adopted task does not start until the
- * update's parallelism allows another replacement.
+ * Returns whether the update should take over a replacement task that another control loop created.
+ * This applies only while the slot's old task is still running. The replacement then does not start
+ * until the update's parallelism allows it.
  */
 function isToAdopt({ kind, keep, isOldUp, busyUntilMs }: SlotWork, now: number): boolean {
   const isHeld = keep?.desiredState === 'ready' && !keep.madeByUpdate
@@ -132,9 +132,9 @@ function isToAdopt({ kind, keep, isOldUp, busyUntilMs }: SlotWork, now: number):
 }
 
 /**
- * Returns the slot's new task if the update should discard it before it starts and keep the old
- * task instead. This happens in any of these cases:
- * - The slot must wait for its turn again.
+ * Returns the slot's new task if the update should discard it unstarted and keep the old task. This
+ * happens in any of these cases:
+ * - The slot is queued again behind the update's parallelism limit.
  * - Too many other slots are down.
  * - No node has room for the new task.
  */

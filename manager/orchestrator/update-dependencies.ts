@@ -42,8 +42,8 @@ export function assessWait(round: Round, service: Service, status: UpdateStatus)
 }
 
 /**
- * Returns whether the service's dependencies are now met while its update status still says that it
- * is waiting. If so, the caller starts the update with a new status.
+ * Returns whether the update status is stale: it says that the update is waiting, but the service's
+ * dependencies are now met. If so, the caller starts the update with a new status.
  */
 export function isWaitOver(service: Service): boolean {
   const message = service.updateStatus?.message ?? ''
@@ -69,8 +69,8 @@ function findFailure(round: Round, service: Service): string | undefined {
 
 function findOwnFailure(round: Round, service: Service, name: string): string | undefined {
   const status = findCurrentStatus(service)
-  // A paused update counts as a failure only if it has failed tasks. Otherwise a user may have
-  // paused it and may resume it.
+  // A paused update counts as a failure only if it has failed tasks. Without any, a user may have
+  // paused it by hand and could resume it later.
   if (isPaused(status) && (status?.failedTaskIds.length ?? 0) > 0)
     return `the update of service ${name} is paused`
   const isCurrent = newCurrentTest(round, service)

@@ -20,8 +20,9 @@ import { earlier } from './timers.ts'
 import type { SlotWork } from './update-slot.ts'
 
 /**
- * An update normally watches each new task for failures during the monitor time. If the delay
- * between slots is at least that long, it watches for the delay plus this margin instead.
+ * An update normally watches each new task for failures for the configured `monitor` time. If the
+ * update's `delay` is at least that long, the task is watched for the delay plus this margin
+ * instead.
  */
 const MONITOR_MARGIN_MS = SECOND_MS
 
@@ -39,8 +40,8 @@ export type Update = {
 export type EarlyEnd = { readonly status: UpdateStatus; readonly taskId: string }
 
 /**
- * Adds the tasks that failed since the last call to the update status and returns it. If there are
- * enough failures to abort the update, `end` holds that status and the id of the last failed task.
+ * Returns the update status with newly failed tasks added. If there are enough failures to abort
+ * the update, the result also has `end`, which identifies the last failed task.
  */
 export function countFailures(
   status: UpdateStatus,
@@ -67,8 +68,8 @@ export function countFailures(
 }
 
 /**
- * The limit that failures impose on a stop-first update: how many more running tasks it may stop,
- * and when this number may rise again.
+ * After failures, a stop-first update may stop only a limited number of running tasks. This type
+ * holds that number, and the time when it may rise again.
  */
 export type Room = {
   /**
@@ -82,8 +83,7 @@ export type Room = {
    */
   readonly nextMs: number | undefined
   /**
-   * If failures block the update for good, the failed task to report as the cause. Undefined if the
-   * update can continue.
+   * Set if failures block the update permanently. This is the failed task to report as the cause.
    */
   readonly culprit: Task | undefined
 }
@@ -91,12 +91,12 @@ export type Room = {
 const ALL_ROOM: Room = { left: Number.POSITIVE_INFINITY, nextMs: undefined, culprit: undefined }
 
 /**
- * Limits how many slots the update may take down after its first failure, so that the share of down
- * slots never exceeds `maxFailureRatio`. A slot counts as down while it is being replaced. A failed
- * slot counts as down until a new task has run there for the monitor time.
+ * After an update's first failure, limits how many more slots it may take down. The fraction of
+ * slots that are down must never exceed `maxFailureRatio`. A slot counts as down while its task is
+ * being replaced. A failed slot counts as down until a new task has run there for the monitor time.
  *
- * The failed slots alone may use up the limit. The update is then aborted if one of them fails
- * again after a restart, or if none of them will be restarted.
+ * If the failed slots alone reach the limit, the update waits for them to recover. It is aborted if
+ * one of them fails again, or if none of them will be restarted.
  */
 export function assessRoom(now: number, { service, status, config, works }: Update): Room {
   const isFree = config.order === 'start-first' || config.failureAction === 'continue'
@@ -105,8 +105,8 @@ export function assessRoom(now: number, { service, status, config, works }: Upda
   const monitorMs = getMonitorMs(config)
   const getUpMs = ({ keep, isServing }: SlotWork): number => {
     if (!isServing) return Number.POSITIVE_INFINITY
-    // A slot whose old task is still running counts as healthy right away. A new task must first
-    // run for the monitor time.
+    // If the slot's running task is the old one, the slot counts as healthy right away. If it is
+    // the new one, it must first run for the update's monitor time.
     return keep !== undefined && getState(keep) === 'running'
       ? keep.runningClusterMs + monitorMs
       : 0
@@ -146,8 +146,8 @@ export function isOldServing({ isOldUp, isServing }: SlotWork): boolean {
  */
 function countTolerated(slots: number, ratio: number): number {
   let count = Math.floor(slots * ratio) + 1
-  // Floating-point rounding can make `count` one too high. Lower it until its share of all slots no
-  // longer exceeds `ratio`.
+  // `count` starts as an overestimate, because the product may have a floating-point rounding
+  // error. Lower it until `count / slots` no longer exceeds `ratio`.
   while (count > 0 && count / slots > ratio) count--
   return count
 }
@@ -160,9 +160,9 @@ function findCulprit(failed: readonly SlotWork[], service: Service): Task | unde
 }
 
 /**
- * Finds a slot where tasks with the current spec failed more than once, and returns its last failed
- * task. Returns undefined if there is no such slot. If this slot blocks the update, the update is
- * aborted and reports the task as the cause.
+ * Looks for a slot where tasks with the current spec have failed more than once. Returns the last
+ * failed task in that slot, or undefined if there is no such slot. If the update cannot proceed, it
+ * is aborted with this task as the cause.
  */
 export function findLasting(works: readonly SlotWork[], service: Service): Task | undefined {
   for (const { slot } of works) {
@@ -180,9 +180,11 @@ export function findLasting(works: readonly SlotWork[], service: Service): Task 
 }
 
 /**
- * Returns whether one of the update's tasks counts as failed: it ended too early without being told
- * to stop. The restart reconciler later tells every failed task to stop, which would hide the
- * failure. The update reconciler runs before it, and so sees the failure first.
+ * Returns whether one of the update's tasks counts as failed, meaning that it ended too early
+ * without being told to stop.
+ *
+ * The restart reconciler tells every failed task to stop, which would hide the failure from this
+ * check. The update reconciler therefore runs first.
  */
 function isFailure(task: Task, config: UpdateConfig): boolean {
   const state = getState(task)

@@ -68,7 +68,7 @@ type SlotTasks = {
   readonly slot: Slot
   /** The task with the current spec that should stay in the slot, if there is one. */
   readonly keep: Task | undefined
-  /** Outdated tasks that should keep running for now. */
+  /** Tasks with an outdated spec that have not been told to stop yet. */
   readonly old: readonly Task[]
   /** Tasks with the current spec that this update or an earlier one created. */
   readonly made: readonly Task[]
@@ -90,15 +90,15 @@ export type SlotWork = SlotTasks & {
    */
   readonly surplus: readonly Task[]
   /**
-   * The slot counts against the update's parallelism until this cluster time, in milliseconds.
-   * Infinity if the new task has not started yet.
+   * Until this cluster time, in milliseconds, the slot counts as being replaced and uses up part of
+   * the update's parallelism. Infinity if the slot's new task has not started yet.
    */
   readonly busyUntilMs: number
   /** Whether the slot has a running task. */
   readonly isServing: boolean
   /**
-   * The slot's new task if the update has given up on it, because it could not be scheduled or
-   * prepared for a long time. Set only while an old task is still running.
+   * The slot's new task, if the update has given up waiting for it to be scheduled or prepared. Set
+   * only while an old task is still running.
    */
   readonly hopeless: Task | undefined
 }
@@ -153,9 +153,10 @@ function describeTasks(
     ...{ slot, keep, old, isOldUp, isMakingRoom },
     made: slot.tasks.filter((task) => task.madeByUpdate && !isDirty(task)),
     // Whether the old and the new task may run at the same time. If the new task does not exist
-    // yet, assume that it will run on the old task's node. The result must not change when the new
-    // task is created. Otherwise the update would discard and recreate that task in an endless
-    // loop.
+    // yet, assume that it will run on the old task's node.
+    //
+    // The answer must be the same before and after the new task is created. Otherwise the update
+    // would discard and recreate that task in an endless loop.
     mayOverlap: old.every((before) =>
       mayRunBeside(view, service, {
         before,
@@ -166,8 +167,8 @@ function describeTasks(
 }
 
 /**
- * Returns whether the new task has taken over, so that the old ones can be stopped. Returns false
- * if the new task's node is lost and an old task is still running.
+ * Returns whether the slot's new task is running, so that the old tasks can be stopped. Returns
+ * false if the new task has been lost with its node and an old task is still running.
  */
 function isReplaced({ keep, old }: SlotTasks, { view, now }: Round): boolean {
   if (keep === undefined || getState(keep) !== 'running') return false
@@ -175,9 +176,9 @@ function isReplaced({ keep, old }: SlotTasks, { view, now }: Round): boolean {
 }
 
 /**
- * Returns a slot's redundant old tasks, which can be stopped at once. One old task is enough until
- * the new task takes over. A second one, left over from an earlier start-first update, could hold
- * resources that another slot needs.
+ * Returns a slot's redundant old tasks, which can be stopped at once. An earlier start-first update
+ * may have left two old tasks in the slot. One is enough until the new task takes over, and the
+ * other could hold resources that another slot needs.
  */
 function listSpare(tasks: SlotTasks, { view }: Round): readonly Task[] {
   const { keep, old } = tasks
@@ -201,7 +202,7 @@ function kindWithNext(tasks: SlotTasks, keep: Task, view: View): Kind {
   }
   // Keep the old task running in two cases:
   // - The update is start-first, and the new task is not running yet.
-  // - The new task has already ended, and has not been retried or abandoned yet.
+  // - The new task has already ended, and the managers have not yet retried it or given up on it.
   if (isStartFirst(tasks) || isDead(keep)) return 'waiting'
   if (isAway) return 'postponed'
   if (!tasks.isOldUp) return 'due'
@@ -209,8 +210,8 @@ function kindWithNext(tasks: SlotTasks, keep: Task, view: View): Kind {
 }
 
 /**
- * Returns the state of a slot where the update has not created a new task yet. The slot has either
- * outdated tasks or no task that should run.
+ * Returns the update state of a slot that has no up-to-date task to keep. The slot either has only
+ * outdated tasks, or has no task that should run.
  */
 function kindWithoutNext({ slot, old }: SlotTasks, { round, service, isDirty }: SlotContext): Kind {
   if (old.length === 0) {
@@ -248,19 +249,20 @@ function hasFailed(task: Task): boolean {
 }
 
 /**
- * Returns whether any of the tasks is on a disconnected node that said it will return. No task can
- * be stopped there until the node is back.
+ * Returns whether any of the tasks is on a node in the state `disconnected`, which means that the
+ * node is expected back. A task cannot be stopped until its node has reconnected.
  */
 function isAnyAway(tasks: readonly Task[], view: View): boolean {
   return tasks.some((task) => view.nodes.get(task.nodeId)?.status?.state === 'disconnected')
 }
 
 /**
- * Returns the cluster time when the slot stops counting against the update's parallelism. This is
+ * Returns the cluster time when the slot stops counting against the update's parallelism, which is
  * when the update's delay ends. The delay normally begins when the new task starts, with two
  * exceptions:
  * - If the new task never ran, the delay begins when that task ended.
- * - If it was lost through no fault of its own, the delay begins when its successor starts.
+ * - If it never ran because its host failed or lost contact, the delay begins when its replacement
+ *   starts.
  *
  * With start-first, the slot also counts until the old task has ended. This limits how many slots
  * have two tasks at once.
@@ -287,11 +289,11 @@ function getBusyMs(tasks: SlotTasks, { round, config }: SlotContext): number {
 }
 
 /**
- * Returns when the update stops waiting for a slot whose new task cannot be scheduled, as cluster
- * time. The slot then no longer counts against the parallelism. The update moves on to other slots,
- * which may free resources for the task.
+ * Returns the cluster time when the update stops waiting for a new task that cannot be scheduled.
+ * The task's slot then no longer counts against the parallelism. The update moves on to other
+ * slots, which may free resources for the task.
  *
- * There is no timeout while one of the slot's old tasks is stopping, or is about to stop to free
+ * Returns Infinity while an old task in the slot is stopping, or is about to be stopped to free
  * resources.
  */
 function getUnplacedMs({ slot, isOldUp, isMakingRoom }: SlotTasks, task: Task, view: View): number {
@@ -307,8 +309,8 @@ function getUnplacedMs({ slot, isOldUp, isMakingRoom }: SlotTasks, task: Task, v
 
 /**
  * Begins or continues replacing a slot's tasks. Creates a task with the current spec if the slot
- * has none. The old tasks are stopped as soon as the new one is prepared, or immediately if none of
- * them is running or starting.
+ * has none. The old tasks are stopped once the new one is prepared. If no old task is running or
+ * starting, they are stopped immediately.
  */
 export function replaceInSlot(
   work: SlotWork,

@@ -40,9 +40,12 @@ export type Stall = {
 }
 
 /**
- * Returns when and why an update will fail if it stays blocked, that is, unable to stop more tasks.
- * Returns undefined if the update is still replacing a slot or has no task to stop. The timeout is
- * `PLACE_WAIT_MS` if the update is waiting only for unschedulable tasks, and `STALL_MS` otherwise.
+ * An update is blocked when it has more tasks to replace but cannot stop any of them. Returns when
+ * and why the update will fail if it stays blocked. Returns undefined if it is still replacing a
+ * task or has none left to stop.
+ *
+ * The timeout is `PLACE_WAIT_MS` if the update is waiting only for unschedulable tasks, and
+ * `STALL_MS` otherwise.
  */
 export function findStall(round: Round, { status, works }: Update): Stall | undefined {
   const isBusy = works.some(
@@ -58,8 +61,8 @@ export function findStall(round: Round, { status, works }: Update): Stall | unde
     (lastMs, work) => Math.max(lastMs, getChangedMs(round, work)),
     status.startedClusterMs,
   )
-  // Use the short timeout only if all awaited tasks are unschedulable. If other slots are still
-  // recovering, their recovery may unblock the update.
+  // Use the short timeout only if every task that the update is waiting for is unschedulable. Any
+  // other task may still start and unblock the update.
   const isHopeless = unplaced !== undefined && waited.every(isUnplaced)
   return {
     atMs: sinceMs + (isHopeless ? PLACE_WAIT_MS : STALL_MS),
@@ -68,9 +71,9 @@ export function findStall(round: Round, { status, works }: Update): Stall | unde
 }
 
 /**
- * Returns when and why an update will fail because an old task does not stop. Returns undefined if
- * the update is not waiting for such a task. It waits for an old task only if the successor needs
- * that task's host port or resources.
+ * An update waits for an old task to stop if the new task needs its host port or resources. Returns
+ * when and why the update will fail if the old task never stops. Returns undefined if the update is
+ * not waiting for such a task.
  */
 export function findStuckStop({ view }: Round, { status, works }: Update): Stall | undefined {
   const isStopping = (task: Task): boolean =>
@@ -90,8 +93,9 @@ export function findStuckStop({ view }: Round, { status, works }: Update): Stall
 }
 
 /**
- * An older agent retries forever if it fails to prepare a task. For a task in that situation,
- * returns the cluster time when the update gives up on it. Returns undefined for all other tasks.
+ * Older versions of the agent retry forever if they fail to prepare a task. If this task is stuck
+ * in such retries, returns the cluster time when the update gives up on it. Otherwise returns
+ * undefined.
  */
 export function findRetryEndMs(view: View, task: Task): number | undefined {
   if (getState(task) !== 'preparing' || task.status?.error === '') return undefined
@@ -100,8 +104,9 @@ export function findRetryEndMs(view: View, task: Task): number | undefined {
 }
 
 /**
- * Returns the latest cluster time when the slot was created or gained or lost a running task.
- * Successors that never ran do not count, because a slot may keep producing them forever.
+ * Returns the cluster time of the slot's last real change: its creation, or a task in it starting
+ * or ceasing to run. Tasks that never ran are ignored, because a failing slot may keep creating
+ * such tasks forever.
  */
 function getChangedMs({ view }: Round, { slot }: SlotWork): number {
   const times = slot.tasks

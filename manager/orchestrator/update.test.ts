@@ -352,8 +352,8 @@ describe.each([
       expect(story.status()).toMatchObject({ state: 'updating' })
       expect(story.status()?.failedTaskIds.length).toBe(expected)
     }
-    // Two of the four slots have failed, which is the maximum allowed. The second of them is still
-    // down, so the update must not stop a third slot.
+    // Two of the four slots have failed, which is the maximum allowed. The second failed slot has
+    // no running task yet, so the update must not stop another old task.
     expect(story.tasks('old').length).toBe(2)
     const [again] = story.tasks('new')
     story.report(again, 'failed')
@@ -593,8 +593,8 @@ describe.each([
 
     story.update({ order: 'stop-first', parallelism: 1 })
 
-    // A slot must not keep two old tasks, because they could hold resources that another slot's new
-    // task needs.
+    // Each slot now has two outdated tasks, and one of them must be stopped. Keeping both could tie
+    // up resources that another slot's new task needs.
     expect(first.map((task) => story.get(task).desiredState)).toEqual(['shutdown', 'shutdown'])
     expect(second.map((task) => story.get(task).desiredState)).toEqual(['running', 'running'])
   })

@@ -87,9 +87,9 @@ export function newUpdateReconciler(): Reconcile {
 }
 
 /**
- * Returns the ids of the services to check, starting with those that changed. When a task or its
- * node changes, the task's service is checked too, but only if it is being updated or the task is
- * outdated.
+ * Returns the ids of the services to check, starting with the services that changed. A change to a
+ * task or its node also triggers a check of the task's service. This happens only if the service is
+ * being updated or the task is outdated.
  */
 function listTouched({ view, changed }: Round): Iterable<string> {
   if (changed.all) return [...view.services.list()].map((service) => service.id)
@@ -113,8 +113,7 @@ function lookAt(round: Round, serviceId: string, { waiting, handovers }: Memory)
   if (isWaitOver(service)) return { changes: [updateService(service, undefined)] }
   const status = findCurrentStatus(service)
   if (isPaused(status)) return NOTHING
-  // If tasks become outdated after a rollback has completed, this starts a new update instead of
-  // resuming the rollback.
+  // A completed rollback is never resumed. If tasks become outdated afterward, a new update begins.
   const isGoing = status !== undefined && isUnderWay(status)
   const running = isGoing ? status : beginStatus(round, service)
   const config = findUpdateConfig({ ...service, updateStatus: running }) ?? DEFAULT_UPDATE
@@ -132,7 +131,10 @@ function lookAt(round: Round, serviceId: string, { waiting, handovers }: Memory)
   return { ...look, nextMs: earlier(look.nextMs, stuck?.atMs) }
 }
 
-/** Handles a service with no slots to replace. `isGoing` is true if an update is in progress. */
+/**
+ * Handles a service with no tasks left to replace. If an update is in progress (`isGoing`), checks
+ * whether it is complete. Also stops any surplus tasks.
+ */
 function lookAtUpToDate(round: Round, update: Update, isGoing: boolean): Look {
   const look = isGoing ? lookAtEnd(round, update) : forgetStale(update.service)
   return { ...look, changes: [...look.changes, ...endSurplus(update, round.now)] }
@@ -215,8 +217,8 @@ function assessSlots(round: Round, service: Service, config: UpdateConfig): read
 }
 
 /**
- * Replaces outdated slots, as far as the parallelism, the disruption budget and earlier failures
- * allow.
+ * Replaces as many outdated tasks as the update's limits allow. The limits come from its
+ * parallelism, the service's disruption budget, and the failures so far.
  */
 function lookAtWork(round: Round, update: Update, handovers: Handovers): Look {
   const { service, config, works } = update
@@ -276,8 +278,8 @@ function getNextMs(
 }
 
 /**
- * Returns the update status message, which notes when an old task must stop first to free resources
- * for its successor.
+ * Returns the update's status message. If an old task must stop first to free resources for its
+ * replacement, a note about this is appended once.
  */
 function describeProgress({ message }: UpdateStatus, works: readonly SlotWork[]): string {
   const isNew = !message.endsWith(MAKING_ROOM) && works.some(({ isMakingRoom }) => isMakingRoom)
@@ -316,8 +318,9 @@ function lookAtEnd(round: Round, update: Update): Look {
 }
 
 /**
- * Returns the part of the update status message that says how many old tasks are still running and
- * why the last one was not replaced. Returns an empty string if all were replaced.
+ * Returns a suffix for the update's status message. It says how many old tasks could not be
+ * replaced, and gives the reason for the last of them. Returns an empty string if all were
+ * replaced.
  */
 function describeLeft(works: readonly SlotWork[]): string {
   const left = works.filter(({ kind }) => kind === 'left')

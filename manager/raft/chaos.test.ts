@@ -207,8 +207,8 @@ class Chaos {
       type: types[this.#random.integer(3)] ?? 'add-voter',
       // Only nodes 4 and 5 are added and removed. Nodes 1 to 3 always stay voters, because removing
       // a leader could deadlock the cluster (docs/raft.md). The removed leader might be the only
-      // node that knows about its removal. The others would still need its vote, and it would
-      // refuse if it had the longest log.
+      // node that knows about its removal. The others would then still need its vote, but it would
+      // refuse to vote for nodes with shorter logs.
       nodeId: 4 + this.#random.integer(2),
     }))
     node.raw.proposeConfChange({ transition: 'auto', changes, context: NO_BYTES })

@@ -31,8 +31,9 @@ import { becomeFollower } from './role.ts'
 import { adoptMembership, type Raft } from './state.ts'
 
 /**
- * The log entry that the leader appends to leave a joint configuration automatically. It is empty,
- * so the proposal size limit never rejects it. Its term and index are set when it is appended.
+ * The log entry that the leader appends to leave a joint configuration automatically. It has no
+ * data, so it can never exceed the size limit for proposals. Its term and index are set when it is
+ * appended.
  */
 const LEAVE_JOINT_ENTRY: Entry = {
   term: 0,
@@ -93,9 +94,9 @@ export function appliedTo(raft: Raft, index: number, bytes: number): void {
 }
 
 /**
- * On the leader, proposes leaving the joint configuration once it has been applied, if `autoLeave`
- * is set. The proposal is dropped during a leadership transfer. It is then retried when the next
- * entry is applied. Unlike in etcd, it is also retried when the transfer is aborted.
+ * If `autoLeave` is set, the leader proposes leaving the joint configuration as soon as that
+ * configuration has been applied. During a leadership transfer, the proposal is dropped. It is
+ * retried when the next entry is applied or, unlike in etcd, when the transfer is aborted.
  */
 export function leaveJointIfDue(raft: Raft): void {
   const { confState } = raft

@@ -24,8 +24,8 @@ export type Membership = {
 /** The values that the leader uses to initialise a new member's replication progress. */
 export type Tracking = {
   /**
-   * The index of the leader's last log entry. This is where the leader first probes the new
-   * member's log for a match.
+   * The index of the leader's last log entry. The leader starts at this index when it searches for
+   * the point where the new member's log matches its own.
    */
   readonly lastIndex: number
   readonly window: Window

@@ -47,8 +47,8 @@ function requestVotes(raft: Raft, campaign: Campaign): void {
   const isPre = campaign === 'pre-election'
   if (isPre) becomePreCandidate(raft)
   else becomeCandidate(raft)
-  // A pre-vote request carries the term of the prospective election, although the node has not
-  // incremented its own term yet.
+  // A pre-vote request carries the next term, in which the real election would take place. The node
+  // has not incremented its own term yet.
   const term = isPre ? raft.term + 1 : raft.term
   const request = isPre ? 'pre-vote' : 'vote'
   const context = campaign === 'transfer' ? TRANSFER_CONTEXT : NO_BYTES

@@ -160,10 +160,10 @@ export class Log {
   }
 
   /**
-   * Returns the last position where this log could match another log, given that the other log
-   * contains `position`. The search goes backward from `position.index`. It skips entries whose
-   * term is higher than `position.term`, because they cannot match. If it reaches an entry whose
-   * term is unknown, it returns that index with term 0.
+   * `position` is the index and term of an entry in another node's log. Returns the last position,
+   * at or before that index, where the two logs could still match. The search goes backward and
+   * skips entries whose term is higher than `position.term`, because they cannot match. If it
+   * reaches an entry whose term is unknown, it returns that index with term 0.
    */
   findMatchHint(position: Position): Position {
     for (let index = position.index; index > 0; index--) {
@@ -263,8 +263,9 @@ export class Log {
     })
     this.#applying = index
     this.#applyingBytes += bytes
-    // Stop handing committed entries to the application if its backlog of unapplied entries has
-    // reached the size limit. Also stop if the next entry was left out because it did not fit.
+    // Pause handing committed entries to the application if its backlog of unapplied entries has
+    // reached the size limit. Also pause if more entries are ready, because that means the next one
+    // would have exceeded the limit.
     this.#applyingPaused =
       this.#applyingBytes >= this.#applyingBytesMax || index < this.#appliableIndex(allowUnstable)
   }

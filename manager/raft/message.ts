@@ -97,11 +97,12 @@ export type ConfChangeSingle = {
 }
 
 /**
- * How several members are changed at once:
+ * How a change that affects several members is carried out:
  * - `auto`: in one step if that is safe, and otherwise through a joint configuration that ends
  *   automatically.
  * - `joint-implicit`: always through a joint configuration that ends automatically.
- * - `joint-explicit`: through a joint configuration that ends with a second, empty change.
+ * - `joint-explicit`: through a joint configuration that lasts until the application proposes an
+ *   empty change.
  */
 export type ConfChangeTransition = 'auto' | 'joint-implicit' | 'joint-explicit'
 

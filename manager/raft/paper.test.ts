@@ -254,8 +254,8 @@ describe('log replication (section 5.3)', () => {
     // The follower's entry at this index has a different term. The rejection names the last entry
     // where the two logs may still agree.
     { logTerm: 1, index: 2, expected: { index: 2, reject: true, rejectHint: 1, logTerm: 1 } },
-    // The follower's log ends before the index in the leader's message. The rejection contains the
-    // last entry that may match.
+    // The follower has no entry at this index, because its log is too short. The rejection names
+    // the last entry where the two logs may still agree.
     { logTerm: 3, index: 3, expected: { index: 3, reject: true, rejectHint: 2, logTerm: 2 } },
   ])('a follower checks that it has term $logTerm at $index', ({ logTerm, index, expected }) => {
     const node = nodeAs('follower', { terms: [1, 2], hardState: { term: 2, commit: 1 } })

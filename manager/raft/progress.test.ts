@@ -63,9 +63,9 @@ describe('progress', () => {
     // rejected index. Otherwise the leader resumes after the last acknowledged entry (`match`).
     { state: 'replicate', match: 5, next: 10, rejected: 5, hint: 5, isTaken: false, to: 10 },
     { state: 'replicate', match: 5, next: 10, rejected: 9, hint: 9, isTaken: true, to: 6 },
-    // In state `probe`, the leader ignores rejections of any message but the one in flight. After a
-    // valid rejection, it resumes after `hint`, the last entry that may match. It never resends
-    // acknowledged entries (those up to `match`).
+    // In state `probe`, a rejection counts only if it answers the message in flight. The leader
+    // then resumes after `hint`, the last entry that may match. It never resends acknowledged
+    // entries (those up to `match`).
     { state: 'probe', match: 0, next: 10, rejected: 5, hint: 0, isTaken: false, to: 10 },
     { state: 'probe', match: 0, next: 10, rejected: 9, hint: 9, isTaken: true, to: 9 },
     { state: 'probe', match: 0, next: 10, rejected: 9, hint: 2, isTaken: true, to: 3 },
@@ -162,8 +162,8 @@ test('the state of a peer stays consistent for random events', () => {
         expect(match).toBeGreaterThanOrEqual(before.match)
         expect(next).toBeGreaterThan(match)
         expect(peer.sentCommit).toBeLessThanOrEqual(Math.max(next - 1, before.sentCommit))
-        // Messages can be in flight only in state `replicate`, and a snapshot can be pending only
-        // in state `snapshot`.
+        // Append messages may be in flight only in the `replicate` state. A snapshot may be pending
+        // only in the `snapshot` state.
         expect(inflights.count() === 0 || state === 'replicate').toBe(true)
         expect(inflights.count()).toBeLessThanOrEqual(WINDOW.messagesMax)
         expect(pendingSnapshot === 0 || state === 'snapshot').toBe(true)

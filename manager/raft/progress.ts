@@ -30,9 +30,9 @@ export type Progress = {
    */
   next: number
   /**
-   * The highest commit index sent to the peer. When the leader lowers `next`, the peer has probably
-   * missed that commit index. The leader then lowers this value too, so that the commit index is
-   * resent.
+   * The highest commit index sent to the peer. When the leader has to resend entries (by lowering
+   * `next`), the peer has probably missed the commit index too. This value is then lowered as well,
+   * so that the commit index is resent.
    */
   sentCommit: number
   /** The index of the snapshot that is being sent. 0 if the state is not `snapshot`. */
@@ -72,8 +72,8 @@ export function newProgress(next: number, isLearner: boolean, window: Window): P
 }
 
 /**
- * Changes to state `probe`. The next append message begins after the last entry that is known to
- * match, or after the snapshot that was sent.
+ * Switches the peer to the `probe` state. The next append message starts after the last entry known
+ * to match the peer's log. If a snapshot was sent, it starts after the snapshot instead.
  */
 export function becomeProbe(progress: Progress): void {
   const next = Math.max(progress.match, progress.pendingSnapshot) + 1

@@ -53,8 +53,8 @@ export function newRaft(config: Config): Raft {
 }
 
 /**
- * Processes a message according to the node's role. The result says whether a proposal was
- * accepted. All other messages are always accepted.
+ * Processes a message according to the node's role. For a proposal, the result says whether it was
+ * accepted. For any other message, the result is always 'ok'.
  */
 export function step(raft: Raft, message: Message): ProposalOutcome {
   if (message.term > raft.term && !enterHigherTerm(raft, message)) return 'ok'
@@ -153,9 +153,10 @@ function answerLowerTerm(raft: Raft, message: Message): void {
   const { type, from } = message
   const { checkQuorum, preVote } = raft.settings
   if ((checkQuorum || preVote) && (type === 'heartbeat' || type === 'append')) {
-    // This node has a higher term than the leader, so it cannot follow that leader. It cannot win
-    // an election either, because the others ignore its vote requests while the leader is active.
-    // Reply with the higher term to make the leader step down.
+    // This node's term is higher than the leader's, so it cannot follow that leader. It cannot win
+    // an election either, because the other nodes ignore vote requests while they have an active
+    // leader. To break this stalemate, reply with the higher term, which makes the leader step
+    // down.
     send(raft, { type: 'append-response', to: from })
   } else if (type === 'pre-vote') {
     // Reject the pre-vote instead of ignoring it, so that the sender learns the higher term.

@@ -93,8 +93,9 @@ export class RawNode {
   }
 
   /**
-   * Makes this node accept Raft requests from these nodes, even if it does not know them as
-   * members. Its log may not include the newest members yet, and one of them may be the leader.
+   * Makes this node accept Raft requests from the nodes in `ids`, even if they are not in its
+   * configuration. This node's log may be too far behind to include the newest members, and one of
+   * them may be the leader.
    */
   admit(ids: readonly number[]): void {
     this.#admitted = new Set(ids)

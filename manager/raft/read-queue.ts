@@ -42,8 +42,8 @@ export class ReadQueue {
   }
 
   /**
-   * Records that node `from` answered a heartbeat. `context` is echoed from that heartbeat and
-   * identifies the newest read that was waiting when it was sent.
+   * Records that node `from` answered a heartbeat. `context` is echoed from that heartbeat. It
+   * identifies the newest read that was pending when the leader sent the heartbeat.
    */
   acknowledge(from: number, context: Uint8Array): void {
     if (context.length !== 8) return

@@ -71,8 +71,8 @@ export type Handover = {
   softState: SoftState
   hardState: HardState
   /**
-   * The last Ready (the list of work that the Raft core returns), until `advance` is called for it.
-   * Not used with `asyncStorageWrites`.
+   * The last batch of work (Ready) handed to the application. It is kept until the application
+   * calls `advance`. Not used with `asyncStorageWrites`.
    */
   taken: Ready | undefined
   /**
@@ -171,9 +171,9 @@ function listStorageMessages(raft: Raft, ready: Ready): readonly Message[] {
 
 function newStorageAppend(raft: Raft, ready: Ready): Message {
   const responses = [...raft.messagesAfterAppend]
-  // The storage response makes Raft drop the written entries from memory. It is queued last, after
-  // the leader's acknowledgement to itself. That acknowledgement is faster to process while the
-  // entries are still in memory.
+  // Queue the storage response last, after the leader's acknowledgement to itself. The storage
+  // response makes Raft drop the written entries from memory, and the acknowledgement is faster to
+  // process while they are still there.
   if (needsAppendResponse(raft, ready)) responses.push(newStorageAppendResponse(raft, ready))
   return {
     ...emptyMessage,

@@ -88,9 +88,9 @@ function trySend(
   const index = progress.next - 1
   const logTerm = log.term(index)
   if (typeof logTerm !== 'number') return sendSnapshot(raft, to, progress)
-  // If the window of in-flight messages is full, send an empty append message. The messages in
-  // flight may all have been lost. The response shows which entries arrived, so that replication
-  // can continue.
+  // If the limit on in-flight messages is reached, send an append message without entries. All
+  // messages in flight may have been lost, which would stall replication. The response to the empty
+  // message shows which entries arrived.
   const isFull = progress.state === 'replicate' && progress.inflights.isFull()
   const entries = isFull ? [] : log.entries(progress.next, raft.settings.messageBytesMax)
   if (entries === 'compacted') return sendSnapshot(raft, to, progress)
@@ -193,8 +193,8 @@ function resumeReplication(raft: Raft, { from, index }: Message, progress: Progr
 export function handleHeartbeatResponse(raft: Raft, message: Message, progress: Progress): void {
   progress.recentActive = true
   progress.flowPaused = false
-  // The `probe` state ends only when the member responds to an append message, so the leader sends
-  // one even if the member is up to date.
+  // Send an append message if the member lacks entries. In the `probe` state, send one even if the
+  // member is up to date, because only an append response can end that state.
   if (progress.match < raft.log.lastIndex() || progress.state === 'probe') {
     sendAppend(raft, message.from, progress)
   }

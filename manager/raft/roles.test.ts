@@ -220,8 +220,9 @@ describe('CheckQuorum', () => {
 
     cluster.elect(3)
     const early = cluster.leader()?.id
-    // Node 2 receives nothing for an election timeout, so it no longer regards the leader as
-    // active. Its own election timeout is longer, so it does not start an election yet.
+    // Node 2 hears nothing from the leader for the minimum election timeout, so it is free to vote
+    // for another node. Its actual timeout is set much higher, so that it does not start an
+    // election itself.
     cluster.node(2).raw.setElectionTimeout(10 * ELECTION_TICKS)
     cluster.isolate(1)
     cluster.tick(ELECTION_TICKS, 2)

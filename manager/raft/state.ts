@@ -40,8 +40,8 @@ export type Config = {
    */
   readonly appliedIndex?: number
   /**
-   * If true, the node sends messages to two local threads, which write the log and apply entries.
-   * Otherwise, the application does this work itself and then calls `advance`.
+   * If true, the node delegates log writes and applying entries to two local threads, by sending
+   * them messages. If false, the application does this work itself and then calls `advance`.
    */
   readonly asyncStorageWrites?: boolean
   /**

@@ -35,7 +35,10 @@ export interface Storage {
    * returned even if it alone exceeds the limit.
    */
   entries(low: number, high: number, bytesMax: number): readonly Entry[] | Absence
-  /** Returns the term of an entry, which may also be the entry just before the start of the log. */
+  /**
+   * Returns the term of the entry at `index`. The term is also available for the entry just before
+   * the first one in the log.
+   */
   term(index: number): number | Absence
   /**
    * Returns the index of the first entry that can be read. If there are no entries, this is the
@@ -60,8 +63,8 @@ export class MemoryStorage implements Storage {
   #snapshot: Snapshot = emptySnapshot
   #confState: ConfState
   /**
-   * The index and term of the entry before `#entries[0]`. This is the last entry that was removed
-   * from the log or that the snapshot covers.
+   * The index and term of the entry just before `#entries[0]`. That entry is no longer in the log,
+   * because it was compacted away or replaced by a snapshot.
    */
   #compactedIndex = 0
   #compactedTerm = 0

@@ -56,8 +56,8 @@ export class Unstable {
   }
 
   /**
-   * Returns the index of the last entry in memory. If only a snapshot is in memory, returns its
-   * index. Returns undefined if there is neither.
+   * Returns the index of the last entry in memory. If there are no entries, returns the index of
+   * the in-memory snapshot, or undefined if there is no snapshot either.
    */
   lastIndex(): number | undefined {
     if (this.#entries.length > 0) return this.#offset + this.#entries.length - 1

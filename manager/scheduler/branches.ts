@@ -61,9 +61,9 @@ export class BranchRanking implements Ranking {
    */
   constructor(candidates: Candidates, labels: readonly string[], all: readonly NodeInfo[]) {
     this.#candidates = candidates
-    // With spread preferences, the tree must contain all nodes, so that each branch counts all of
-    // the service's tasks. Without preferences, it needs only the nodes that satisfy the
-    // affinities.
+    // Spread preferences balance tasks across groups of nodes, such as zones. To count each group's
+    // tasks correctly, the tree must then include all nodes. Without preferences, the nodes that
+    // satisfy the affinities are enough.
     const nodes = labels.length === 0 ? (candidates.affine ?? all) : all
     this.#root = this.#ripen(grow(candidates, labels, nodes), labels.length)
   }

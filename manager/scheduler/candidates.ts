@@ -56,8 +56,8 @@ export class Candidates {
   readonly isOpening: boolean
   readonly #avoided: ReadonlySet<NodeInfo>
   /**
-   * Whether the service has an anti-affinity to itself, so that each node can have only one of its
-   * tasks. This also applies to tasks that are being placed now.
+   * Whether the service has an anti-affinity to itself, which allows at most one of its tasks per
+   * node. Tasks placed earlier in the current scheduler run count too.
    */
   readonly #isAlone: boolean
   readonly #maxReplicas: number
@@ -104,8 +104,9 @@ export class Candidates {
   }
 
   /**
-   * Returns why the tasks already on this node rule it out for the new tasks, or undefined if they
-   * do not. `pool.ts` has already checked the node's own properties.
+   * Returns why the node cannot take a new task because of the tasks that it already has, or
+   * undefined if it can. The reason is the replica limit, an affinity or an anti-affinity.
+   * `pool.ts` has already checked the node's own properties.
    */
   reasonOf(info: NodeInfo): Reason | undefined {
     if (this.#maxReplicas > 0 && this.countOn(info) >= this.#maxReplicas) return 'max-replicas'
@@ -132,9 +133,9 @@ export class Candidates {
   }
 
   /**
-   * Returns the nodes that must be ranked separately for this group of tasks, for example because
-   * they already run the service's tasks. All other nodes keep their rank in the pool. The pool is
-   * a cached node order that services with the same requirements share.
+   * Services with the same requirements share one cached ranking of nodes. Returns the nodes whose
+   * shared rank is wrong for this group of tasks, so that they can be ranked separately. An example
+   * is a node that already runs tasks of the service.
    */
   listApart(): NodeInfo[] {
     const { counts } = this.service
@@ -194,9 +195,9 @@ export class Candidates {
 }
 
 /**
- * Returns the nodes that satisfy the task's affinities. Such a node runs a task of every service in
- * `near`. Returns undefined if the affinities exclude no node. For example, a service's affinity to
- * itself does not restrict its first task.
+ * Returns the nodes that satisfy the task's affinities, meaning that they run a task of every
+ * service in `near`. Returns undefined if all nodes qualify. That happens, for example, for the
+ * first task of a service whose only affinity is to itself.
  */
 function listAffine(
   near: readonly ServiceAffinity[],

@@ -30,8 +30,8 @@ import {
 } from './service-state.ts'
 
 /**
- * The progress of a new leader's initial scan of the store: the objects left to read, and the ids
- * of those that changed during the scan.
+ * A new leader reads the store into the index in several steps. This type tracks the objects left
+ * to read, and the ids of objects that changed in the meantime.
  */
 type Loading = {
   readonly nodes: Iterator<Node>
@@ -117,8 +117,8 @@ export class ClusterIndex {
 
   /**
    * Records that a pending task was assigned to a node and given the generic resources in
-   * `claimed`. To save memory, the index keeps the task object from before the assignment. The
-   * fields that it reads from that object have not changed.
+   * `claimed`. To save memory, the index does not store the updated task object. The old object is
+   * sufficient, because the assignment changes none of the fields that the index reads.
    */
   place(known: Known, claimed: Known['claimed'], { info, service }: At): void {
     known.isWaiting = false
@@ -258,7 +258,10 @@ export class ClusterIndex {
   }
 }
 
-/** Returns the nodes with a count above zero, except those that were removed from the cluster. */
+/**
+ * Returns the nodes that have at least one task in `counts`, skipping nodes that were removed from
+ * the cluster.
+ */
 function listThere(counts: NodeCounts | undefined): readonly NodeInfo[] {
   return counts === undefined ? NOWHERE : [...counts.nodes()].filter((info) => !info.isGone)
 }

@@ -9,8 +9,8 @@ import { adjust, type NodeInfo } from './node-info.ts'
 
 export class NodeCounts {
   /**
-   * The only node that has a count so far. Its count is in `#count`. Once a second node has one,
-   * all counts move to the map `#all`.
+   * While only one node has a count, this field holds the node and `#count` holds its count. When a
+   * second node is added, all counts move to the map `#all`.
    */
   #node: NodeInfo | undefined
   #count = 0

@@ -16,8 +16,8 @@ export type NodeInfo = {
   /** The node's position in the list of all nodes, sorted by id, or -1 if not known yet. */
   ordinal: number
   /**
-   * Whether the node was removed from the cluster. Its tasks and services may still refer to this
-   * object.
+   * Whether the node was removed from the cluster. The scheduler's records of tasks and services
+   * may still refer to a removed node.
    */
   isGone: boolean
   /**

@@ -97,8 +97,8 @@ class Naive {
   }
 
   /**
-   * Chooses a label value for each spread preference, level by level, and then the best node with
-   * those values.
+   * Picks a node by applying the spread preferences in order. Each preference narrows the nodes to
+   * the label value with the fewest tasks of the service. The best remaining node wins.
    */
   #pick(wanted: Task, usable: readonly Node[], labels: readonly string[]): Node {
     const [label, ...rest] = labels
@@ -287,8 +287,8 @@ function nodeOf(number: number, host: Host): Node {
 }
 
 /**
- * A test cluster. The real scheduler receives every change, and the reference scheduler checks each
- * of its decisions.
+ * A test cluster that runs the real scheduler and checks each of its decisions against a naive
+ * reference scheduler.
  */
 class Play {
   readonly store: Store
@@ -414,8 +414,8 @@ class Play {
       }
       if (outcome.changes.length === 0 && outcome.nextMs === undefined) break
       all = false
-      // Some test runs report the scheduler's own changes back to it in the next call, and others
-      // do not. The scheduler must work correctly either way.
+      // Depending on the test run, the scheduler's own changes are either included in its next
+      // input or left out. The scheduler must work correctly either way.
       changes = this.#isToldOwn ? outcome.changes : []
     }
     const anew = new Scheduler()

@@ -51,7 +51,10 @@ export type Work = {
   left: number
 }
 
-/** Starts a run of the scheduler. `left` is its work budget, measured in placed tasks. */
+/**
+ * Creates the state for one scheduler run. `left` limits the run's work, where placing one task
+ * costs 1.
+ */
 export function newWork(round: Round, index: ClusterIndex, pools: Pools, left: number): Work {
   const around: Surroundings = {
     nodes: index.nodes,
@@ -83,8 +86,8 @@ export function placeGroup(group: Group, work: Work): Rest {
 }
 
 /**
- * Checks tasks whose node is predetermined, such as those of global services. Each task is either
- * admitted to its node or given a reason why it must wait.
+ * Checks tasks whose node is predetermined, such as those of global services. If the node can run a
+ * task, the task is assigned. Otherwise it stays pending, and its status gives the reason.
  */
 function confirmFixed(group: Group, first: Task, work: Work): Rest {
   const candidates = new Candidates(
@@ -154,7 +157,10 @@ function placeFree(group: Group, first: Task, work: Work): Rest {
   }
 }
 
-/** Counts, for each node, the old tasks that the pending tasks of this group will replace. */
+/**
+ * For each node, counts the old tasks that are still active there but will be replaced by the
+ * pending tasks in `free`.
+ */
 function countLeaving({ free }: Group, { round, index }: Work): ReadonlyMap<NodeInfo, number> {
   const counts = new Map<NodeInfo, number>()
   if (free.find(({ isWaiting }) => isWaiting)?.task.replaces === '') return counts
@@ -206,7 +212,10 @@ function assign(known: Known, at: Assignment, work: Work): void {
   work.index.place(known, assignment.generic, at)
 }
 
-/** Sets the status of each task left in the group to the reason why no node fits. */
+/**
+ * Marks the group's remaining tasks as unschedulable, by writing the reason into each task's
+ * status.
+ */
 function refuseAll(group: Group, candidates: Candidates, work: Work): Rest {
   const error = candidates.explain()
   for (const known of group.free) {

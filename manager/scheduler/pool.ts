@@ -39,9 +39,9 @@ export class Pool {
    */
   readonly #reasons: Uint8Array
   /**
-   * Caches each node's result for the checks that do not depend on its tasks, such as constraints.
-   * The encoding is the same as in `#reasons`. A result is valid until the node's object in the
-   * store changes.
+   * For each node, the cached result of checks such as constraints, which do not depend on the
+   * tasks running there. The encoding is the same as in `#reasons`. A result is valid until the
+   * node is updated in the store.
    */
   readonly #fixed: Uint8Array
   readonly #judged: (Node | undefined)[]
@@ -87,7 +87,7 @@ export class Pool {
 
   /**
    * Marks this cache of suitable nodes as up to date without rechecking any node. The caller must
-   * already have updated all changed nodes in it.
+   * already have applied every node change to the cache.
    */
   skipChanges(): void {
     this.#version = this.#nodes.version
@@ -127,8 +127,8 @@ export class Pool {
   }
 
   /**
-   * Rechecks whether the node is suitable and records the result, but does not update the priority
-   * queue of suitable nodes.
+   * Rechecks whether the node meets this pool's requirements, and records the result. Does not
+   * update the priority queue of nodes.
    */
   judge(info: NodeInfo): void {
     const { ordinal } = info
@@ -201,20 +201,22 @@ export class Pool {
 }
 
 /**
- * Moving one node in the priority queue costs about as much as rebuilding the queue for this many
- * nodes. The ratio decides when a full rebuild is cheaper than moving each changed node.
+ * Decides when to rebuild the priority queue instead of repositioning each changed node.
+ * Repositioning one node costs about as much as rebuilding a queue of this many nodes.
  */
 const CLIMB = 8
 /**
- * Constants for the `binpack` sort key. It measures a node's resource usage in millionths, so
- * `SHARE` means 100%. The node's task count is capped at `TASKS_MAX`.
+ * Constants for the sort key of the `binpack` strategy. The key combines a node's resource usage
+ * and its task count. Usage ranges from 0 to `SHARE` (100%), and the task count is capped at
+ * `TASKS_MAX`.
  */
 const SHARE = 1_000_000
 const TASKS_MAX = 2 ** 20 - 1
 
 /**
- * Returns a node's sort key for the `binpack` strategy, where lower is better. Nodes are ordered by
- * their average free share of CPU and memory. On a tie, the node with more tasks wins.
+ * Returns a node's sort key for the `binpack` strategy, where lower is better. The fullest node
+ * comes first, measured as the average of its reserved CPU and memory fractions. On a tie, the node
+ * with more tasks wins.
  */
 function packKeyOf({ node, nanoCpus, memoryBytes, taskCount }: NodeInfo): number {
   const total = node.description?.resources
@@ -280,8 +282,8 @@ export class Pools {
           )
     const key = this.#keyOf(task, demands)
     const known = this.#last?.requirement.key === key ? this.#last : this.#pools.get(key)
-    // Sort the nodes before the cached pool is validated. Sorting can change their positions, which
-    // invalidates all pools, because pools refer to nodes by position.
+    // `list()` sorts the nodes if necessary, so call it before checking whether the cached pool is
+    // valid. Pools refer to nodes by position, and sorting can change the positions.
     this.#nodes.list()
     if (known !== undefined && known.generation === this.#nodes.generation) {
       known.refresh()
@@ -296,8 +298,9 @@ export class Pools {
   }
 
   /**
-   * Returns the key for the task's requirements. The last key is cached, because keys are fairly
-   * expensive to build and successive tasks often share the same spec object.
+   * Returns a cache key that identifies what the task requires of a node. The last key is reused
+   * when possible, because keys are expensive to build and successive tasks often share a spec
+   * object.
    */
   #keyOf(task: Task, demands: readonly NetworkDemand[]): string {
     const isBare = task.networks.length === 0 && (task.endpoint?.ports.length ?? 0) === 0
@@ -328,8 +331,8 @@ export class Pools {
 const BYTES_MAX = 128 * 2 ** 20
 const BYTES_PER_NODE = 48
 /**
- * A pool's estimated fixed memory overhead in bytes, excluding the per-node part. A pool lists the
- * nodes that are suitable for one set of requirements.
+ * The estimated memory overhead of one pool, in bytes, on top of `BYTES_PER_NODE` for each node. A
+ * pool is a cached list of the nodes that meet one set of requirements.
  */
 const BYTES_PER_POOL = 4_096
 const UNUSED_MS = 60_000

@@ -18,9 +18,9 @@ export interface Ranking {
   /** Updates the order after a task was assigned to the node that `next` returned. */
   placed(info: NodeInfo): void
   /**
-   * Must be called after the group's last task has been placed. Some nodes were taken out of the
-   * shared priority queue for this group, and this call puts them back. It also reorders the nodes
-   * that received tasks.
+   * Must be called after the last task in a group of identical tasks has been placed. Restores the
+   * priority queue of nodes that all groups share. It puts back the nodes that were set aside for
+   * this group, and reorders those that received tasks.
    */
   close(): void
 }
@@ -33,8 +33,8 @@ export class PoolRanking implements Ranking {
    */
   readonly #apart: NodeInfo[]
   /**
-   * The usable nodes among those that were set aside (`#apart`), best first. Built lazily, when the
-   * shared priority queue first runs out of nodes.
+   * The usable nodes from `#apart`, best first. This heap is built only when the shared priority
+   * queue of nodes runs empty.
    */
   #heap: Heap<NodeInfo> | undefined
   /**

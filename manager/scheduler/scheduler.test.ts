@@ -432,8 +432,8 @@ test('scheduler spreads over labels, level by level, then over nodes', () => {
   const counts = new Map<string, number>()
   for (const { nodeId } of store.view().tasks.list())
     counts.set(nodeId, (counts.get(nodeId) ?? 0) + 1)
-  // Each zone has three tasks. The node without a zone counts as a zone of its own. In zone a, two
-  // of the three tasks are in the same rack.
+  // Expect three tasks per zone, where the unlabeled node counts as a zone of its own. Within zone
+  // a, two of the three tasks share a rack.
   expect(counts).toEqual(
     new Map([
       ['n5', 3],

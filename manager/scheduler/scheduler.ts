@@ -38,7 +38,10 @@ type State = { readonly index: ClusterIndex; readonly pools: Pools }
 export class Scheduler {
   readonly #limits: Limits
   #state: State | undefined
-  /** The groups of identical tasks that need a node. Those before `#queueNext` are done. */
+  /**
+   * The queue of tasks that need a node, in groups of identical tasks. Groups before the index
+   * `#queueNext` have already been processed.
+   */
   #queue: Group[] = []
   #queueNext = 0
   /** Groups of identical tasks that fit on no node. They are retried when nodes change. */
@@ -67,8 +70,8 @@ export class Scheduler {
       try {
         this.#keep(group, placeGroup(group, work), index)
       } catch (error) {
-        // If placing a group of tasks throws an exception, the group is not retried until it gets
-        // another task.
+        // Placing this group of tasks threw an exception. Report it, and do not retry the group
+        // until a new task is added to it.
         const reason = error instanceof Error ? error.message : String(error)
         problems.push({ table: 'services', id: group.service.id, reason })
       }

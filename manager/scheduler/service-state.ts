@@ -46,8 +46,8 @@ export type Known = {
   /** The node where the task holds resources, or undefined if it holds none. */
   info: NodeInfo | undefined
   /**
-   * The service that counts this task, either in its per-node task counts or among its failed
-   * tasks. Undefined if the task is not counted.
+   * The service whose statistics include this task, either in the per-node task counts or as a
+   * failure. Undefined if the task is not included in either.
    */
   service: ServiceState | undefined
 }
@@ -66,13 +66,13 @@ export type Group = {
   free: Known[]
   sortedCount: number
   /**
-   * Tasks whose node is predetermined, as in global services, and that are waiting to be admitted
-   * there. May include tasks that are no longer waiting.
+   * Pending tasks whose node is predetermined, as in global services. The scheduler only has to
+   * confirm that they fit there. The list may include tasks that are no longer pending.
    */
   fixed: Known[]
   /**
-   * The position in the `fixed` list where the next scheduler run resumes. Earlier tasks have
-   * already been checked.
+   * The index of the first task in the `fixed` list that has not been checked yet. The next
+   * scheduler run resumes there.
    */
   fixedNext: number
   isQueued: boolean
@@ -84,9 +84,9 @@ type Failure = {
   /** When the task failed, as cluster time in milliseconds. */
   readonly atMs: number
   /**
-   * How much this failure counts toward the limit at which the node is avoided. The weight is
-   * normally 1. Once the restart backoff is at its maximum, failures are too far apart to add up to
-   * the limit. A single failure then counts as the full limit.
+   * The scheduler avoids a node once the weights of a service's recent failures there add up to a
+   * limit. The weight is normally 1. When the restart backoff is at its maximum, failures are too
+   * far apart to ever reach the limit. A single failure then has the weight of the whole limit.
    */
   readonly weight: number
 }

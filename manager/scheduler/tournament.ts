@@ -49,8 +49,8 @@ export class Tournament {
   }
 
   /**
-   * Sets the key of the item `place` without updating the inner nodes of the tree. After a batch of
-   * such calls, `restore` must be called before `first`.
+   * Sets the key of item number `place` without updating the tree's inner nodes. After a batch of
+   * these calls, call `restore` to rebuild the inner nodes before querying the tree.
    */
   put(place: number, key: number): void {
     this.#keys[this.#first + place] = key

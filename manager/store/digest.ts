@@ -61,8 +61,8 @@ export class Digest {
    */
   readonly #words = new Uint32Array(WORDS)
   /**
-   * The hashes of all objects that are included in the digest. `#slots` contains the position of
-   * each object's hash in this array.
+   * The hash of each object in the digest, packed into one array. `#slots` maps an object's id to
+   * its position in this array.
    */
   #hashes = new Uint32Array(SLOTS_MIN * WORDS)
   readonly #slots: ReadonlyMap<TableName, Map<string, number>> = newByTable(() => new Map())

@@ -32,8 +32,8 @@ export type ManagerReach = {
 export type Handled = {
   readonly changes: readonly Change[]
   /**
-   * The reply to the caller. When the changes are committed, the log index is added to it as
-   * `index`.
+   * The reply to the caller. Its `index` field is filled in later, with the log index at which the
+   * changes were committed.
    */
   readonly reply: Partial<Omit<WriteReply, 'index'>>
 }

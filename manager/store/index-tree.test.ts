@@ -76,8 +76,8 @@ function add(fork: Fork, link: Link): void {
 }
 
 /**
- * Returns the index changes that toggle whether the id `text` is listed under `key`. If the id is
- * listed there, it is removed. Otherwise it is added there and removed from any other key.
+ * Returns the index changes that toggle the id `text` under `key`. If the id is already indexed
+ * under `key`, it is removed. Otherwise it is added under `key` and removed from any other key.
  */
 function toggle(tree: IndexTree, text: string, key: string): readonly Link[] {
   const content = contentOf(tree)

@@ -1,11 +1,12 @@
 /**
- * An index tree maps each key to the ids of the objects with that key. An eager index is updated on
- * every change. A lazy index (`LateIndex`) buffers changes in a list and applies them on the next
- * read. This is faster for indexes that change often and are rarely read, such as tasks by node
- * (see docs/store.md).
+ * A secondary index of the store, which maps each key to the ids of the objects with that key. An
+ * eager index is updated on every change. A lazy index (`LateIndex`) buffers changes in a list and
+ * applies them on the next read. This is faster for indexes that change often and are rarely read,
+ * such as tasks by node (see docs/store.md).
  *
- * As with the trees in `tree.ts`, changing an index never affects earlier copies of it. Copies of a
- * lazy index can share its list, so a change is appended in place only while the list is unshared.
+ * Indexes are copy-on-write, like the trees in `tree.ts`, so a change never affects earlier copies.
+ * Copies of a lazy index can share the list of buffered changes. The list is therefore modified in
+ * place only while it is not shared.
  */
 import { assert, defined } from '../../lib/assert.ts'
 import {
@@ -51,8 +52,8 @@ export function withLinks(tree: IndexTree, links: readonly Link[], edit: Edit): 
 /** A lazy index, which buffers changes and applies them to its tree only when it is read. */
 export type LateIndex = {
   /**
-   * The copy-on-write token that created this version of the index. A change is appended to `links`
-   * in place if it has the same token and this version has not been read yet. Otherwise the change
+   * The copy-on-write token that created this version of the index. A writer with the same token
+   * may append to `links` in place, as long as this version has not been read. Any other write
    * creates a new version.
    */
   readonly edit: Edit

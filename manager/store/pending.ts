@@ -14,8 +14,8 @@ import type { Table } from './table.ts'
 import type { TableName, Tables } from './view.ts'
 
 /**
- * An object as it was after one change. `object` is undefined if the change removed the object.
- * `older` is the object as it was before this change.
+ * One version in an object's chain of pending changes. `object` is undefined if the change removed
+ * the object. `older` is the previous version.
  */
 type Version<K extends TableName> = {
   readonly object: Tables[K] | undefined
@@ -73,8 +73,8 @@ export class PendingTable<K extends TableName> {
   }
 
   /**
-   * Merges an object's unproposed changes into one change and marks it as proposed. Returns an
-   * empty list if the changes cancel out.
+   * Returns an object's changes that have not been proposed to Raft yet, merged into one change,
+   * and marks them as proposed. Returns an empty list if the changes cancel out.
    */
   take(id: string): readonly (Put<K> | Remove<K>)[] {
     const last = this.#open.get(id)
@@ -92,8 +92,8 @@ export class PendingTable<K extends TableName> {
    */
   commit(ids: readonly string[]): void {
     for (const id of ids) this.#shift(id)
-    // If no changes are pending, this table must end up equal to the store's table. In that case,
-    // copy the store's table, which is faster than updating objects one by one.
+    // With no pending changes left, this table should be identical to the store's table. Copying
+    // that table is faster than updating the objects one by one.
     if (this.#proposed.size === 0 && this.#open.size === 0) this.table.adopt(this.#base, ids)
     else for (const id of ids) this.#settle(id)
   }
@@ -124,7 +124,8 @@ export class PendingTable<K extends TableName> {
   }
 
   /**
-   * Returns the object as it would be without the changes that have not been proposed to Raft yet.
+   * Returns the object with all proposed changes applied, but without the changes that have not
+   * been proposed to Raft yet.
    */
   #beneath(id: string): Tables[K] | undefined {
     const proposed = this.#proposed.get(id)

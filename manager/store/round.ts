@@ -11,8 +11,9 @@ import type { AccessTableName, TableName, View } from './view.ts'
 export type Round = {
   readonly view: View
   /**
-   * The ids of objects that were created, changed or removed since this control loop last ran. The
-   * loop's own changes are included, unless the loop sets `Loop.knowsOwn` to track them itself.
+   * The ids of objects that were created, changed or removed since this control loop last ran. This
+   * includes the loop's own changes. A loop that tracks its own changes can exclude them by setting
+   * `Loop.knowsOwn`.
    */
   readonly changed: Changed
   /**

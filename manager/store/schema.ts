@@ -114,8 +114,8 @@ export const SCHEMA: Schema = {
         isSame: (before, after) => before.spec === after.spec,
         isLate: true,
       },
-      // Indexes only tasks that were replaced because their node went down, but that can resume if
-      // the node comes back.
+      // Indexes only tasks that were declared lost when their node went down. Such a task has been
+      // replaced, but can be reinstated if the node comes back.
       index('lost', (task) => (task.lostClusterMs > 0 ? 'lost' : undefined)),
     ],
     empty: emptyTask,

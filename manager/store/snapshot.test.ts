@@ -82,8 +82,8 @@ test('any changed byte of the objects is found', () => {
     damaged[i] = (damaged[i] ?? 0) ^ 1
     try {
       const store = restore(damaged, [1_000])
-      // Count the damage as missed only if the log index and cluster time are intact. The digest
-      // does not cover those two fields. In production, the snapshot file's checksum protects them.
+      // Ignore damage to the log index or cluster time, because the digest does not cover those two
+      // fields. In production, the snapshot file's checksum protects them.
       if (store.view().index === 3 && store.view().timeMs === 1_000) missed.push(i)
     } catch (error) {
       if (!(error instanceof Error)) throw error

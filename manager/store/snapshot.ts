@@ -54,9 +54,9 @@ export function saveSnapshot(store: Store): Generator<Uint8Array, undefined> {
 }
 
 /**
- * Returns the chunks of a snapshot. The digest of all objects must come first, and computing it
- * takes several steps. Each of these steps returns an empty chunk, so that the caller can do other
- * work in the meantime.
+ * Yields the chunks of a snapshot. The snapshot's header contains a digest of all objects, which
+ * takes several steps to compute. Each of those steps yields an empty chunk, so that the caller can
+ * do other work in between.
  */
 function* stepsOf(store: Store, view: View, cut: Cut): Generator<Uint8Array, undefined> {
   while (cut.digest === undefined) {

@@ -74,8 +74,8 @@ export class Store {
   #view: View | undefined
   #working: Working | undefined
   /**
-   * The most recently assigned `meta` (version and timestamps). To save memory, the next changed
-   * object shares it if that object needs the same values.
+   * The `meta` (version and timestamps) of the last changed object. To save memory, it is reused
+   * for the next changed object if the values are the same.
    */
   #meta: Meta = emptyMeta
   readonly #find: FindBody = (table, id) => bodyIn(this.#tables, table, id)
@@ -170,8 +170,8 @@ export class Store {
    * has been discarded.
    */
   findDigest(index: number): Uint8Array | undefined {
-    // Finish the digest now if it is still being computed, because the caller will not ask for it
-    // again.
+    // If this digest is still being computed, finish it now, because the caller asks for it only
+    // once.
     if (this.#counting?.index === index) this.hashSome(Number.POSITIVE_INFINITY)
     return this.#digests.find((check) => check.index === index)?.digest
   }

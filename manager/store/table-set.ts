@@ -42,7 +42,7 @@ export function forkTableSet(tables: TableSet): TableSet {
   }
 }
 
-/** Returns a view of the current tables with this log index and cluster time. */
+/** Returns a read-only copy of the tables, labeled with the given log index and cluster time. */
 export function viewOf(tables: TableSet, index: number, timeMs: number): View {
   return Object.freeze({ index, timeMs, ...forkTableSet(tables) })
 }
@@ -70,8 +70,8 @@ export function tablesOf(view: View): TableSet {
 function tableOf<K extends TableName>(view: TableViews, name: K): Table<K> {
   const table: unknown = view[name]
   if (table instanceof Table) return table
-  // For a caller with restricted access, the view holds a filtered wrapper instead of a real Table.
-  // Copy the objects that the caller may see into a new Table.
+  // This view belongs to an API client with restricted access, so it holds a filtering wrapper
+  // instead of a real Table. Copy the visible objects into a new Table.
   const copy = new Table<K>(SCHEMA[name])
   for (const object of view[name].list()) copy.create(object)
   return copy

@@ -48,7 +48,8 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
    */
   readonly #trees: IndexTree[]
   /**
-   * The lazily updated indexes, in schema order. The positions of all other indexes hold undefined.
+   * The lazily updated indexes, each at its position in the schema's list of indexes. The element
+   * is undefined for an index that is not lazy.
    */
   readonly #late: (LateIndex | undefined)[]
   /**
@@ -122,8 +123,8 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
   }
 
   /**
-   * Makes this table equal to `other`. `ids` must list every object that differs between the two
-   * tables. No object may exist in only one of them.
+   * Makes this table equal to `other`. Both tables must contain the same ids, and `ids` must list
+   * every object whose contents differ.
    */
   adopt(other: Table<K>, ids: readonly string[]): void {
     other.#share()
@@ -237,8 +238,8 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
   }
 
   /**
-   * Yields the objects with these ids from the tree `rows`, which may be an older version of the
-   * table.
+   * Yields the objects with these ids. They are read from `rows`, the tree of objects, which may be
+   * from an older version of this table.
    */
   *#walk(rows: Node<Tables[K]>, ids: Ids): Generator<Tables[K], undefined> {
     for (const id of typeof ids === 'string' ? [ids] : walkTexts(ids)) {

@@ -24,8 +24,8 @@ const anyTask = fc
     startAfterMs: fc.constantFrom(0, 1),
     endedClusterMs: fc.constantFrom(0, 7),
     networks: fc.constantFrom(emptyTask.networks, [{ ...emptyNetworkAddress, networkId: 'w1' }]),
-    // The following fields normally never change after a task is created. If one does, the change
-    // must not be lost.
+    // The following fields normally never change after a task is created. The test varies them
+    // anyway, to verify that delta encoding does not lose such a change.
     slot: fc.constantFrom(1, 1, 1, 2),
     serviceId: fc.constantFrom('s1', 's1', 's1', 's2'),
     madeByUpdate: fc.constantFrom(false, false, true),

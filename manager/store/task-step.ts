@@ -33,10 +33,10 @@ export function findTaskStep(before: Task, after: Task): Task | undefined {
 }
 
 /**
- * Applies a delta (a step) to a task and returns the new task.
+ * Applies a delta-encoded update (`step`) to a task and returns the updated task.
  *
- * Do not add a field to this function until every supported tsswarm version can read that field
- * from a step. Until then, the whole task must be logged when the field changes.
+ * Do not handle a new field here until every supported tsswarm version can read it from a delta.
+ * Until then, a change to that field must write the whole task to the log.
  */
 export function takeTaskStep(before: Task, step: Task): Task {
   return {

@@ -10,8 +10,9 @@
 import { assert, defined } from '../../lib/assert.ts'
 
 /**
- * A tree key. Keys sort by `rank`, a number derived from the text, and then by `text`. Comparing
- * ranks is faster because a node's ranks are contiguous in memory, while its strings are scattered.
+ * A tree key. Keys sort by `rank`, a number derived from the text, and then by `text`. The rank
+ * speeds up comparisons, because a tree node stores its ranks contiguously, while its strings are
+ * scattered in memory.
  */
 export type Key = { readonly rank: number; readonly text: string }
 
@@ -51,7 +52,8 @@ export type Node<V> = {
 /** The maximum number of keys in a node. */
 const WIDTH = 32
 /**
- * A child with at most this many keys is merged with a neighbour before a key is removed from it.
+ * Before a key is removed from a subtree, a child node with this many keys or fewer is merged with
+ * a sibling. This keeps nodes from becoming too small.
  */
 const SMALL = WIDTH / 4
 /**
@@ -81,16 +83,18 @@ export function orderedKey(text: string): Key {
 }
 
 /**
- * The shared character codes in a key's numeric rank. BETWEEN stands for every character between
- * `9` and `a`, and ABOVE for every character after `z`. Digits and lower-case letters have unique
- * codes, because ids consist of them.
+ * For fast comparisons, the first characters of a key are packed into a number, using a small code
+ * for each character. Ids consist of digits and lowercase letters, so each of those has its own
+ * code. All characters between `9` and `a` share the code BETWEEN, and all characters after `z`
+ * share ABOVE.
  */
 const BETWEEN = 11
 const ABOVE = 38
 
 /**
- * Returns the code used to pack a character into a key's numeric rank. The code is 0 for the end of
- * the string and for ASCII characters before `0`.
+ * Maps a character to a small code, so that several characters can be packed into one number for
+ * fast key comparisons. The code is 0 for the end of the string and for ASCII characters before
+ * `0`.
  */
 function classOf(code: number): number {
   if (code < 0x30) return 0
@@ -289,8 +293,9 @@ function childAt<V>(children: readonly Node<V>[], position: number): Node<V> {
 }
 
 /**
- * Copy-on-write: returns the node itself if `edit` owns it, and otherwise a copy. The values and
- * children of the result may be changed in place. Its keys may be changed only after `ownKeys`.
+ * Returns a version of the node that is safe to modify. This is the node itself if it was created
+ * with the copy-on-write token `edit`, and a copy otherwise. A copy shares its key arrays with the
+ * original, so call `ownKeys` before changing the keys.
  */
 function owned<V>(node: Node<V>, edit: Edit): Node<V> {
   if (node.edit === edit) return node
@@ -302,8 +307,8 @@ function owned<V>(node: Node<V>, edit: Edit): Node<V> {
 }
 
 /**
- * Inserts a key into a tree node that the current edit owns. If the node's key arrays are still
- * shared with another node, they are copied first.
+ * Inserts a key into a tree node, in place. The node must not be shared with an older version of
+ * the tree. Its key arrays may still be shared, in which case they are copied first.
  */
 function insertOwnKey<V>(node: Node<V>, position: number, { rank, text }: Key): void {
   if (node.keysEdit === node.edit) {
@@ -319,8 +324,8 @@ function insertOwnKey<V>(node: Node<V>, position: number, { rank, text }: Key): 
 }
 
 /**
- * Copies the node's key arrays if they are still shared with an older version of the tree. The
- * current edit must already own the node itself.
+ * Makes the node's keys safe to modify, by copying the key arrays if an older version of the tree
+ * shares them. The node itself must already be unshared (see `owned`).
  */
 function ownKeys<V>(node: Node<V>): void {
   if (node.keysEdit === node.edit) return
@@ -330,9 +335,8 @@ function ownKeys<V>(node: Node<V>): void {
 }
 
 /**
- * Copy-on-write: returns the child at this position, ready to be changed in place. A child that is
- * shared with an older version is first replaced with a copy. The current edit must already own
- * `parent`.
+ * Returns the child at this position, safe to modify in place. If an older version of the tree
+ * shares the child, it is first replaced with a copy. `parent` must already be unshared.
  */
 function ownedChild<V>(parent: Node<V>, children: Node<V>[], position: number): Node<V> {
   const child = owned(childAt(children, position), parent.edit)

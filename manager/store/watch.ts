@@ -87,9 +87,9 @@ export class WatchFeed {
 class Queue {
   readonly #options: SubscribeOptions
   /**
-   * The log entries that the subscriber has not read yet. On overflow they are replaced by a single
-   * reset, which tells the subscriber to reread the whole state. New entries are dropped until the
-   * reset is read.
+   * The log entries that the subscriber has not read yet. If the queue overflows, its contents are
+   * replaced by a single `reset` item, which tells the subscriber to reread the whole state. New
+   * entries are dropped until the subscriber has read that item.
    */
   #waiting: Delivery[] = []
   #events = 0

@@ -210,8 +210,8 @@ test('an update is out of sequence unless its version is the committed one and n
 })
 
 /**
- * Returns the model of the store without the `meta` of the objects. The store sets `meta` only when
- * a change is committed, so it is not compared.
+ * Returns the model's objects without their `meta` field, for comparison. The field is left out
+ * because the store sets it only when a change is committed.
  */
 function plain(model: Model): unknown {
   return Object.values(model).map((table) =>

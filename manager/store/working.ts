@@ -35,7 +35,7 @@ export class Working {
    * reverted.
    */
   #open: { readonly table: TableName; readonly id: string }[] = []
-  /** How many changes `takeChanges` has returned so far to be proposed to Raft. */
+  /** The total number of changes that `takeChanges` has handed out for proposing to Raft. */
   #takenCount = 0
   #isDropped = false
 
