@@ -14,14 +14,14 @@ export type Loop = {
   readonly name: string
   readonly reconcile: Reconcile
   /**
-   * Whether the control loop tracks its own changes, so that it need not be notified of them. This
-   * saves time for loops that make many changes.
+   * If true, the control loop is not notified of changes that it made itself, because it already
+   * tracks them. This saves time for loops that make many changes.
    */
   readonly knowsOwn?: boolean
   /**
-   * Whether the control loop completes objects that other loops have just created. For example, the
+   * Whether the control loop fills in objects that other loops have just created. For example, the
    * scheduler assigns a node to each new task. Such a loop gets an extra run before the new objects
-   * are written to the log.
+   * are written to the Raft log.
    */
   readonly completes?: boolean
   /**
@@ -101,11 +101,11 @@ export class ControlLoops {
   }
 
   /**
-   * Runs the first control loop that has something to do. Returns undefined if there is none.
+   * Runs the first control loop that has work to do. Returns undefined if no loop does.
    *
-   * Before the next call, the caller must apply the resulting changes to the working view
-   * (`working.ts`) and report them with `noteChanges`. This makes the changes visible to later
-   * loops, and may trigger earlier loops again.
+   * Before the next call, the caller must apply the loop's changes to the leader's uncommitted
+   * state (`working.ts`) and pass them to `noteChanges`. Later loops then see the changes, and
+   * earlier loops may be triggered again.
    */
   runNext(options: RunOptions): LoopRun | undefined {
     const state = this.#loops.find((candidate) => hasReason(candidate, options.now))
@@ -113,9 +113,9 @@ export class ControlLoops {
   }
 
   /**
-   * Runs each control loop that has the `completes` flag, such as the scheduler, at most once. The
-   * caller must apply each result before the next loop runs. A loop that is due for a full scan is
-   * skipped, because the scan is slow and can be done later.
+   * Runs the control loops that have the `completes` flag, such as the scheduler, at most once
+   * each. The caller must apply each loop's result before the next loop runs. Skips loops that are
+   * due to scan the whole store, because such a scan is slow and can wait.
    */
   *complete(options: RunOptions): Generator<LoopRun, void, undefined> {
     for (const state of this.#loops)

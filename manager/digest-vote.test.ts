@@ -1,6 +1,7 @@
 /**
- * Tests when a manager's copy of the state counts as diverged. A majority of the whole Raft group
- * must have a different digest. A majority of the received answers is not enough.
+ * Tests how a manager decides that its copy of the state has diverged, by comparing digests
+ * (hashes). A majority of all Raft members must disagree with it, not just a majority of those that
+ * answered.
  */
 import { expect, test } from 'vitest'
 import { type DigestVerdict, DigestVote } from './digest-vote.ts'

@@ -30,7 +30,7 @@ export class DigestVote {
 
   /**
    * Counts another manager's state digest (hash) as a vote. `digest` is undefined or empty if that
-   * manager does not know it.
+   * manager could not provide one.
    */
   answer(raftId: number, digest: Uint8Array | undefined): void {
     if (!this.#waiting.delete(raftId) || digest === undefined || digest.length === 0) return

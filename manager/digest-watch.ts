@@ -22,7 +22,10 @@ export type DigestEffect =
    * it is unknown.
    */
   | { readonly kind: 'digest-answer'; readonly id: number; readonly digest: Uint8Array }
-  /** Tells this manager to transfer leadership because its state is wrong. */
+  /**
+   * Tells this manager to transfer leadership, because its copy of the state differs from the
+   * majority's.
+   */
   | { readonly kind: 'hand-over' }
 
 export type DigestSituation = {
@@ -53,8 +56,9 @@ export class DigestWatch {
   }
 
   /**
-   * Asks all managers for their state digests at `index`, after a mismatch between this manager and
-   * another. Does nothing if they were already asked about this index.
+   * Asks all other managers for the digest (hash) of their state at log index `index`. Called when
+   * another manager's digest differs from this one's. Does nothing if they were already asked about
+   * this index.
    */
   suspect(index: number, situation: DigestSituation): readonly DigestEffect[] {
     const own = this.#findDigest(index)
@@ -71,8 +75,9 @@ export class DigestWatch {
   }
 
   /**
-   * Handles a digest request from a manager that detected a state mismatch. Returns this manager's
-   * digest, and also asks all other managers for theirs.
+   * Answers another manager that found a state mismatch and asks for this manager's state digest
+   * (hash). This manager may be the one with the wrong state, so it also asks all other managers
+   * for their digests.
    */
   asked(id: number, index: number, situation: DigestSituation): readonly DigestEffect[] {
     const digest = this.#findDigest(index) ?? NO_BYTES
@@ -104,8 +109,8 @@ export class DigestWatch {
   }
 
   /**
-   * Checks whether the digests received so far show which manager's state is wrong. If it is this
-   * manager's, the process must exit.
+   * Checks whether the digests (hashes) received so far show which manager has the wrong state. If
+   * this manager does, schedules the process to exit.
    */
   #judge({ isRaftLeader, nowMs }: DigestSituation): readonly DigestEffect[] {
     const verdict = this.#vote?.verdict()

@@ -1,8 +1,8 @@
 /**
- * Splits an event with many committed log entries into slices, which the main thread applies in
- * order. After a pause, several megabytes of entries may be committed at once, and applying them in
- * one step would block the main thread for too long. Instead, the main thread checks the elapsed
- * time after each slice.
+ * Splits a large batch of committed log entries into slices, which the main thread applies in
+ * order. After a stall, several megabytes of entries may be committed at once. Applying them in one
+ * step would block the main thread for too long. With slices, it can check the elapsed time and
+ * yield in between.
  */
 import type { CommittedEntry, MainEvent } from './consensus/consensus-interface.ts'
 

@@ -29,8 +29,8 @@ export type NewGroup = {
   readonly snapshot: Snapshot
   readonly epoch: number
   /**
-   * The number of log entries that this manager did not know were committed. The new Raft group
-   * keeps them.
+   * The number of entries in this manager's log that are not known to be committed. The new Raft
+   * group keeps them anyway.
    */
   readonly uncommitted: number
 }

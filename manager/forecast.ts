@@ -1,7 +1,7 @@
 /**
- * Predicts for a dry run (plan) where the tasks of changed services would run. It runs the leader's
- * control loops on a temporary copy of the cluster state. In that copy, updates take no time:
- * outdated tasks free their resources immediately, and no service waits for another.
+ * Predicts where the tasks of changed services would run, for the dry run of a deployment. It runs
+ * the leader's control loops on a temporary copy of the cluster state. In that copy, updates take
+ * no time: outdated tasks free their resources immediately, and no service waits for another.
  */
 import { newSeededRandom } from '../lib/random.ts'
 import { isWanted } from '../proto/task-state.ts'

@@ -22,8 +22,8 @@ const FORWARD_RETRY_MS = 100
 const WAITING_MAX = 50_000
 
 /**
- * Identifies a write by its sender and the id that the sender assigned. The sender is the
- * dispatcher or the manager's I/O shell (`node/manager/manager-shell.ts`).
+ * Identifies a write by its sender and the id that the sender assigned. The sender is either the
+ * dispatcher, or the code that does the manager's I/O (`node/manager/manager-shell.ts`).
  */
 export type Origin = { readonly from: 'shell' | 'dispatcher'; readonly id: number }
 export type PendingWrite = {
@@ -75,8 +75,9 @@ export class ForwardedWrites {
   }
 
   /**
-   * Processes the leader's reply to a forwarded write. Returns the write if the reply is final, so
-   * that its sender can be answered. Returns undefined if the write is unknown or will be retried.
+   * Processes the leader's reply to a forwarded write. If the reply is final, returns the write so
+   * that the reply can be passed on to its sender. Returns undefined if the write is unknown or
+   * will be retried.
    */
   finish(id: number, outcome: WriteReply | SwarmError, nowMs: number): PendingWrite | undefined {
     const write = this.#forwarded.get(id)

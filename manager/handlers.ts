@@ -1,6 +1,6 @@
 /**
- * Lists all request handlers and all reconcilers, the latter in the order they run. New handlers
- * and reconcilers must be added here.
+ * Lists all request handlers and all reconcilers. The reconcilers run in the listed order. New
+ * handlers and reconcilers must be added here.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { WriteRequest } from '../proto/gen/control.ts'

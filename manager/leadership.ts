@@ -68,8 +68,8 @@ export class Leadership {
 
   /**
    * Advances the clock that the leader uses to detect missed heartbeats. `isReached` is false if
-   * the other managers cannot connect to this one. They cannot forward heartbeats then, so no node
-   * is marked as down.
+   * the other managers cannot connect to this one to forward their agents' heartbeats. While it is
+   * false, no node is marked as down.
    */
   tick(monotonicMs: number, isReached: boolean): void {
     this.#nodeStatus.hold(!isReached)

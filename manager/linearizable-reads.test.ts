@@ -1,6 +1,7 @@
 /**
- * Tests when linearizable reads are answered. Also tests that replies that write no log entry, such
- * as refusals, wait until a quorum confirms that this manager is still the leader.
+ * Tests when linearizable reads are answered. A reply that needs no log entry, such as a refusal,
+ * is treated like a read. It must wait until a quorum confirms that this manager is still the
+ * leader.
  */
 import { expect, test } from 'vitest'
 import { SwarmError } from '../lib/errors.ts'

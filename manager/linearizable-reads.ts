@@ -15,8 +15,10 @@ import { newNoLeader, newNotLeader } from './refusals.ts'
 const WAITING_MAX = 50_000
 
 /**
- * Anything that waits for a quorum to confirm the leadership: a read, a reply that the leader has
- * already prepared, or the leader's write queue (`writer.ts`).
+ * Something that is waiting for a quorum to confirm the leader. It is one of these:
+ * - a read
+ * - a reply that the leader has prepared but not sent
+ * - the leader's write queue (`writer.ts`)
  */
 export type Reader =
   | { readonly kind: 'caller'; readonly origin: Origin }
@@ -43,13 +45,16 @@ export type ReadResult =
       readonly outcome: WriteReply | SwarmError
     }
   /**
-   * The reply to a leadership check by the write queue (`writer.ts`). `index` is undefined if no
-   * quorum confirmed that this manager is still the leader.
+   * Tells the write queue (`writer.ts`) whether this manager is still the leader. `index` is
+   * undefined if a quorum did not confirm it.
    */
   | { readonly kind: 'writer'; readonly id: number; readonly index: number | undefined }
 
 export class LinearizableReads {
-  /** Unconfirmed reads, keyed by their ids in the consensus thread, in ascending order. */
+  /**
+   * Reads that are waiting for a quorum to confirm the leader, oldest first. The key is the id that
+   * was passed to the consensus thread.
+   */
   #asked = new Map<number, Reader>()
   /** Confirmed reads that are waiting for the store to reach their ReadIndex. */
   #confirmed: { readonly origin: Origin; readonly index: number }[] = []
@@ -68,8 +73,9 @@ export class LinearizableReads {
   }
 
   /**
-   * Records that a quorum confirmed a read, and returns the result if it is available now.
-   * Otherwise returns undefined, and the read waits until the store reaches the log index `index`.
+   * Records that a quorum confirmed the leader for a waiting read or reply. Returns the result if
+   * it can be sent now. Otherwise returns undefined, and the read waits until the store reaches the
+   * log index `index`.
    */
   ready(id: number, index: number): ReadResult | undefined {
     const reader = this.#asked.get(id)
@@ -89,7 +95,10 @@ export class LinearizableReads {
     }
   }
 
-  /** Removes a read that no quorum confirmed. Returns the failure to report to its sender. */
+  /**
+   * Removes a read for which a quorum did not confirm the leader. Returns the failure to report to
+   * the requester.
+   */
   refused(id: number): ReadResult | undefined {
     const reader = this.#asked.get(id)
     this.#asked.delete(id)
@@ -119,11 +128,11 @@ export class LinearizableReads {
   }
 
   /**
-   * Must be called when this manager loses leadership. Returns a "not leader" error for each
-   * prepared reply that was waiting for a quorum.
+   * Must be called when this manager loses leadership. Replies that were waiting for a quorum to
+   * confirm the leader are turned into "not leader" errors and returned.
    *
-   * Also drops the write queue's pending leadership checks. The next term's queue reuses the same
-   * ids, so it could mistake an old result for its own.
+   * Also drops the leadership checks that the write queue requested. The write queue of a later
+   * term reuses the same request ids, so it could mistake an old result for its own.
    */
   stopLeading(): readonly ReadResult[] {
     const refused: ReadResult[] = []

@@ -72,15 +72,15 @@ export type ManagerInput =
       readonly digest: Uint8Array | undefined
     }
   /**
-   * The member `raftId` connected to this manager's control port, which proves that it can reach
-   * this manager.
+   * The member `raftId` connected to this manager's control port, which proves that the port is
+   * reachable from that member.
    */
   | { readonly kind: 'probed'; readonly raftId: number }
   /** The daemon is about to stop, so this manager must transfer leadership. */
   | { readonly kind: 'stop' }
   /**
-   * The manager's final input. Every pending write gets an answer that says whether the write may
-   * have taken effect.
+   * Shuts the manager down. No input follows this one. Each pending write is answered, and the
+   * answer says whether the write may have taken effect.
    */
   | { readonly kind: 'close' }
 
@@ -136,8 +136,8 @@ export type ManagerOutput =
   | { readonly kind: 'ask-digest'; readonly to: Member; readonly index: number }
   | { readonly kind: 'digest-answer'; readonly id: number; readonly digest: Uint8Array }
   /**
-   * Connects to another manager to show it that this one can reach it. That manager receives a
-   * `probed` input and sends no answer.
+   * Connects to another manager, so that the other manager learns that it is reachable. The other
+   * manager receives a `probed` input and sends no answer.
    */
   | { readonly kind: 'probe'; readonly to: Member }
   /** Terminates the node's process. */

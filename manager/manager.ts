@@ -203,8 +203,8 @@ export class Manager {
   }
 
   /**
-   * Alternates between the leader's work (if this manager is the leader) and the dispatcher until
-   * both are idle.
+   * Runs the leader's components (if this manager is the leader) and the dispatcher in turn, until
+   * neither has work left.
    */
   #pump(): void {
     do this.#runLeadership()
@@ -277,8 +277,8 @@ export class Manager {
 
   /**
    * Tells the dispatcher whether it can forward heartbeats to the leader, which requires the
-   * leader's address. Just after either manager joins, this one may know the leader's Raft id but
-   * not its address.
+   * leader's address. The address can be unknown even though the leader's Raft id is known, if the
+   * leader or this manager has only just joined.
    */
   #tellSessionsOfLeader(): void {
     const isKnown = this.#isRaftLeader || this.#findLeader() !== undefined
@@ -430,8 +430,8 @@ export class Manager {
   }
 
   /**
-   * Checks whether the other managers can connect to this one. While they cannot, this manager
-   * marks no node as down. If it is the leader, it must also transfer leadership.
+   * Checks whether the other managers can connect to this one. If they cannot, this manager must
+   * not mark any node as down, and must transfer leadership if it is the leader.
    */
   #watchReachability(): void {
     const [cluster] = this.view().clusters.list()

@@ -2,8 +2,8 @@
  * Checks the swarm's services for `tsswarm doctor`. Reports services with missing tasks, tasks with
  * no suitable node, and paused updates.
  *
- * If tasks are missing only because a node is down, the service gets just a warning. The down node
- * is already reported as a problem.
+ * If tasks are missing only because a node is down, the service gets just a warning. This avoids
+ * reporting the same problem for both the node and the service.
  */
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { isWanted } from '../../proto/task-state.ts'
@@ -64,8 +64,8 @@ function judgeTasks(
 }
 
 /**
- * Returns the error of a task that cannot start, or else the error of the most recently failed
- * task.
+ * Returns the error that best explains a service's missing tasks. Prefers the error of a task that
+ * cannot start, and falls back to the most recently failed task.
  */
 function findError(tasks: readonly Task[]): string {
   const told = tasks.filter(({ status }) => status !== undefined && status.error !== '')

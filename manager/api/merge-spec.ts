@@ -10,8 +10,8 @@ import type { ServiceSpec } from '../../proto/gen/specs.ts'
 type Item = Readonly<Record<string, unknown>>
 
 /**
- * The spec lists that are merged item by item, each with a function that returns an item's
- * identifying key. Other lists, such as command arguments, are treated as a single value.
+ * The lists in a spec that are merged item by item. Each list's function returns the key that
+ * identifies an item. Other lists, such as command arguments, are treated as a single value.
  */
 const KEYS: Readonly<Record<string, (item: Item) => unknown>> = {
   mounts: ({ target }) => target,
@@ -48,9 +48,9 @@ export function mergeSpecs(specs: {
 }
 
 /**
- * If the request has no registry credentials, copies them from the spec that the client read.
- * Clients never see stored credentials and cannot send them back. Leaving them out is therefore not
- * a request to remove them.
+ * If the request has no registry credentials, copies them from the stored spec that the client
+ * based its update on. Clients never see stored credentials, so they cannot send them back. Missing
+ * credentials therefore do not mean that the client wants to remove them.
  */
 function withAuthOf(asked: ServiceSpec, read: ServiceSpec): ServiceSpec {
   const registryAuth = read.task?.container?.registryAuth ?? ''

@@ -181,9 +181,9 @@ function checkOptions({ options, ipv6 }: NetworkSpec): void {
 }
 
 /**
- * Validates the subnets of a network. It may have at most one IPv4 and one IPv6 subnet. The two
- * must form a pair, because a task's IPv4 and IPv6 addresses have the same offset within their
- * subnets.
+ * Validates the subnets of a network. It may have at most one IPv4 and one IPv6 subnet. A task gets
+ * the address at the same offset in both, so the IPv6 subnet must be at least as large as the IPv4
+ * one.
  */
 function checkIpam(view: View, { ipam, ipv6 }: NetworkSpec): void {
   const subnets = ipam.map((config) => ({ config, subnet: checkIpamConfig(config) }))

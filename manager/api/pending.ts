@@ -81,8 +81,8 @@ export class PendingTasks {
   }
 
   /**
-   * Describes the missing resources on the node that comes closest to fitting the task. If any
-   * nodes satisfy the task's constraints, only those are considered.
+   * Finds the node that comes closest to having enough resources for the task, and describes what
+   * it lacks. Nodes that violate the task's constraints are considered only if all nodes do.
    */
   #describeResources(task: Task, nodes: readonly Node[]): string {
     const allowed = nodes.filter((node) => meetsConstraints(task, node))
@@ -138,8 +138,8 @@ type Amount = {
 }
 
 /**
- * Lists the resources that a task requests, such as CPUs and memory. Each item contains the amount
- * and a function that reads the amount of the same resource on a node.
+ * Lists the resources that a task requests, such as CPUs and memory. Each item has the requested
+ * amount, and a function that returns how much of that resource a node has.
  */
 function listAmounts(wanted: Resources): readonly Amount[] {
   const kinds = new Set(wanted.generic.map(({ kind }) => kind))

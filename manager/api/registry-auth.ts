@@ -1,7 +1,7 @@
 /**
- * Replaces the registry credentials of services. Each service has its own copy of the credentials,
- * which nodes use to pull its images. This file finds the copies for a registry and replaces the
- * outdated ones. `http/renew-credentials.ts` decides which copies are outdated.
+ * Replaces the registry credentials stored in services. Each service has its own copy, which nodes
+ * use to pull its images. This file finds all copies for a given registry and replaces the outdated
+ * ones. `http/renew-credentials.ts` decides which copies are outdated.
  */
 import { parseReference } from '../../lib/image-reference.ts'
 import type { RegistryAuthCopy, RegistryAuthRenew } from '../../proto/gen/control.ts'
@@ -14,11 +14,11 @@ import type { View } from '../store/view.ts'
 export type Copy = RegistryAuthCopy & { readonly image: string }
 
 /**
- * Replaces outdated registry credentials in services. Credentials that changed after the request
- * was created are left alone.
+ * Replaces outdated registry credentials in services. Credentials that another client has changed
+ * in the meantime are left alone.
  *
- * This does not count as a service update. Running tasks, updates and jobs continue, and the
- * service can still be rolled back to its previous spec.
+ * The replacement does not count as a service update. It does not disturb running tasks, updates or
+ * jobs, and the service can still be rolled back to its previous spec.
  */
 export const handleRegistryAuthRenew: Handle<RegistryAuthRenew> = (
   view,
@@ -48,7 +48,7 @@ export const handleRegistryAuthRenew: Handle<RegistryAuthRenew> = (
 /** Returns the distinct credentials that services use for images from this registry. */
 export function listCopies(view: View, registry: string): readonly Copy[] {
   const copies = new Map<string, Copy>()
-  // Include the credentials in stored stack revisions, because a stack rollback may use them to
+  // Also search the stored stack revisions, because a rollback may use their credentials to
   // recreate removed services.
   const former = [...view.stacks.list()].flatMap(({ services }) => services)
   const present = [...view.services.list()].flatMap((service) => [

@@ -81,8 +81,8 @@ export function handleRestricted(
 ): Handled {
   if (identity === undefined || request?.body === undefined)
     throw new SwarmError('invalid-argument', 'the request has no identity or no body')
-  // The leader looks up the token again, because the manager that received the request may not know
-  // yet that the token was removed.
+  // The leader validates the caller's token again, because the manager that received the request
+  // may not know yet that the token was removed.
   const caller = getCaller(view, identity, context.wallMs)
   if (caller.isAdmin) return handle(view, request, context)
   checkRequest(view, caller, request.body)
@@ -111,8 +111,8 @@ function findStack(body: Body): string | undefined {
 }
 
 /**
- * Throws if the caller may not change this stack. A caller restricted to certain labels may change
- * a stack only if all of its services have those labels.
+ * Throws if the caller may not change this stack. If the caller's access is limited by labels,
+ * every service in the stack must have those labels.
  */
 function checkStack(view: View, caller: ApiCaller, name: string): void {
   if (!isScoped(caller) || caller.stacks.includes(name)) return
@@ -132,8 +132,8 @@ function checkChange(write: Write, change: Change): void {
     case 'configs': {
       const kind = change.table === 'secrets' ? 'secret' : 'config'
       const is = after[change.table].get(id)?.spec
-      // A new version of a secret or config is a new object in the store, but it is checked as an
-      // update of the previous version.
+      // Check a new version of a secret or config as an update of the previous version, even though
+      // the store holds it as a new object.
       const was = before[change.table].get(id) ?? listVersions(before, kind, nameOf(is)).at(-1)
       checkObject(write, kind, was?.spec, is)
       return
@@ -179,9 +179,9 @@ function checkService(write: Write, was: Service | undefined, is: Service | unde
   if (was?.spec !== undefined && is?.spec !== undefined && isDependentRestart(was.spec, is.spec))
     return
   checkObject(write, 'service', was?.spec, is?.spec)
-  // Grants are required only if the change affects what the service's containers run. The caller's
-  // code would then run with the service's privileges. Scaling or restarting needs no grants, even
-  // if the service has privileges that the caller lacks.
+  // Privileged settings need special permissions (grants). Check them only if the change affects
+  // what the containers run, because the caller could then run its own code with the service's
+  // privileges. A caller without those permissions can still scale or restart the service.
   if (is?.spec === undefined || (was?.spec !== undefined && runsTheSame(was.spec, is.spec))) return
   const needed = listNeededGrants(write.after, write.caller, is.spec.task)
   checkGrants(write.caller, needed, `deploy service ${nameOf(is.spec)}`)
@@ -255,9 +255,9 @@ function checkObject(
 }
 
 /**
- * Refuses to create an object under a name that another stack may use. That stack's next deployment
- * would adopt the caller's object. It could then store its secret data where the caller can read
- * it, or connect to the caller's network.
+ * Refuses to create an object with a name that another stack may use. Otherwise, that stack's next
+ * deployment would adopt the caller's object. The stack might then write its secret data where the
+ * caller can read it, or join the caller's network.
  */
 function checkName({ caller, before }: Write, kind: ScopedKind, spec: Annotated | undefined): void {
   const name = nameOf(spec)
@@ -272,9 +272,9 @@ function checkName({ caller, before }: Write, kind: ScopedKind, spec: Annotated 
 }
 
 function checkRevision(caller: ApiCaller, stack: Stack | undefined): void {
-  // Skip revisions without services. Such a revision is a placeholder that remembers the last
-  // revision number of a removed stack. Removing any stack may clean up these placeholders, even
-  // those outside the caller's scope.
+  // Revisions without services need no check. They are placeholders that store the last revision
+  // number of a removed stack. Removing any stack may also delete old placeholders, including those
+  // of stacks outside the caller's scope.
   if (stack === undefined || stack.services.length === 0 || isStackInScope(caller, stack)) return
   throw newDenial(caller, `may not change stack ${stack.name}`)
 }
@@ -295,9 +295,9 @@ function checkCluster(caller: ApiCaller, was: Cluster | undefined, is: Cluster |
 }
 
 /**
- * Refuses a deployment that includes a secret or config outside the caller's scope, even if its
- * data is unchanged. Otherwise, the caller could test guesses at a secret's data, because only a
- * correct guess would be accepted.
+ * Refuses a deployment that includes a secret or config outside the caller's scope, even if it
+ * leaves the data unchanged. If unchanged data were allowed, a caller could guess a secret's data
+ * and see which guess is accepted.
  */
 function checkUnchanged(write: Write, { kind, id, action }: ObjectChange): void {
   if (action !== 'none' || (kind !== 'secret' && kind !== 'config')) return

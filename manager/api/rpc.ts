@@ -237,10 +237,10 @@ export async function renewCertificateOf(
 }
 
 /**
- * Rejects another manager's periodic connection check if that manager's certificate has expired
- * according to the local clock. The certificate was valid when the connection opened, so the local
- * clock is probably wrong. This manager would then fail to accept new connections too. If it is the
- * leader, the rejected checks make it transfer leadership.
+ * Rejects another manager's periodic connection check if that manager's certificate has expired by
+ * the local clock. The certificate was valid when the connection opened, so the local clock is
+ * probably wrong. With a wrong clock, this manager also rejects new connections and should not
+ * lead. Failing the checks marks it as unreachable, which makes it transfer leadership.
  */
 function refuseExpired(host: RpcHost, { certificate }: CallContext): void {
   if (certificate === undefined) return
@@ -260,8 +260,8 @@ type Issue = {
 }
 
 /**
- * Signs a certificate, and returns it once the leader has revalidated the request and recorded the
- * certificate.
+ * Signs a certificate. Before returning it, waits for the leader to validate the request again and
+ * record the certificate.
  */
 async function issue(host: RpcHost, csrPem: string, wanted: Issue): Promise<CertificateReply> {
   const view = host.view()

@@ -46,8 +46,8 @@ export function mayRead<K extends TableName>(
 }
 
 /**
- * Returns whether the caller may read a secret, config or network. The object must be in the
- * caller's scope, or one of the caller's grants must name it.
+ * Returns whether the caller may read a secret, config or network. The object must belong to the
+ * caller's stacks or labels, or the caller must have been granted access to it by name.
  */
 export function mayReadShared(
   caller: ApiCaller,

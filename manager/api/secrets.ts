@@ -127,9 +127,9 @@ export function putVersion(
 }
 
 /**
- * Stores new data as the newest version of a secret or config, and switches all services that use
- * it to that version. This happens even if the data is unchanged, because some services may have
- * been rolled back to an older version.
+ * Stores the data as a new version of a secret or config, and switches all services that use it to
+ * the new version. This is done even if the data is unchanged, because a rollback may have left
+ * some services on an older version.
  */
 function replace(
   view: View,
@@ -149,9 +149,9 @@ function replace(
 }
 
 /**
- * Returns the newest version of a secret or config, and the change that stores it. If an older
- * version has the same data, that version is reused as the newest one. Services that were rolled
- * back to it then do not have to restart.
+ * Returns a secret or config version with the given data, and the change that stores it as the
+ * newest version. If an older version has the same data, it is reused. That avoids restarting
+ * services that were rolled back to that older version.
  */
 function newVersion(
   kind: Kind,
@@ -220,8 +220,8 @@ function checkContent(kind: Kind, { annotations, data, template }: Content): voi
 }
 
 /**
- * Returns the name and the new labels of a secret or config. Throws an error if the request changes
- * anything except the labels.
+ * Returns the name and labels to store when a secret or config is updated. Throws if the update
+ * changes anything but the labels.
  */
 function takeLabels(before: Content, asked: Content | undefined): Annotations {
   const annotations = asked?.annotations ?? emptyAnnotations

@@ -104,8 +104,8 @@ export const handleServiceUpdate: Handle<ServiceUpdate> = (view, request, contex
 }
 
 /**
- * Extends `changes` with restarts of the services that depend on the changed ones. Rejects
- * dependency cycles.
+ * Returns `changes` plus the restarts that they trigger in dependent services. Throws if the
+ * services' dependencies form a cycle.
  */
 export function withDependents(view: View, changes: readonly Change[]): readonly Change[] {
   const draft = new Draft(view)
@@ -126,7 +126,7 @@ export function changeSpec(
     readonly service: Service
     readonly spec: ServiceSpec
     readonly registryAuthFrom?: number
-    /** If true, a job does not run again unless its spec has changed. */
+    /** If true, the update reruns a job only if it changes the job's spec. */
     readonly keepsJob?: boolean
   },
   context: HandlerContext,
@@ -155,12 +155,12 @@ export function changeSpec(
 }
 
 /**
- * Returns whether an update with an unchanged spec can be ignored. It cannot be ignored if it
+ * Returns whether an update that leaves the spec unchanged can be ignored. It can, unless it
  * resumes a paused update or reruns a job.
  *
- * Such updates are common, because `docker stack deploy` resends all services of a stack. Storing
- * one would overwrite the previous spec, which a rollback needs. It would also disrupt an update in
- * progress.
+ * No-op updates are common, because `docker stack deploy` resends all services of a stack. Storing
+ * one would overwrite the previous spec, which is needed for a rollback. It would also disrupt an
+ * update in progress.
  */
 function isSettled({ updateStatus, jobStatus }: Service, keepsJob: boolean): boolean {
   const isPaused = updateStatus?.state === 'paused' || updateStatus?.state === 'rollback-paused'
@@ -190,8 +190,8 @@ export type NewestVersion = {
  * Switches services from older versions of the given secrets and configs to the newest versions.
  * This works like an update by a user, except that jobs do not rerun.
  *
- * Each service is updated only once, even if it uses several of them. Otherwise, a rollback would
- * restore an intermediate spec that no task ever ran.
+ * A service that uses several of these secrets or configs gets a single update. With separate
+ * updates, a rollback would restore an intermediate spec that no task ever ran.
  */
 export function referToVersions(
   view: View,
@@ -219,9 +219,9 @@ export function referToVersions(
 }
 
 /**
- * Returns the service with a new spec. The old spec normally becomes the rollback target. If an
- * update to the old spec was still waiting for other services, the existing rollback target stays
- * instead.
+ * Returns the service with a new spec. The old spec normally becomes the rollback target. The
+ * exception is an old spec that never took effect because it was still waiting for other services.
+ * In that case, the rollback target is unchanged.
  */
 function withSpec(service: Service, spec: ServiceSpec): Service {
   const updated: Service = {

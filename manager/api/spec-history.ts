@@ -1,8 +1,8 @@
 /**
- * SpecHistory caches recent service specs in memory. When a client's update is based on an older
- * version of a service, that version is the base for a three-way merge with newer changes. Each
- * manager collects the specs from the log entries that it applies, and evicts the oldest ones at a
- * memory limit.
+ * SpecHistory caches recent service specs in memory. A client's update may be based on an outdated
+ * version of a service. The spec of that version is then needed as the base of a three-way merge.
+ * Each manager collects the specs from the log entries that it applies, and evicts the oldest ones
+ * when it reaches a memory limit.
  */
 import type { Service } from '../../proto/gen/objects.ts'
 import { emptyServiceSpec, encodeServiceSpec, type ServiceSpec } from '../../proto/gen/specs.ts'
@@ -28,8 +28,8 @@ export class SpecHistory {
   readonly #formers: Former[] = []
   #bytes = 0
   /**
-   * The history of spec changes is complete from this version of the cluster state onward. Earlier
-   * changes may be missing.
+   * The oldest version of the cluster state after which all spec changes are in this history.
+   * Earlier changes may be missing.
    */
   #begin = Number.POSITIVE_INFINITY
 

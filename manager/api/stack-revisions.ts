@@ -29,8 +29,8 @@ const REVISION_BYTES_MAX = 900_000
 
 /**
  * Stores the current specs of the stack's services as a new revision, unless they match the last
- * revision. If the stack has no services left, removes all its revisions, because an empty stack is
- * no longer listed.
+ * revision. If the stack has no services left, it no longer exists, so all its revisions are
+ * removed.
  */
 export function addRevision(draft: Draft, name: string, random: Random): void {
   const { view } = draft
@@ -60,12 +60,12 @@ export function addRevision(draft: Draft, name: string, random: Random): void {
 }
 
 /**
- * Returns the service specs that a rollback to this revision deploys. Existing services keep their
- * current registry credentials, which may have been renewed. Services that were removed in the
- * meantime get the revision's credentials.
+ * Returns the service specs to deploy for a rollback to this revision. Existing services keep their
+ * current registry credentials, which may have been renewed. Services that must be recreated get
+ * the credentials stored in the revision.
  *
- * A rollback must not start jobs, so these are omitted:
- * - jobs that were removed in the meantime
+ * A rollback must not start jobs, so the result omits:
+ * - jobs that no longer exist
  * - jobs that have changed since the revision and are still waiting for other services
  */
 export function listFormerSpecs(view: View, { services }: Stack): readonly ServiceSpec[] {
@@ -80,9 +80,9 @@ export function listFormerSpecs(view: View, { services }: Stack): readonly Servi
 /**
  * Completes a stack rollback. `before` is the state before the rollback.
  *
- * Services start without waiting for their dependencies, because this combination of services has
- * run before. Jobs get their old settings but do not rerun. A job may be a database migration,
- * which an older program must not repeat.
+ * Services start without waiting for their dependencies, because the restored versions have already
+ * run together. Jobs get their old settings back but do not rerun. A job might be a database
+ * migration, and rerunning an older version of it would be unsafe.
  */
 export function finishRollback(before: View, draft: Draft, name: string): void {
   for (const service of listStackServices(draft.view, name)) {

@@ -237,7 +237,8 @@ describe('handleStackDeploy()', () => {
     deploy(store, [web('v2')])
     expect(find(store, 'web').waitsFor).toEqual(['db'])
 
-    // A rollback must restore the running version, not the one that never started.
+    // `v2` never started, because it was waiting for `db`. After the next deployment, the rollback
+    // target must therefore still be `v1`.
     deploy(store, [web('v3')])
     expect(find(store, 'web').previousSpec?.task?.container?.image).toBe('v1')
   })

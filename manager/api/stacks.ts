@@ -56,8 +56,8 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
   const [current] = listRevisions(view, name)
   checkExpected(name, current, request.expectedRevision)
   const draft = new Draft(view)
-  // Other clients may have changed the stack since its last deployment. Store the current state as
-  // its own revision, so that a rollback restores it.
+  // Other clients may have changed the stack since its last deployment. Save the current state as a
+  // separate revision first, so that rolling back this deployment restores those changes too.
   addRevision(draft, name, context.random)
   const formerRevision = listRevisions(draft.view, name)[0]?.revision ?? 0
   const outcomes = request.networks.map((spec) => deployNetwork(draft, spec, context))
@@ -77,8 +77,8 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
 }
 
 /**
- * Applies the dependencies between services at the end of a deployment. If a changed service has
- * dependents that are configured to restart with it, restarts them. Throws on a dependency cycle.
+ * Handles the dependencies between services at the end of a deployment. Throws if they form a
+ * cycle. Restarts each service that is configured to restart when one of its dependencies changes.
  *
  * `view` is the state before the deployment. Returns `outcomes` with the restarts added.
  */
@@ -170,8 +170,8 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
     )
   }
   const draft = new Draft(view)
-  // First store the current state as a revision, so that any changes other clients made since the
-  // last deployment can be restored later.
+  // Other clients may have changed the stack since its last deployment. Save the current state as a
+  // revision first, so that those changes can be restored later.
   addRevision(draft, name, context.random)
   const stack = { name, services: listFormerSpecs(view, wanted) }
   if (stack.services.length === 0)
@@ -278,7 +278,10 @@ type FileObject = { readonly id: string; readonly spec: SecretSpec }
 type DeployedFile = {
   readonly kind: FileKind
   readonly object: FileObject
-  /** Whether the deployment made a different version of the secret or config the newest. */
+  /**
+   * Whether the secret or config already existed and the deployment switched it to a different
+   * version.
+   */
   readonly isReplaced: boolean
   readonly outcome: ObjectChange
 }
@@ -290,8 +293,9 @@ function deployFile(
 ): DeployedFile {
   const [known] = listVersions(draft.view, kind, nameOf(spec)).slice(-1)
   const labels = known?.spec?.annotations?.labels
-  // True if the secret or config already exists outside this stack. If so, it gets the new data but
-  // keeps its own labels. If it got this stack's label, removing the stack would remove it too.
+  // True if the secret or config already exists and does not belong to this stack. It then gets the
+  // new data but keeps its labels. Adding this stack's label would cause it to be deleted along
+  // with the stack.
   const isForeign =
     labels !== undefined && labels.get(STACK_LABEL) !== spec.annotations?.labels.get(STACK_LABEL)
   const owned = isForeign ? { ...spec, annotations: { name: nameOf(spec), labels } } : spec
@@ -302,11 +306,12 @@ function deployFile(
 }
 
 /**
- * A deployment can replace a secret or config that is also used by services it does not list.
- * Switches those services to the new version, and returns the ones that restart as a result.
+ * Updates services that are not part of this deployment but use one of its secrets or configs. If
+ * the deployment created a new version, these services switch to it. Returns the services that
+ * restart as a result.
  *
- * Secrets and configs that were not replaced are ignored, because a service may have been
- * deliberately rolled back to an older version.
+ * Unchanged secrets and configs are ignored, because a service may have been deliberately rolled
+ * back to an older version.
  */
 function updateOtherUsers(draft: Draft, files: readonly DeployedFile[]): readonly ObjectChange[] {
   const changes = referToVersions(
@@ -343,8 +348,9 @@ type StackServices = { readonly name: string; readonly services: readonly Servic
 
 /**
  * Creates or updates a stack's services, one after another. A deployment may move a published port
- * from one of these services to another. The check for port conflicts therefore ignores their old
- * ports. A service's new ports count once that service has been processed.
+ * from one service to another. The check for port conflicts therefore ignores the old ports of
+ * these services. Each service is checked against the new ports of the services processed before
+ * it.
  */
 function deployServices(
   draft: Draft,
@@ -368,8 +374,9 @@ function deployServices(
 }
 
 /**
- * Returns the service without its user-chosen published ports, so that another service in the stack
- * can claim them. Automatically assigned ports are kept, because they never move between services.
+ * Returns the service without its explicitly numbered published ports, so that another service in
+ * the stack can claim them. Automatically assigned ports are kept, because they never move between
+ * services.
  */
 function withoutPorts(service: Service): Service {
   const { spec } = service
@@ -409,8 +416,8 @@ function deployService(
 }
 
 /**
- * Returns whether a job has failed, meaning that one of its slots has no completed task and no task
- * that can still complete.
+ * Returns whether a job has failed. It has failed if, in any of its slots, all tasks have ended
+ * without completing.
  */
 function hasFailed(view: View, service: Service): boolean {
   const slots = new Map<string, boolean>()

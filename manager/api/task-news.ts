@@ -20,8 +20,8 @@ import {
 
 const ERROR_LENGTH_MAX = 1_000
 /**
- * The estimated size in bytes of the strings in an event that do not come from the task, such as
- * the names of states.
+ * The estimated size of an event's fixed strings, such as state names, in bytes. Strings that come
+ * from the task are not included.
  */
 const WORDS_BYTES = 30
 
@@ -73,8 +73,8 @@ export class TaskNoter {
     serviceLabels: NO_LABELS,
   }
   /**
-   * The combinations of task state and health, interned so that events can share them and save
-   * memory. There are at most a hundred.
+   * Interns each combination of task state and health, so that events can share one object and save
+   * memory. There are at most a hundred combinations.
    */
   readonly #facts = new Map<number, Facts>()
 

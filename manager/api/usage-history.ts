@@ -118,7 +118,10 @@ class RingBuffer {
   readonly #stepMs: number
   readonly #cpu = new Float32Array(POINTS).fill(Number.NaN)
   readonly #memory = new Float32Array(POINTS).fill(Number.NaN)
-  /** The index of the latest time interval that has samples, and how many samples it has. */
+  /**
+   * `#latest` is the index of the most recent time interval with samples. `#samples` is the number
+   * of samples in that interval.
+   */
   #latest = -1
   #samples = 0
 

@@ -13,7 +13,7 @@ import { getFenceMs, getStopGraceMs } from '../model/disconnect.ts'
 import { heartbeatPeriodOf } from '../model/heartbeat.ts'
 import type { View } from '../store/view.ts'
 
-/** A node is declared down after missing heartbeats for this many periods. */
+/** A node is marked as down after this many heartbeat periods without a heartbeat. */
 const CONTACT_PERIODS = 5
 
 export function checkDisconnect(spec: ServiceSpec): void {
@@ -54,8 +54,9 @@ function checkFence({ lostAfterMs, stopAfterMs }: Disconnect, spec: ServiceSpec)
 }
 
 /**
- * Throws SwarmError `invalid-argument` if the service's `StopAfter` is so short that a healthy node
- * would stop its tasks between two heartbeats.
+ * Throws SwarmError `invalid-argument` if the service's `StopAfter` timeout is too short. The
+ * timeout stops tasks when their node loses contact with the managers. It must be long enough that
+ * it does not expire between a healthy node's heartbeats.
  */
 export function checkStopAfter(view: View, spec: ServiceSpec): void {
   const stopAfterMs = spec.task?.disconnect?.stopAfterMs ?? 0
@@ -69,9 +70,9 @@ export function checkStopAfter(view: View, spec: ServiceSpec): void {
 }
 
 /**
- * Throws SwarmError `invalid-argument` if the cluster's new heartbeat period is too long for the
- * `StopAfter` setting of an existing service. With such a period, even a healthy node would stop
- * the service's tasks between heartbeats.
+ * Throws SwarmError `invalid-argument` if the cluster's new heartbeat period is too long for an
+ * existing service. The service's `StopAfter` setting stops its tasks when their node loses contact
+ * with the managers. If heartbeats were too far apart, even a healthy node would stop them.
  */
 export function checkHeartbeatPeriod(view: View, periodMs: number): void {
   for (const { spec } of view.services.list()) {

@@ -12,8 +12,8 @@ import { checkServiceName } from '../model/naming.ts'
 import { nameKey } from '../store/schema.ts'
 
 /**
- * The maximum number of placement preferences. Each preference splits the existing groups of nodes
- * further, so more than this would yield more groups than nodes.
+ * The maximum number of placement preferences. Each preference divides the nodes into smaller
+ * groups. After this many, the groups are too small to divide further.
  */
 const PREFERENCES_MAX = 8
 const AFFINITIES_MAX = 32

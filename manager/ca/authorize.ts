@@ -56,21 +56,21 @@ export function findRole(
   const [cluster] = view.clusters.list()
   if (cluster?.revoked.has(claims.nodeId) === true) return undefined
   const node = view.nodes.get(claims.nodeId)
-  // This manager's copy of the state may not contain a new node yet. In that case, trust the role
-  // in the certificate. This is safe because removed nodes were already rejected above. Also, each
-  // node can read only the data that its own tasks need.
+  // A new node may be missing from this manager's copy of the state. In that case, trust the role
+  // in its certificate. The node cannot be a removed one, because those were rejected above. Also,
+  // a node can read only the data that its own tasks need.
   const stored =
     node === undefined ? claims.role : storedRole(node.spec?.role, node.member !== undefined)
   return claims.role === 'manager' && stored === 'manager' ? 'manager' : 'worker'
 }
 
 /**
- * Returns the cutoff time for a demoted or removed node, in wall-clock milliseconds. The node's
- * manager certificates are refused if they expire at or before that time. Returns 0 if the node is
- * still a manager or is unknown.
+ * Returns a cutoff for the manager certificates of a demoted or removed node, in wall-clock
+ * milliseconds. Certificates that expire at or before the cutoff are refused. Returns 0 if the node
+ * is still a manager or is unknown.
  *
- * A certificate that expires later must be newer than `view`. It is accepted, because `view` may be
- * outdated and the node may have been promoted again.
+ * For a demoted node, the cutoff is the latest expiry recorded in `view`. A certificate that
+ * expires later was issued after `view`, which means that the node may have been promoted again.
  */
 export function barredUntilMs(view: View, nodeId: string): number {
   const [cluster] = view.clusters.list()

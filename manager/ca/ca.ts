@@ -1,8 +1,9 @@
 /**
- * The rules of the certificate authority (CA): the role in a node's certificate, the cluster's
- * initial state, and join token rotation. Any manager can sign a certificate, but the leader
- * revalidates the request before recording it. This catches join tokens that were rotated in the
- * meantime. `certificate-life.ts` determines how long certificates are valid.
+ * The rules of the certificate authority (CA). They cover the role in a node's certificate, the
+ * cluster's initial state, and join token rotation. Any manager can sign a certificate, but the
+ * leader validates the request again before recording it. This second check rejects a join token
+ * that was rotated in the meantime. `certificate-life.ts` determines how long certificates are
+ * valid.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
@@ -205,8 +206,8 @@ export const handleCertificateIssue: Handle<CertificateIssue> = (view, request, 
     ...node,
     certificateRole: role,
     certificatePem,
-    // Keep the latest expiry time of all certificates issued to the node, because the managers do
-    // not know which one it uses. If the node is removed, it must stay on the revocation list at
+    // Record the latest expiry among all of the node's certificates, because the managers do not
+    // know which one the node uses. If the node is removed, it must stay on the revocation list at
     // least until that time.
     certificateExpiresMs: Math.max(node.certificateExpiresMs, expiresMs),
   }
@@ -214,12 +215,12 @@ export const handleCertificateIssue: Handle<CertificateIssue> = (view, request, 
 }
 
 /**
- * Returns whether a certificate signed by the root with this digest is acceptable. During a root
+ * Returns whether a new certificate may be signed by the root with this digest. During a root
  * rotation, a lagging manager may still sign with the old root.
  *
- * That is acceptable for a join, because the new node is then asked to renew its certificate. It is
- * not acceptable for a renewal. A node is asked to renew only once, so it would keep the old root
- * and the rotation would never finish.
+ * The old root is allowed for a joining node, which is asked to renew its certificate afterward. It
+ * is not allowed for a renewal, because each node is asked to renew only once. The node would keep
+ * a certificate from the old root, and the rotation would never finish.
  */
 function maySign(root: RootCa, digest: string, isJoin: boolean): boolean {
   return digest === signingRoot(root).digest || (isJoin && digest === root.digest)

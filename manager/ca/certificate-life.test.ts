@@ -77,9 +77,9 @@ test.each([
 
 describe('Offers', () => {
   /**
-   * Offers a node a series of certificates, as if from different managers. Returns a pair:
-   * - for each certificate, whether the node accepts it immediately
-   * - the best offer, or undefined if the node's current certificate is better
+   * Offers a node a series of certificates, as if they came from different managers. Returns a
+   * pair. The first item says, for each certificate, whether the node accepts it immediately. The
+   * second is the best certificate, or undefined if the node should keep its current one.
    */
   function offered(
     held: CertificateClaims,

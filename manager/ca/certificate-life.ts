@@ -15,8 +15,8 @@ import type { CertificateClaims } from './signer.ts'
 export const NODE_CERT_EXPIRY_MS: number = 90 * DAY_MS
 /**
  * Certificates are backdated by ten years, so that they are valid immediately even if the signing
- * manager's clock is ahead. This matters most for a joining node. If its first certificate were not
- * valid yet, it could not connect to request a better one.
+ * manager's clock is ahead. This matters most for a joining node. Without a valid first
+ * certificate, it could not even connect to request another one.
  */
 export const BACKDATE_MS: number = 3_650 * DAY_MS
 
@@ -41,9 +41,9 @@ export function renewalMs(life: Life, fraction: number): number {
 /** Returns the time from a certificate's signing to its expiry. */
 export function getLifetimeMs({ notBeforeMs, notAfterMs }: Life): number {
   const datedBackMs = notBeforeMs + BACKDATE_MS
-  // The validity period usually starts ten years before signing, so subtract those years. An
-  // external CA might not backdate its certificates. If the validity period is ten years or less,
-  // assume that it starts at signing.
+  // Certificates are normally backdated by ten years, so those years do not count as lifetime. An
+  // external CA might not backdate them, though. If the validity period is ten years or less,
+  // assume that it started at signing.
   return notAfterMs - (datedBackMs < notAfterMs ? datedBackMs : notBeforeMs)
 }
 
@@ -60,8 +60,8 @@ export class Offers<T> {
   #best: { readonly offer: T; readonly notAfterMs: number } | undefined
 
   /**
-   * `held` describes the node's current certificate. An offered certificate is chosen only if it is
-   * better.
+   * `held` describes the node's current certificate. An offered certificate is chosen only if it
+   * expires later or has a different role.
    */
   constructor(held: CertificateClaims) {
     this.#held = held
@@ -81,8 +81,8 @@ export class Offers<T> {
   }
 
   /**
-   * The offered certificate with the latest expiry. Undefined if the node should keep its current
-   * certificate, because no offer changes its role or lasts longer.
+   * The offered certificate that expires last. Undefined if the node should keep its current
+   * certificate, because no offered one has a different role or lasts longer.
    */
   get best(): T | undefined {
     return this.#best?.offer

@@ -24,9 +24,9 @@ export function planRoles(view: View, members: readonly Member[]): RolePlan {
   const memberOf = new Map(members.map((member) => [member.nodeId, member]))
   for (const member of members)
     if (view.nodes.get(member.nodeId)?.spec?.role !== 'manager') leaving.push(member.raftId)
-  // Collect the nodes in a map, so that each is processed only once. A node can have several Raft
-  // members, but `Node.member` holds only one. If the node were processed once per member, that
-  // field would change on every run.
+  // Collect the nodes in a map, so that each is processed only once. Several Raft members can
+  // belong to one node, but `Node.member` stores only one of them. Looping over the members would
+  // overwrite that field on every run.
   const nodes = new Map([...view.nodes.by('manager', 'manager')].map((node) => [node.id, node]))
   for (const { nodeId } of members) {
     const node = view.nodes.get(nodeId)

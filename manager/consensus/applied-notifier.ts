@@ -1,10 +1,10 @@
 /**
- * AppliedNotifier batches the messages from the main thread to the consensus thread. Most are sent
- * in order as soon as the main thread finishes its current work.
+ * AppliedNotifier batches the messages from the main thread to the consensus thread. Most messages
+ * are sent, in order, as soon as the main thread finishes its current work.
  *
- * Reports of the applied index are delayed. They only let the consensus thread free log entries,
- * which is not worth waking it. Only the newest report is kept. It is sent with the next message of
- * another kind, or after 40 ms.
+ * Reports of the applied index are delayed instead. They only allow log entries to be freed, which
+ * is not urgent enough to wake the consensus thread. Only the newest report is kept. It is sent
+ * along with the next message of another kind, or after 40 ms.
  */
 import type { ConsensusInput } from './consensus-interface.ts'
 

@@ -14,8 +14,8 @@ export class Compaction {
   /** Whether a snapshot request to the main thread is outstanding. */
   #isAsked = false
   /**
-   * The log index that the newest snapshot must cover. If it does not, a new snapshot is needed
-   * immediately. 0 means that the next snapshot can wait for the usual interval.
+   * A new snapshot is needed immediately if the newest one does not reach this log index. If this
+   * is 0, the next snapshot can wait for the usual interval.
    */
   #neededAt = 0
   #oldSnapshots = 0

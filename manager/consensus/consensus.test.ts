@@ -25,8 +25,8 @@ type Disk = Pick<ConsensusConfig, 'hardState' | 'entries' | 'snapshot'>
 class Peer {
   readonly raftId: number
   /**
-   * This member's simulated disk. As in the real write-ahead log, a new commit index is written
-   * only together with the next entries or the next vote.
+   * This member's simulated disk. As in the real write-ahead log, a new commit index is not written
+   * by itself. It is saved with the next log entries or vote.
    */
   disk: Disk
   readonly consensus: Consensus
@@ -297,7 +297,8 @@ test('a leader that the others cannot call hands over to one that they can call'
   group.tick(200)
 
   // The control ports of both remaining managers are unreachable, so at first neither starts an
-  // election. Eventually one must become leader anyway, because there is no better candidate.
+  // election. Eventually one of them must become the leader anyway, because no reachable manager is
+  // left.
   expect(soon).toEqual(['follower', 'follower'])
   expect([leader, next]).toContain(group.leader())
 })
@@ -397,8 +398,8 @@ test('nothing is appended behind a pending membership change, so a leaving membe
   group.step(leader, { kind: 'change-members', id: 7, change }, proposal(leader, 'later'))
   group.until(() => leader.committed().includes('later'))
 
-  // Simulates a leader crash right after the membership change by removing all later entries from
-  // its disk.
+  // Simulate a leader crash right after the membership change: remove all later entries from the
+  // leader's disk.
   const at = leaving.disk.entries.at(-1)?.index ?? 0
   const entries = leader.disk.entries.filter(({ index }) => index <= at)
   const hardState = { ...leader.disk.hardState, commit: at - 1 }

@@ -68,8 +68,8 @@ const LEARNER_PATIENCE_TICKS = 5 * ELECTION_TICKS
  */
 const LEADERLESS_TICKS = 100
 /**
- * A leader whose control port is unreachable asks each of the other managers once to take over. If
- * none has done so after this many ticks (30 s), it asks them again.
+ * If the other managers cannot reach the leader's control port, the leader asks each of them once
+ * to take over. If none has done so after this many ticks (30 s), it asks again.
  */
 const UNREACHED_AGAIN_TICKS = 600
 
@@ -107,9 +107,9 @@ export class Consensus {
   /** Whether this leader has proposed a membership change that has not been applied yet. */
   #isChanging = false
   /**
-   * After a membership change, the leader proposes an empty entry (see `#announceChange`). This
-   * field holds that entry's log index. It is 'due' if the entry has not been proposed yet, and 0
-   * if none is needed.
+   * The log index of the empty entry that the leader proposes after a membership change (see
+   * `#announceChange`). The value is 'due' if the entry has not been proposed yet, and 0 if no
+   * entry is needed.
    */
   #announcement: number | 'due' = 0
   /**
@@ -121,16 +121,17 @@ export class Consensus {
   /** Whether a quorum of the members can connect to this manager's control port. */
   #isReached = true
   /**
-   * A leader whose control port is unreachable asks other members to take over. This set holds
-   * those that were asked but did not take over, perhaps because they are unreachable too.
+   * The members that did not take over when this leader asked them to. A leader asks when the other
+   * members cannot reach its control port. A member may decline because it is unreachable too.
    */
   #unwilling = new Set<number>()
   /** The number of ticks since the group last had an active leader. */
   #leaderlessTicks = 0
   #fatal: string | undefined
   /**
-   * The Raft ids of unknown senders whose messages this member accepts while it has no leader. One
-   * of them may be the current leader (see `admits`).
+   * The Raft ids of senders that are not known members but whose messages are accepted anyway. This
+   * happens only while there is no known leader, because one of them may be the leader (see
+   * `admits`).
    */
   #admitted: readonly number[] = []
 
@@ -166,9 +167,9 @@ export class Consensus {
   }
 
   /**
-   * Whether all membership changes are complete. This leader must have no pending change, and a
-   * quorum must have recorded on disk that the last change is committed. From then on, a quorum of
-   * the other members can elect a new leader without this one.
+   * Whether all membership changes are complete, so that the other members could elect a new leader
+   * without this one. This requires that no change is pending, and that a quorum has recorded on
+   * disk that the last change is committed.
    */
   get isMembershipSettled(): boolean {
     if (this.#role !== 'leader' || !this.#changes.isEmpty || this.#isNewLeader()) return false
@@ -203,8 +204,8 @@ export class Consensus {
    * - Its disk is full.
    * - The other managers cannot reach its control port.
    *
-   * The last case is ignored once the group has been leaderless for a while, because then probably
-   * no manager is reachable.
+   * The last rule is waived once the group has had no leader for a while. By then, probably all
+   * managers are unreachable, and one of them still has to lead.
    */
   #isFit(): boolean {
     const isNeeded = this.#leaderlessTicks >= LEADERLESS_TICKS
@@ -424,8 +425,8 @@ export class Consensus {
       })
     }
     this.#queue.addApply(index, message.responses)
-    // A new leader can confirm reads only after committing an entry from its own term. If this is
-    // the first such entry, the pending reads can now be confirmed.
+    // A new leader cannot confirm reads until it has committed an entry from its own term. As soon
+    // as it has, retry the waiting reads.
     const isOwn = this.#role === 'leader' && message.entries.at(-1)?.term === this.#term
     if (isOwn && this.#committedTerm < this.#term) {
       this.#committedTerm = this.#term
@@ -481,9 +482,9 @@ export class Consensus {
   }
 
   /**
-   * Proposes data from the main thread. Data from an earlier term is dropped, because the main
-   * thread has already been notified that the term ended. Data from the current term is queued if
-   * Raft cannot take it yet. It must not be dropped, because later proposals depend on it.
+   * Proposes a log entry from the main thread. If Raft cannot accept the entry yet, it is queued,
+   * because later entries depend on it. An entry from an earlier term is dropped, because the main
+   * thread has already been told that the term ended.
    */
   #propose(input: { readonly term: number; readonly data: Uint8Array }): void {
     if (this.#role !== 'leader' || this.#term !== input.term) return
@@ -521,8 +522,8 @@ export class Consensus {
 
   /**
    * Returns whether this node is a leader that has not yet committed an entry in its term. Such a
-   * leader cannot confirm reads, so read requests are not passed to Raft yet. Raft would only
-   * buffer them, including every retry.
+   * leader cannot confirm reads. Read requests are held back until it can, because Raft would
+   * otherwise buffer each request and each of its retries.
    */
   #isNewLeader(): boolean {
     if (this.#role !== 'leader') return false

@@ -25,7 +25,8 @@ export class MainThreadWatchdog {
   #stalledTicks = 0
 
   /**
-   * Records the current value of the main thread's counter. This method is called once per tick.
+   * Records the main thread's progress counter, and is called once per tick. If the counter stops
+   * changing, the main thread is stalled.
    */
   see(counter: number): void {
     this.#stalledTicks = counter === this.#counter ? this.#stalledTicks + 1 : 0

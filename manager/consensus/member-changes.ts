@@ -99,9 +99,9 @@ export class MemberChanges {
 }
 
 /**
- * Breaks a membership change down into individual steps. Adding a member also removes any older
- * members on the same node. This function looks up those members itself, because the sender of the
- * request may not know all of them.
+ * Splits a membership change into Raft configuration changes. Adding a member also removes any
+ * previous members that ran on the same node. They are looked up here, because the request's sender
+ * may not know all of them.
  */
 function listSteps(change: MembershipChange, group: RaftGroup): readonly ConfChangeSingle[] {
   switch (change.kind) {

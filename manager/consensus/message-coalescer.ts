@@ -13,8 +13,8 @@ import type { Message } from '../raft/message.ts'
 const HOLD_MS = 5
 
 /**
- * A delayed empty append message, which carries only a new commit index. `sinceMs` is when the
- * delay started for its receiver.
+ * An empty append message that is being delayed. It carries only a new commit index. `sinceMs` is
+ * when the delay began. If a newer message replaces this one, it inherits that time.
  */
 type Held = { readonly message: Message; readonly sinceMs: number }
 
@@ -65,9 +65,9 @@ function isOnlyCommit(message: Message): boolean {
 /**
  * Returns whether the later message makes the earlier one redundant.
  *
- * This is also safe if the earlier message is a probe for the follower's match index. Raft sends no
- * append message for a higher index until the follower has answered the probe. A probe can
- * therefore be replaced only by another probe for the same index.
+ * The earlier message may be a probe, which the leader sends to find where the follower's log
+ * matches its own. Dropping a probe is safe too. Until the follower answers, Raft sends nothing for
+ * a higher index, so the later message must be the same probe.
  */
 function isCovered(earlier: Message, later: Message): boolean {
   return (

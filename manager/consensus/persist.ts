@@ -65,8 +65,9 @@ export class Persister {
  * Writes all requests to the log in order, and returns the last one's sequence number. After each
  * write, calls `onDurable` with the sequence number of the last durable request.
  *
- * Throws if a write fails. If the disk is full and the log has not stopped (`Wal.isStopped`), the
- * caller can retry the remaining requests. After any other failure, the node must exit.
+ * Throws if a write fails. If the disk is full but the log is still usable (`Wal.isStopped` is
+ * false), the caller can retry the remaining requests. After any other failure, the process must
+ * exit.
  */
 export function persistAll(
   wal: Wal,
@@ -103,8 +104,8 @@ export function persistAll(
       }
     }
     sequence = effect.sequence
-    // Report a snapshot as durable right away, before the next write. If that write fails on a full
-    // disk, all unreported requests are retried. An unreported snapshot would then be written
+    // Report a snapshot as durable before starting the next write. If that write finds the disk
+    // full, every request not yet reported as durable is retried, which would write the snapshot
     // twice.
     const isAlone = effect.snapshot !== undefined || effect.compaction !== undefined
     if (isAlone) onDurable(sequence)

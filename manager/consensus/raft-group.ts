@@ -61,7 +61,7 @@ export class RaftGroup {
     return state
   }
 
-  /** Removes all group memberships that are older than `state` from the history. */
+  /** Drops all entries older than `state` from the history of the group's membership. */
   forgetBefore(state: GroupState): void {
     this.#history = this.#history.filter((change) => change.index >= state.index)
   }

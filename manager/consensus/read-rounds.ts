@@ -1,8 +1,8 @@
 /**
  * ReadRounds batches reads that must be confirmed by Raft's ReadIndex. One ReadIndex request,
- * called a round, covers all reads that are waiting when it begins. Reads that arrive during a
- * round wait for the next one. The current round's answer could miss writes that were committed
- * just before they arrived.
+ * called a round, covers all reads that are waiting when it begins. A read that arrives during a
+ * round waits for the next one. Otherwise, it could miss writes that were committed after the round
+ * began.
  *
  * A round that gets no answer is retried. A read that is not confirmed in time is refused.
  * `consensus.ts` decides whether this member may send such requests at all.
@@ -56,8 +56,9 @@ export class ReadRounds {
   }
 
   /**
-   * Replaces the in-flight ReadIndex request with one that also covers the reads added since. It
-   * gets a new context, because an answer to the old request cannot confirm those reads.
+   * Replaces the in-flight ReadIndex request with a new one that covers all waiting reads. The new
+   * request gets its own context, because an answer to the old request cannot confirm reads that
+   * arrived after it.
    */
   restart(now: number): Uint8Array | undefined {
     this.#round = undefined

@@ -3,11 +3,11 @@
  * then looks valid, but the member has forgotten votes and acknowledgements.
  *
  * The commit index in a leader's heartbeat never exceeds the last entry that this member
- * acknowledged. A log that ends before that index has therefore lost entries, and the member stops
+ * acknowledged. If the log ends before that index, entries have been lost. The member then stops,
  * before others rely on it.
  *
- * The check can miss a restored copy, because a new leader does not know what the member
- * acknowledged earlier. So restoring a log directory remains unsafe.
+ * The check can miss a restored copy, because a newly elected leader does not know what the member
+ * acknowledged earlier. Restoring a log directory therefore remains unsafe.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Message } from '../raft/message.ts'

@@ -12,8 +12,8 @@
 export class ApplyLag {
   #own: number
   /**
-   * The next log index that the local store must reach, and when the leader reported it, in
-   * monotonic time. Undefined if the local store is caught up.
+   * The leader's applied index that the local store must catch up to, and the monotonic time when
+   * the leader reported it. Undefined if the local store is caught up.
    */
   #awaited: { readonly index: number; readonly sinceMs: number } | undefined
 
@@ -37,8 +37,8 @@ export class ApplyLag {
   }
 
   /**
-   * Returns a log index that the leader reported at least `limitMs` ago and the local store still
-   * has not reached. Returns undefined if there is none.
+   * Returns the leader's applied index if the local store has failed to catch up to it within
+   * `limitMs`. Otherwise returns undefined.
    */
   findMissing(limitMs: number, nowMs: number): number | undefined {
     const awaited = this.#awaited

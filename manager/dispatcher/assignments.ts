@@ -1,12 +1,14 @@
 /**
  * AssignmentSet computes the messages that tell one agent its tasks (docs/sessions.md). A session's
  * first message contains all of the node's tasks, and later ones contain only the differences. Each
- * message carries a mark (epoch and log index), so the agent can recognize outdated ones.
+ * message carries the cluster's epoch and a log index, so the agent can recognize outdated
+ * messages.
  *
- * A task is included from the `assigned` state until it is deleted from the store. Changes to its
- * status are not sent, because the agent reported them. Changes to manager-only fields are not sent
- * either. Registry credentials stay in the task, because only its own node receives them.
- * `dependencies.ts` selects secrets and configs, and `session-networks.ts` selects network data.
+ * A task is included from the `assigned` state until it is deleted from the store. It is not resent
+ * if only its status changes, because the status comes from the agent. Nor is it resent for changes
+ * to fields that only managers use. Registry credentials are not stripped, because a task goes only
+ * to its own node. `dependencies.ts` selects secrets and configs, and `session-networks.ts` selects
+ * network data.
  */
 import { assert } from '../../lib/assert.ts'
 import { isEqual } from '../../lib/equal.ts'
@@ -29,8 +31,8 @@ export class AssignmentSet {
   /** The last version of each task that was sent to the agent. */
   #sent = new Map<string, Task>()
   /**
-   * The epoch and log index of the state from which the last message to the agent was computed.
-   * Undefined before the first message.
+   * The epoch and log index of the cluster state that the agent was last sent. Undefined before the
+   * first message.
    */
   #mark: AssignmentMark | undefined
   /** The ids of tasks that may have changed since they were last sent to the agent. */
@@ -39,8 +41,8 @@ export class AssignmentSet {
   readonly #networks: SessionNetworks
 
   /**
-   * `book` holds the manager's shared data about all networks. It must always be as current as the
-   * view passed to `next`.
+   * `book` holds the network data that all of this manager's sessions share. The caller must update
+   * it before passing a newer view to `next`.
    */
   constructor(nodeId: string, book: NetworkBook) {
     this.#nodeId = nodeId
@@ -56,7 +58,10 @@ export class AssignmentSet {
     return this.#touched.size
   }
 
-  /** Includes this task in the next message if the task has changed. */
+  /**
+   * Marks the task as possibly changed. If it did change, it is included in the next message to the
+   * agent.
+   */
   touch(taskId: string): void {
     this.#touched.add(taskId)
   }
@@ -87,7 +92,7 @@ export class AssignmentSet {
   }
 
   /**
-   * Returns whether `view` is older than the state from which the last message was computed. Such a
+   * Returns whether `view` is older than the cluster state that the agent was last sent. Such a
    * view must not be used for the next message.
    */
   isBehind(view: View): boolean {
@@ -161,8 +166,8 @@ export function findEpoch(view: View): number | undefined {
 }
 
 /**
- * Returns whether two versions of a task look the same to an agent. Compares by value, because a
- * follower can hold several copies of the same object.
+ * Returns whether two versions of a task agree in all fields that matter to the agent. The fields
+ * are compared by value, because on a follower, equal values can be separate objects.
  */
 function isSameAssignment(a: Task, b: Task): boolean {
   return (

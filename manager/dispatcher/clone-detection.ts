@@ -10,25 +10,22 @@
  */
 
 /**
- * When a second agent process appears for a node, the node may simply have restarted. This is
- * assumed once the first process has stayed silent for this many heartbeat periods. The second
- * process then takes over.
+ * A second agent process for a node can mean either a restart or a clone. If the first process
+ * stays silent for this many heartbeat periods, a restart is assumed, and the second process takes
+ * over.
  */
 const SETTLED_PERIODS = 10
 /**
- * When a second agent process appears for a node, it is refused as a clone once the first process
- * has sent this many more heartbeats.
+ * When a second agent process appears for a node, the first one must prove that it is still alive
+ * by sending this many heartbeats. The second one is then refused as a clone.
  */
 const ALTERNATIONS = 2
 /**
- * When two hosts share a node identity, one agent process is accepted and the other is refused. The
- * refusal ends once the accepted process has been silent for this many heartbeat periods.
+ * If two hosts share a node identity, only one of their agents is accepted. After the accepted
+ * agent has been silent for this many heartbeat periods, the other one may replace it.
  */
 const ALIVE_PERIODS = 5
-/**
- * How long the refusal of a cloned agent process is remembered after its last heartbeat, in
- * milliseconds.
- */
+/** How long a cloned agent stays refused after it sent its last heartbeat, in milliseconds. */
 const REFUSAL_MS = 60_000
 
 export type CloneDetection = {
@@ -44,8 +41,8 @@ export type CloneDetection = {
   /** Whether the node was `ready` when this manager last checked its heartbeats. */
   wasReady: boolean
   /**
-   * A newer agent process with the same node identity. It may belong to the restarted node or to a
-   * clone.
+   * A newer agent process with the same node identity as the accepted one. It is not yet known
+   * whether the node restarted or was cloned.
    */
   rival: { readonly instance: string; readonly sinceMs: number; alternations: number } | undefined
   /**
@@ -61,16 +58,16 @@ type Speaker = { readonly instance: string; readonly periodMs: number; readonly 
 export type Heartbeat = Speaker & {
   readonly holder: number
   /**
-   * Whether the agent's session ended after this heartbeat was sent. If so, the heartbeat only
-   * proves that the node was alive. It is not used to detect clones or to determine which manager
-   * holds the session.
+   * Whether the agent's session has ended since it sent this heartbeat. If so, the heartbeat only
+   * shows that the node was alive. It is not used to detect clones or to learn which manager the
+   * node is connected to.
    */
   readonly sessionEnded: boolean
 }
 
 /**
- * Returns the initial state for a node that has not sent a heartbeat yet. `heardMs` is used as the
- * time of its last heartbeat until the first one arrives.
+ * Returns the initial state for a node that has not sent a heartbeat yet. Until it does, its
+ * silence is measured from `heardMs`.
  */
 export function newCloneDetection(heardMs: number): CloneDetection {
   return {
@@ -103,12 +100,12 @@ export function noteHeartbeat(heard: CloneDetection, heartbeat: Heartbeat): stri
 }
 
 /**
- * Returns the reason for refusing this agent process, or undefined if it is accepted. If two hosts
- * share a node identity, only one of their agent processes is accepted.
+ * Returns why this agent process is refused as a clone, or undefined if it is accepted. If two
+ * hosts share a node identity, only one of their agents is accepted.
  *
- * If the accepted process has gone silent, the refused one takes over with its next message. That
- * message need not be a heartbeat, because a process cannot send heartbeats until it has
- * registered.
+ * If the accepted agent goes silent, the refused agent replaces it as soon as it sends any message.
+ * Waiting for a heartbeat would not work, because an agent must register before it can send
+ * heartbeats.
  */
 export function refusalOf(heard: CloneDetection, speaker: Speaker): string | undefined {
   dropRefusal(heard, speaker)
@@ -138,9 +135,9 @@ function hearInUse(heard: CloneDetection, { instance, nowMs, periodMs }: Heartbe
 function hearNewer(heard: CloneDetection, { instance, nowMs, periodMs }: Heartbeat): void {
   const { rival } = heard
   if (rival === undefined || rival.instance !== instance) {
-    // If there already is a rival, this is a third agent process with the same node identity. The
-    // node probably restarted twice, so the second process was not a clone. Accept the second
-    // process in place of the first.
+    // If `rival` is set, this is the third agent process with the same node identity. The node
+    // probably restarted twice, which means that the second process was not a clone. The second
+    // process therefore replaces the first as the accepted one.
     if (rival !== undefined) heard.instance = rival.instance
     heard.rival = { instance, sinceMs: nowMs, alternations: 0 }
   } else if (rival.alternations === 0 && nowMs - rival.sinceMs > SETTLED_PERIODS * periodMs) {

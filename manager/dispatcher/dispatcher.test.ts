@@ -22,8 +22,8 @@ const HELLO: Hello = {
 }
 
 /**
- * The first message from another agent process with the same node identity. It comes either from a
- * restarted node or from a cloned machine.
+ * The opening message of a second agent process with the same node identity. It stands for either a
+ * restarted node or a cloned machine.
  */
 const OTHER: Hello = { ...HELLO, instance: 'i2' }
 
@@ -150,8 +150,8 @@ function reasons(outputs: readonly DispatcherOutput[]): readonly string[] {
 }
 
 /**
- * Simulates a period in which agents send heartbeats. The leader answers all heartbeats and reports
- * that it has applied the log up to `appliedIndex`.
+ * Sends heartbeats from the agents for `durationMs`. The simulated leader answers each one and
+ * reports that it has applied the log up to `appliedIndex`.
  */
 function beatFor(
   desk: Desk,

@@ -47,7 +47,7 @@ const SESSIONS_MAX = 20_000
  */
 const PHASE_TIMEOUT_MS = 10_000
 /**
- * A session is closed if its agent has sent nothing, or has accepted no messages, for this many
+ * A session is closed if its agent has not sent anything, or has not read anything, for this many
  * heartbeat periods.
  */
 const SILENT_PERIODS = 5
@@ -96,8 +96,8 @@ export type DispatcherInput =
    */
   | { readonly kind: 'reset'; readonly view: View }
   /**
-   * Reports whether this manager knows the leader and its address. This input is sent at startup
-   * and after each change.
+   * Tells the dispatcher whether this manager knows the leader and its address. Sent at startup and
+   * whenever that changes.
    */
   | { readonly kind: 'leader'; readonly term: number; readonly isKnown: boolean }
   | { readonly kind: 'write-done'; readonly id: number; readonly outcome: WriteOutcome }
@@ -381,10 +381,10 @@ export class Dispatcher {
   }
 
   /**
-   * Registers the node once the local store has caught up, so that the agent never goes back to an
-   * older state. The store must have reached both of these:
+   * Registers the node once the local store has caught up, so that the agent is never sent an
+   * outdated state. The store must have reached both of these log positions:
    * - the commit index at the start of the session
-   * - the newest state that the agent has ever received
+   * - the newest position that the agent has seen in earlier sessions
    */
   #catchUp(session: Session): void {
     const epoch = findEpoch(this.#updates.view)
@@ -477,12 +477,12 @@ export class Dispatcher {
   }
 
   /**
-   * Ends running sessions while this manager lags behind the leader, because their nodes would not
-   * receive new tasks.
+   * Closes running sessions if this manager lags behind the leader, because their nodes would not
+   * receive new tasks from it.
    *
-   * If a node reconnects to this manager, its new session waits for the store to catch up. Its
-   * heartbeats are relayed in the meantime. The node is therefore not marked as down, even if it
-   * can reach only lagging managers.
+   * If a node reconnects to this manager, its new session waits for the store to catch up.
+   * Meanwhile, its heartbeats are still relayed to the leader. This keeps the node from being
+   * marked as down, even if it can reach only lagging managers.
    */
   #sendElsewhere(limitMs: number): void {
     const missing = this.#lag.findMissing(limitMs, this.#nowMs)

@@ -221,8 +221,8 @@ test.each<[TaskState, TaskState, boolean]>([
   ['running', 'orphaned', false],
   ['running', 'remove', false],
   ['assigned', 'pending', false],
-  // After a recovery with `--force-new-cluster`, the surviving manager may not know that the task
-  // was assigned, so it ignores the agent's report for the task.
+  // The manager has no record of assigning this task, so it ignores the agent's report. This can
+  // happen after a recovery with `--force-new-cluster`.
   ['pending', 'running', false],
   ['new', 'shutdown', false],
 ])('a task in state %s can change to %s: %s', (state, reported, isTaken) => {

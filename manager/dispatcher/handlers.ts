@@ -47,9 +47,9 @@ const WARNINGS_MAX = 100
 const CLOSED_PORTS_MAX = 64
 const LOADED_IMAGES_MAX = 64
 /**
- * Empty values for the node description fields that cluster version 3 added. Until the cluster
- * reaches version 3, they are stored in place of the reported values, because older managers do not
- * know these fields.
+ * Empty values for the node description fields that were added in cluster version 3. Older managers
+ * do not know these fields. Until the cluster is upgraded to version 3, these empty values
+ * therefore replace the ones that agents report.
  */
 const BEFORE_VERSION_3: Partial<NodeDescription> = {
   ...{ diskFull: false, routes: [], closedPorts: [], attachments: [] },
@@ -91,8 +91,8 @@ export const handleNodeRegister: Handle<NodeRegister> = (view, request, context)
 }
 
 /**
- * Finds other nodes whose descriptions still list a standalone container that has moved to this
- * node. Returns those nodes with the container removed from their descriptions.
+ * Handles standalone containers that have moved to this node but are still listed in another node's
+ * description. Returns those other nodes, with the containers removed from their descriptions.
  */
 function listRobbed(view: View, { id, description }: Node): readonly Node[] {
   const ids = new Set(description?.attachments.map(({ containerId }) => containerId))
@@ -106,7 +106,10 @@ function listRobbed(view: View, { id, description }: Node): readonly Node[] {
   })
 }
 
-/** Stores new task statuses and ignores the rest, so duplicate or late reports are harmless. */
+/**
+ * Stores the task statuses that an agent reports. Statuses that contain nothing new are ignored, so
+ * duplicate or late reports are harmless.
+ */
 export const handleStatusReport: Handle<StatusReport> = (view, request, context) => {
   getCallersNode(view, request.nodeId, context)
   if (request.updates.length > STATUS_UPDATES_MAX)
@@ -207,8 +210,8 @@ function getCallersNode(view: View, nodeId: string, { caller }: HandlerContext):
 }
 
 /**
- * Task states that are ignored if an agent reports them. Some are set only by managers, and the
- * rest are used only as desired states.
+ * Task states that an agent may not report. Some are set only by managers, and the rest exist only
+ * as desired states. Reports with these states are ignored.
  */
 const NOT_OBSERVED: ReadonlySet<TaskState> = new Set([
   'new',
@@ -221,14 +224,14 @@ const NOT_OBSERVED: ReadonlySet<TaskState> = new Set([
 function isNews(task: Task, reported: TaskStatus): boolean {
   const state = getState(task)
   if (NOT_OBSERVED.has(reported.state) || isTerminal(state)) return false
-  // Ignore reports for an unassigned task. They occur if the cluster lost its quorum and was
-  // recovered without the log entry that assigned the task. The agent stops the task once it is
-  // missing from its assignments, and the scheduler may assign it again.
+  // Ignore reports for a task that is not assigned. This can happen after recovery from a lost
+  // quorum, if the log entry that assigned the task was lost. The agent will stop the task when it
+  // finds it missing from its assignments. The scheduler may then assign the task again.
   if (compareTaskState(state, 'assigned') < 0) return false
   if (!canAdvance(task, reported.state)) return false
   if (reported.state !== state) return true
-  // Of two statuses with the same state, the one with container details, such as ports, is newer.
-  // Do not overwrite it with one that lacks them.
+  // If two statuses have the same state, the one with container details (such as ports) is newer.
+  // Do not overwrite it with a status that lacks them.
   const isOlder = task.status?.container !== undefined && reported.container === undefined
   return !isOlder && !isEqual(task.status, shorten(reported))
 }
@@ -244,7 +247,7 @@ function shorten(status: TaskStatus): TaskStatus {
     hostPorts: status.hostPorts.slice(0, HOST_PORTS_MAX),
     networks: status.networks.slice(0, NETWORKS_MAX).map(({ networkId, addresses }) => ({
       networkId: networkId.slice(0, TEXT_LENGTH_MAX),
-      // Only valid addresses are stored, because other nodes use them to answer DNS queries.
+      // Drop invalid addresses, because other nodes use the stored addresses to answer DNS queries.
       addresses: addresses.filter(isHostAddress).slice(0, 2),
     })),
     health: status.health && shortenHealth(status.health),

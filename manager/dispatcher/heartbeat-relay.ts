@@ -22,8 +22,8 @@ const RELAY_TIMEOUT_MS = 4_000
  */
 const HELD_MS = 1_000
 /**
- * When a session ends, its last heartbeat is still forwarded to the leader unless it is older than
- * this, in milliseconds.
+ * The maximum age of an ended session's last heartbeat, in milliseconds. An older heartbeat is not
+ * forwarded to the leader.
  */
 const ENDED_MS_MAX = 1_000
 
@@ -48,8 +48,8 @@ export class HeartbeatRelay {
   readonly #holder: number
   #waiting = new Map<Session, number>()
   /**
-   * Heartbeats that are waiting for the leader's reply and whose agents have not been notified of
-   * the delay.
+   * Heartbeats that the leader has not answered yet. A heartbeat is removed from this map once its
+   * agent has been told about the delay.
    */
   #unreported = new Map<Session, number>()
   /** Sessions that ended before their last heartbeat was sent to the leader. */
@@ -110,8 +110,8 @@ export class HeartbeatRelay {
   }
 
   /**
-   * Returns the heartbeats that the leader is slow to answer, so that their agents can be notified.
-   * Each heartbeat is returned only once.
+   * Returns the heartbeats that the leader has left unanswered for too long, so that their agents
+   * can be told about the delay. Each heartbeat is returned only once.
    */
   takeHeld(nowMs: number): Heartbeats {
     if (this.#unreported.size === 0 || this.silentMs(nowMs) < HELD_MS) return NONE
@@ -121,11 +121,11 @@ export class HeartbeatRelay {
   }
 
   /**
-   * Returns the next batch of heartbeats for the leader, or undefined if none is due. If `isUrgent`
-   * is true, a batch is sent even if there are no heartbeats.
+   * Returns the next batch of heartbeats for the leader, or undefined if no batch is due. If
+   * `isUrgent` is true, even an empty batch is sent.
    *
-   * The batch also carries the log index `settledIndex`. All nodes connected to this manager have
-   * applied the network changes up to that index.
+   * The batch also tells the leader that all nodes connected to this manager have applied the
+   * network changes up to log index `settledIndex`.
    */
   take(
     nowMs: number,
@@ -137,8 +137,8 @@ export class HeartbeatRelay {
     }
     if (this.#waiting.size === 0 && this.#ended.length === 0 && !isUrgent) return undefined
     if (nowMs - this.#sentMs < RELAY_INTERVAL_MS) return undefined
-    // If no heartbeats are waiting for a reply, restarts the timer that measures how long the
-    // leader has been unresponsive.
+    // If no heartbeats are waiting for a reply, reset the timer that measures how long the leader
+    // has been unresponsive.
     if (this.#waiting.size === 0) this.#silentSinceMs = nowMs
     const id = this.#lastId + 1
     this.#lastId = id

@@ -126,8 +126,8 @@ test('a subscription that follows the logs requests all lines of new tasks once 
   const early = take(logs)
   change(store, logs, { kind: 'update', table: 'tasks', object: at('running') })
   const later = take(logs)
-  // Two log streams are open to the node. The first one ends, while the second one still has lines
-  // of its task to send.
+  // The node has two open log streams, `s/1` and `s/3`. End the first one, so that only the second
+  // is still open when the subscription is canceled.
   logs.step({ kind: 'task-ended', ask: 's/1', taskId: 't1', error: '' })
   logs.step({ kind: 'cancel', id: 's' })
 

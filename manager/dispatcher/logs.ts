@@ -19,7 +19,7 @@ import type { View } from '../store/view.ts'
 
 /** The maximum number of subscriptions. Further subscriptions end immediately with a warning. */
 const SUBSCRIPTIONS_MAX = 256
-/** How long a node has to open its log stream after a request. */
+/** The timeout for a node to open its log stream after it is asked for logs. */
 const DIAL_TIMEOUT_MS = 10_000
 /** The delay before a task's logs are requested again after the stream breaks. */
 const RETRY_MS = 1_000
@@ -114,8 +114,8 @@ export type LogsOptions = {
    */
   readonly newId: () => string
   /**
-   * Returns the point to resume from when a task's log stream breaks, as wall-clock time in
-   * milliseconds. Earlier lines have already been received.
+   * Returns the wall-clock time, in milliseconds, up to which a task's log has been received. If
+   * the log stream breaks, it resumes from that time.
    */
   readonly findReadMs: (id: string, taskId: string, extent: LogExtent) => number
 }
@@ -168,8 +168,8 @@ type Subscription = {
 }
 
 /**
- * Requests all lines of a log. This value is used for tasks that started after the subscription,
- * because all their lines are new.
+ * Selects the entire log. Used for tasks that started after the client subscribed, because all
+ * their lines are new.
  */
 const ALL: LogExtent = { tail: -1, sinceMs: 0 }
 
@@ -312,8 +312,8 @@ export class Logs {
   }
 
   /**
-   * Ends a log request whose remaining lines will not arrive. In follow mode, they are requested
-   * again later.
+   * Abandons a log request that the node will not complete. In follow mode, the missing lines are
+   * requested again later.
    */
   #lose(ask: string, what: string): void {
     const subscription = this.#subscriptions.get(subscriptionOf(ask))

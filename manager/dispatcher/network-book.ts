@@ -129,8 +129,8 @@ export class NetworkBook {
 
   #note(view: View, change: Change): void {
     const id = changedId(change)
-    // Take the task from the change instead of looking it up in the store. Most changes are to
-    // tasks, and the lookup would cost more than all the remaining work.
+    // Use the task object from the change instead of looking it up in the store. Task changes are
+    // frequent, and the lookup would cost more than the rest of this method.
     if (change.table === 'tasks')
       this.#noteTask(view, id, change.kind === 'remove' ? undefined : change.object)
     else if (change.table === 'services') this.#noteService(view, id)
@@ -154,8 +154,8 @@ export class NetworkBook {
       if (known !== undefined) known.network = network
       else {
         this.#pages.set(id, { network, endpoints: new Map(), services: new Map() })
-        // Services may have been attached to the network before it was allocated, so they are added
-        // to the network's data now.
+        // Add the services that already use this network. They may have been attached before the
+        // network was allocated.
         for (const service of view.services.list())
           if (listAttachments(service.spec?.task).some(({ target }) => target === id))
             this.#noteService(view, service.id)
@@ -189,8 +189,9 @@ export class NetworkBook {
     if (attached.length + before.size === 0) return
     const containerIds = new Set(attached.map(({ containerId }) => containerId))
     const networkIds = new Set(attached.flatMap(({ address }) => address?.networkId ?? []))
-    // Find the containers that this node no longer lists. Skip those that moved to another node,
-    // because their endpoints must stay in the network tables.
+    // Find the standalone containers that this node no longer reports, so that their endpoints can
+    // be removed. Skip containers that moved to another node, because their endpoints are still in
+    // use.
     const gone = [...before].filter((id) => !containerIds.has(id) && !this.#isElsewhere(id, nodeId))
     for (const id of [...gone, ...containerIds]) {
       const places = attached
@@ -228,8 +229,8 @@ export class NetworkBook {
   }
 
   /**
-   * Stores the data of a service or of an endpoint, such as a task, on the given networks. Removes
-   * it from all other networks.
+   * Records a service or an endpoint (such as a task) as a member of the given networks, and
+   * removes it from all other networks.
    */
   #put<K extends 'endpoints' | 'services'>(
     id: string,
@@ -270,8 +271,8 @@ export class NetworkBook {
 }
 
 /**
- * Returns whether the task may have network interfaces. They can exist from the time the task is
- * assigned until its agent reports them removed.
+ * Returns whether the task may currently have network interfaces. That is possible from the time it
+ * is assigned to a node until the node's agent reports that they were removed.
  */
 function isThere(task: Task): boolean {
   return compareTaskState(getState(task), 'assigned') >= 0 && !hasLeftNetworks(task)
@@ -300,8 +301,8 @@ function endpointOf(
     serviceId: task.serviceId,
     name: formatTaskName(task),
     serving: isMeantToRun && getState(task) === 'running',
-    // Only tasks with a health check are marked as starting. Other tasks leave that state almost
-    // immediately, so announcing it is not worth an extra message to all nodes.
+    // Only tasks with a health check are marked as starting. Other tasks finish starting almost
+    // immediately, so the state is not worth an extra message to every node.
     starting: isMeantToRun && getState(task) === 'starting' && isChecked(task),
     path: pathOf(node, network),
   }

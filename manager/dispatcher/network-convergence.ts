@@ -15,7 +15,7 @@ export class NetworkConvergence {
   /** The nodes that have not yet confirmed all of their network changes, by session. */
   readonly #behind: Map<Session, Behind> = new Map()
   /**
-   * The sessions whose nodes have a task waiting to stop, each mapped to a log index. The task may
+   * The sessions whose nodes are waiting to stop a task. Each maps to a log index: the task may
    * stop once every node has applied the network changes up to that index.
    */
   readonly #waiting: Map<Session, number> = new Map()
@@ -28,11 +28,11 @@ export class NetworkConvergence {
   #reportedIndex = 0
 
   /**
-   * Returns whether this manager must contact the leader immediately. `index` is the local store's
-   * last applied log index. There are two reasons:
-   * - Its nodes have applied network changes that it has not reported yet.
-   * - A task is waiting to stop, and needs the leader's confirmation that all nodes have applied a
-   *   change.
+   * Returns whether this manager must contact the leader immediately. It must do so in two cases:
+   * - Its nodes have applied network changes that it has not reported to the leader yet.
+   * - A task cannot stop until the leader confirms that all nodes have applied a network change.
+   *
+   * `index` is the local store's last applied log index.
    */
   isUrgent(index: number): boolean {
     const news = Math.min(this.findSettled(index), this.#changedIndex)
@@ -94,8 +94,9 @@ export class NetworkConvergence {
   }
 
   /**
-   * Returns the sessions whose waiting tasks may stop, now that every node has applied the network
-   * changes up to the log index `index`. Each session is returned only once.
+   * Returns the sessions whose nodes may now stop their tasks. A task must keep running until every
+   * node has removed it from its network tables. `index` is the log index up to which all nodes
+   * have applied network changes. Each session is returned only once.
    */
   takeSettled(index: number): readonly Session[] {
     const done = [...this.#waiting]

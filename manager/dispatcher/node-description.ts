@@ -1,9 +1,10 @@
 /**
  * Validates the description that a node sends about itself. An invalid description is refused with
- * a reason, and the stored one stays unchanged. A bad description would affect more than this node:
- * - Other nodes build firewall rules and tunnels from its address and keys.
- * - Network MTUs depend on it.
- * - People and scripts read the names in it.
+ * a reason, and the stored one stays unchanged. This matters because the rest of the cluster relies
+ * on the description:
+ * - Other nodes build firewall rules and tunnels from the node's address and keys.
+ * - The MTUs of networks are derived from it.
+ * - Its names are shown to users and parsed by scripts.
  */
 import { findAddress, findHostAddress, findSubnet, formatSubnet } from '../../lib/cidr.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -14,8 +15,8 @@ import { isStandaloneId } from '../../proto/standalone-id.ts'
 
 const TEXT_LENGTH_MAX = 1_024
 /**
- * The maximum total size of a node's trusted root certificates, in characters. During a root
- * rotation, a node trusts two.
+ * The maximum total size of a node's trusted root certificates, in characters. It leaves room for
+ * both the old and the new certificate during a root rotation.
  */
 const PEM_LENGTH_MAX = 65_536
 const ENTRIES_MAX = 1_024
@@ -96,8 +97,8 @@ function checkText(field: string, text: string): void {
 }
 
 /**
- * Refuses loaded images whose names are incomplete or lack a digest. Services are pinned to these
- * names, so each must identify exactly one image.
+ * Validates the images that a node reports as loaded locally. Each must have a fully qualified name
+ * and a digest, because services are pinned to an image by these two values.
  */
 function checkImages({ imagePort, loadedImages }: NodeDescription): void {
   if (imagePort > 65_535) throw refusal('image_port', `${imagePort} is not a port`)
@@ -144,11 +145,11 @@ function checkKeys(nodeId: string, { pathKeys }: NodeDescription, others: Iterab
 }
 
 /**
- * Refuses a standalone container if another node already reports the same container ID. Accepting
- * it would cut off the other node's container. Nodes that are down are ignored, because one of them
- * may be this same host under its previous node ID.
+ * Refuses a node's description if it lists a standalone container whose ID another node already
+ * reports. Accepting it would disconnect the other node's container from the network. Nodes that
+ * are down are ignored, because one of them may be this same host under its previous node ID.
  *
- * Duplicate names are allowed. As in Docker, traffic to that name is shared among the containers.
+ * Containers may share a name. As in Docker, traffic to that name is distributed among them.
  */
 function checkAttachments(
   nodeId: string,

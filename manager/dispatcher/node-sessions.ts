@@ -1,10 +1,10 @@
 /**
- * NodeSessions indexes this manager's sessions by node. Normally a node has one session, and a new
- * one replaces it as follows:
- * - A session from the same agent process replaces it immediately, because the old connection must
- *   have broken.
- * - A session from a different process replaces it only after the leader accepts the registration.
- *   That process may be a clone, and a refused clone must not interrupt the original node.
+ * NodeSessions indexes this manager's sessions by node. A node normally has one session. If it
+ * opens another, the outcome depends on the agent process:
+ * - If the process is the same, the old connection must have broken. The old session is replaced
+ *   immediately.
+ * - If the process is different, it may run on a cloned host, which must not disrupt the original.
+ *   The old session is replaced only after the leader accepts the new process.
  *
  * `dispatcher.ts` closes replaced sessions, and `clone-detection.ts` detects clones.
  */
@@ -12,8 +12,9 @@ import type { Session } from './session.ts'
 
 export class NodeSessions {
   /**
-   * Each node's sessions, in the order their `hello` messages arrived. If a node has several, they
-   * come from different agent processes, and only the first can be registered.
+   * Each node's sessions, in the order their opening messages arrived. A node has several sessions
+   * only if several agent processes claim to be that node. Only the first of them can be
+   * registered.
    */
   #byNode = new Map<string, readonly Session[]>()
 

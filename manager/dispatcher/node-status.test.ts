@@ -75,9 +75,9 @@ class Leader {
   }
 
   /**
-   * Simulates the manager `holder` reporting that all its nodes have applied their network changes
-   * up to the log index `settledIndex`. Returns the log index that every node in the cluster has
-   * reached.
+   * Simulates a progress report from the manager with Raft id `holder`. The report says that all
+   * its nodes have applied the network changes up to log index `settledIndex`. Returns the log
+   * index that every node in the cluster has reached.
    */
   settle(nowMs: number, holder: number, settledIndex: number): number {
     this.wait(nowMs)
@@ -116,8 +116,9 @@ test('all nodes are checked at intervals, even if the next one is due very soon'
   const firstMs = leader.round(ELECTED_MS) ?? 0
   const clusterMs = 1_000_000_000
 
-  // The next check is due so soon that adding the delay to the cluster time would not change it.
-  // The leader must still schedule the check for later, or it would loop forever.
+  // The next check is only a tiny fraction of a millisecond away. Floating-point rounding loses
+  // this delay when it is added to the large cluster time. The leader must still schedule the check
+  // in the future, or it would loop forever.
   const nextMs = leader.round(firstMs - 1e-11, [], clusterMs)
 
   expect(nextMs).toBe(clusterMs + 250)
@@ -153,8 +154,8 @@ test('nodes that become silent together get additional time to return', () => {
   }
 
   const [together, before] = [downAt(12_000), downAt(16_900)]
-  // One of the silent nodes sends a heartbeat again. This must not shorten the grace period of the
-  // other silent nodes.
+  // One of the silent nodes sends a heartbeat again. The grace period grows with the number of
+  // silent nodes, but it must not shrink now for the remaining ones.
   leader.beat(ELECTED_MS + 16_950, 'i1')
   const [early, late] = [downAt(16_999), downAt(17_000)]
 
@@ -254,8 +255,9 @@ test('a restart is not a clone, also when late heartbeats of the old process fol
     leader.beat(21_000, 'new'),
     leader.beat(21_500, 'old'),
     leader.beat(22_900, 'old'),
-    // The old process's heartbeat arrives more than one heartbeat period after the new process
-    // appeared. A single late heartbeat does not mean that two machines share an identity.
+    // Only this heartbeat of the old process arrives more than one heartbeat period after the new
+    // process appeared. One late heartbeat is not enough to conclude that two machines share an
+    // identity.
     leader.beat(23_500, 'old'),
     ...[24_000, 30_000, 45_000].map((nowMs) => leader.beat(nowMs, 'new')),
   ]
@@ -322,8 +324,8 @@ test('a refused instance can register when the other one has died, and is heard 
     leader.beat(nowMs + 100, 'first')
   }
 
-  // The refused process never sends a heartbeat, because its session ends when its registration is
-  // refused.
+  // The refused agent process cannot send heartbeats, because its session ends when its
+  // registration is refused. It must still be accepted once the other process has gone silent.
   leader.wait(35_900)
   const early = leader.findRefusal('n1', 'first')
   leader.round(36_300)
@@ -362,8 +364,8 @@ test('the network progress of all nodes is that of the slowest manager', () => {
   const behind = leader.settle(ELECTED_MS + 1_100, 1, 8)
   leader.settle(ELECTED_MS + 1_200, 2, 8)
   const all = leader.settle(ELECTED_MS + 1_300, 1, 9)
-  // Manager 2 has failed or has no nodes left, so it has not reported network progress for a long
-  // time. Its stale report is ignored.
+  // Manager 2 has not reported for a long time, as if it had failed or had no nodes left. Its last
+  // report of applied network changes is therefore ignored.
   const alone = leader.settle(ELECTED_MS + 30_000, 1, 12)
 
   expect([early, behind, all, alone]).toEqual([0, 5, 8, 12])

@@ -1,12 +1,12 @@
 /**
  * NodeStatus runs on the leader and determines which nodes are alive. It answers the heartbeats
- * that managers relay, and marks silent nodes as down. It also tracks which manager holds each
- * node's session, and detects cloned identities. A node becomes ready only when it registers
- * (`handlers.ts`).
+ * that managers relay, and marks silent nodes as down. It also tracks which manager each node is
+ * connected to, and detects hosts that share a node identity. A node becomes ready only when it
+ * registers (`handlers.ts`).
  *
  * This state uses the leader's monotonic clock and is not replicated, so a new leader starts from
- * scratch. It gives every node a grace period, by counting the node's silence from one heartbeat
- * period after the election.
+ * scratch. As a grace period, it starts measuring each node's silence one heartbeat period after
+ * the election.
  */
 import { LivedTime } from '../../lib/lived-time.ts'
 import type { Log } from '../../lib/log.ts'
@@ -27,15 +27,15 @@ import {
 /** A ready node is marked as down after this many heartbeat periods without a heartbeat. */
 const MISSED_PERIODS_MAX = 5
 /**
- * Each additional silent node extends the grace period by this many milliseconds before nodes are
- * marked as down. When many nodes go silent together, they have probably lost their manager and
- * need time to reconnect one by one.
+ * The extra time that nodes get before they are marked as down, in milliseconds per silent node.
+ * When many nodes go silent at once, they have probably lost their manager and need time to
+ * reconnect one by one.
  */
 const RETURN_MS_EACH = 5
 
 /**
- * Managers report which network changes their nodes have applied. Such a report stays valid for
- * this many heartbeat periods.
+ * Each manager reports to the leader which network changes its nodes have applied. The leader
+ * ignores a report once it is older than this many heartbeat periods.
  */
 const SETTLED_PERIODS = 2
 /**
@@ -57,7 +57,8 @@ export type NodeStatusOptions = {
 /**
  * The minimum time between scans of all nodes, in milliseconds. Thousands of silent nodes can each
  * time out at a different moment. If each timeout caused a scan, the leader would be too busy to
- * receive heartbeats. Changed nodes are always checked immediately.
+ * receive heartbeats. The limit does not apply to a node that changes in the store, which is
+ * checked immediately.
  */
 const LOOK_MS_MIN = 250
 
@@ -80,8 +81,9 @@ export class NodeStatus {
    */
   #toLook = new Set<string>()
   /**
-   * Each manager's latest progress report, by Raft id: all of the manager's nodes have applied the
-   * network changes up to the log index `index`. `atMs` is when the report arrived.
+   * Each manager's latest report of network progress, keyed by Raft id. All nodes connected to that
+   * manager have applied the network changes up to the log index `index`. `atMs` is when the report
+   * arrived.
    */
   readonly #settled: Map<number, { readonly index: number; readonly atMs: number }> = new Map()
   /** When all nodes are checked next, in milliseconds. No node can time out before then. */
@@ -136,9 +138,9 @@ export class NodeStatus {
   }
 
   /**
-   * Records a manager's report that all its nodes have applied their network changes up to the log
-   * index `settledIndex`. Returns the index that every node in the cluster has reached, or 0 if it
-   * is not known yet.
+   * Records a manager's progress report: all nodes connected to it have applied the network changes
+   * up to log index `settledIndex`. Returns the index that every node in the cluster has reached,
+   * or 0 if that is not known yet.
    */
   #noteSettled({ holder, settledIndex }: RelayRequest, periodMs: number): number {
     this.#settled.set(holder, { index: settledIndex, atMs: this.#nowMs })
@@ -173,7 +175,7 @@ export class NodeStatus {
 
   /**
    * Marks nodes as down if they have sent no heartbeat for too long. If two hosts share a node
-   * identity, adds a message to the node's status that names both agent processes.
+   * identity, the node's status gets a message that identifies both agents.
    */
   reconcile(round: Round): Outcome {
     const periodMs = heartbeatPeriodOf(round.view)
@@ -202,8 +204,8 @@ export class NodeStatus {
       this.#toLook.add(nodeId)
       const refused = heard.refused.instance
       this.#log.warn({ node: nodeId, inUse: instance, refused }, 'cloned identity found')
-      // A clone (another host with the same identity) registered as this node, so the stored
-      // address and description are the clone's. The original host must register again.
+      // Another host with the same node identity has registered and overwritten the node's stored
+      // address and description. Make the original host register again to restore them.
       return `another host, ${refused}, registered as this node: register anew`
     }
     return reason
@@ -288,9 +290,9 @@ export class NodeStatus {
   }
 
   /**
-   * Returns a node's heartbeat record, and creates it if necessary. Becoming ready counts as a
-   * heartbeat. In a new record, the node's silence starts no earlier than one heartbeat period
-   * after this leader's election.
+   * Returns a node's heartbeat record, creating it if necessary. A change to the `ready` state
+   * counts as a heartbeat. To give nodes time after an election, a new record dates the last
+   * heartbeat at least one heartbeat period after the election.
    */
   #heardOf(node: Node, periodMs: number): CloneDetection {
     const known = this.#heard.get(node.id)

@@ -48,8 +48,8 @@ export class ReadIndexRequests<S extends object> {
   }
 
   /**
-   * Ends the request with this id, and returns the sessions that were waiting for its answer.
-   * Returns no sessions if this request is no longer in flight.
+   * Completes the ReadIndex request with this id, and returns the sessions that were waiting for
+   * its answer. Returns an empty list if the request is no longer in flight.
    */
   finish(id: number): readonly S[] {
     const request = this.#inFlight

@@ -1,6 +1,6 @@
 /**
- * Tests which network data each node receives. After any sequence of changes, the messages must add
- * up to the same data as in the store.
+ * Tests which network data each node receives. After any sequence of changes, a node that applies
+ * all its messages must end up with the same data as the store.
  */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'

@@ -16,8 +16,8 @@ import { hasLeftNetworks } from '../model/networks.ts'
 import type { NetworkBook, Page, Touched } from './network-book.ts'
 
 /**
- * The part of a network's data that is sent to a node. `without-ends` means all data except the
- * other nodes' own addresses on the ingress network.
+ * How much of a network's data is sent to a node. Each node has its own address on the ingress
+ * network. `without-ends` omits these addresses for all other nodes.
  */
 type Part = 'all' | 'without-ends'
 
@@ -32,8 +32,8 @@ export class SessionNetworks {
   readonly #nodeId: string
   readonly #book: NetworkBook
   /**
-   * Which part of each network's data the node has received, by network id. Undefined means that
-   * the whole network must be resent.
+   * Records, by network id, whether the node has received all of a network's data or only a part.
+   * Undefined means that the network's data must be resent.
    */
   #sent: Map<string, Part | undefined> = new Map()
   /**
@@ -47,8 +47,8 @@ export class SessionNetworks {
   }
 
   /**
-   * Marks these endpoints and services as possibly changed, so that the next message to the node
-   * includes their changes. Returns false if the node does not need this network's data.
+   * Marks these endpoints and services as possibly changed, so that any changes go into the next
+   * message to the node. Returns false if the node does not need this network's data.
    */
   touch(networkId: string, ids: Touched): boolean {
     if (!this.#sent.has(networkId))

@@ -60,9 +60,9 @@ export class SessionUpdates {
   }
 
   /**
-   * Sends all managers' addresses to an agent as soon as it connects, even if its session is later
-   * refused. This manager may have left the cluster, and it may be the only one that the agent
-   * knows. The agent then needs the addresses to find another manager.
+   * Sends the addresses of all managers to an agent as soon as it connects, even if its session is
+   * later refused. The agent may know only this manager, which may have left the cluster. Without
+   * the addresses, the agent could not find another one.
    */
   sendManagers(session: Pick<Session, 'id'>): void {
     if (this.#managers.length > 0)
@@ -172,9 +172,9 @@ export class SessionUpdates {
 
   #noteNetworks(session: Session, message: Assignments): void {
     const { index } = this.#view
-    // The first message of a session contains network data that the node has not applied yet. Its
-    // log index is recorded, because some tasks must not stop until the node has confirmed this
-    // index.
+    // The node has not yet applied the network data in the session's first message, so record the
+    // message's log index as unconfirmed. Before a task on a network stops, every node must confirm
+    // that its network data is up to date.
     if (message.full && message.networks.length > 0) this.convergence.noteChange(session, index)
     const isEnding = message.updates.some(
       (task) => task.networks.length > 0 && !isWanted(task.desiredState),

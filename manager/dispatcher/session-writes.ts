@@ -25,8 +25,9 @@ const REPORTS_MAX = 256
  */
 const RETRY_MS = 250
 /**
- * The timeout for storing a node's announcement that it is leaving or restarting. If it expires,
- * the leader eventually marks the node as down for missing its heartbeats.
+ * The timeout for storing a node's announcement that it is leaving or restarting. After the
+ * timeout, the announcement is dropped. The leader then marks the node as down once it has missed
+ * enough heartbeats.
  */
 const LEAVE_TIMEOUT_MS = 10_000
 
@@ -80,8 +81,8 @@ export class SessionWrites {
   }
 
   /**
-   * Writes a batch of task statuses. If an older batch is still waiting, the new one replaces it,
-   * because each batch contains all statuses that have not been acknowledged.
+   * Queues a write for a batch of task statuses. It replaces any older batch that is still queued.
+   * Nothing is lost, because the agent repeats all unacknowledged statuses in each batch.
    */
   report(session: Session, batch: StatusBatch): void {
     const known = session.held ?? session.reporting

@@ -17,15 +17,19 @@ import { AssignmentSet } from './assignments.ts'
 import type { NetworkBook } from './network-book.ts'
 
 /**
- * A root rotation renews every node's certificate, but the managers cannot sign them all at once.
- * The renewals are therefore spread over this many milliseconds per node, or 20 s for 1,000 nodes.
+ * The time allowed per node for renewing certificates during a root rotation, in milliseconds. The
+ * managers cannot sign all certificates at once, so renewals are spread out. For 1,000 nodes, they
+ * are spread over 20 s.
  */
 const RENEWAL_MS_EACH = 20
 
 export type Phase =
   /** The agent has connected and must now send the message `hello`. */
   | 'opened'
-  /** The session waits until a quorum has confirmed the newest committed log index. */
+  /**
+   * The session waits for the result of a Raft ReadIndex request, which gives the latest commit
+   * index.
+   */
   | 'confirming'
   /**
    * The session waits until this manager has applied the log up to `catchUpIndex`, so that the
@@ -78,7 +82,10 @@ export type Session = {
   blockedMs: number | undefined
   /** The batch of task statuses that is being written or will be written next. */
   reporting: StatusBatch | undefined
-  /** The newest batch of task statuses that arrived while another one was being written. */
+  /**
+   * A batch of task statuses that is waiting for the write of an earlier batch to finish. Only the
+   * newest such batch is kept.
+   */
   held: StatusBatch | undefined
   /** The sequence number of the last acknowledged batch of task statuses. */
   reportedSequence: number
@@ -158,7 +165,7 @@ function nodeChangeOf(
   const [cluster] = view.clusters.list()
   const root = cluster?.rootCa
   const isRoleOther = node.certificateRole !== role
-  // A node reports its trusted root certificates when it registers. A node without such a report
+  // A node reports its trusted root certificates when it registers. If it has not done so yet, it
   // has just joined, so its certificate is new and needs no renewal.
   const hasSaid = (node.description?.trustRootPem ?? '') !== ''
   const isRootOther = root !== undefined && hasSaid && !isCertifiedBy(node, signingRoot(root))

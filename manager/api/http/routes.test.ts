@@ -66,7 +66,8 @@ describe('services', () => {
       Spec: { Mode: { Replicated: { Replicas: 3 } } },
       PreviousSpec: { Mode: { Replicated: { Replicas: 2 } } },
     })
-    // Sends an update the way the dockerode client library does. The update must be a no-op.
+    // Repeat the update with the version in the body, as the dockerode client library does. It
+    // changes nothing, but must succeed.
     expect((await client.ask(update, { ...newSpec, version })).status).toBe(200)
 
     expect((await client.ask(`DELETE /services/${id}`)).status).toBe(200)

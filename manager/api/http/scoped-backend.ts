@@ -69,8 +69,8 @@ function scopeHost(backend: Backend, caller: ApiCaller): Partial<Backend> {
         return volumes.create(wanted)
       },
     }),
-    // Importing and saving images need their own permission checks, because they share routes with
-    // less privileged operations.
+    // Check the permissions for importing and saving images here. Their routes also serve
+    // operations that need fewer permissions, so the routes' own checks are not enough.
     images: override(images, {
       import: async (...call) => {
         checkMay(caller, 'image:update')

@@ -94,8 +94,8 @@ describe('a client meets', () => {
 })
 
 /**
- * Returns a request that produces the given status. Covers the two statuses common to most
- * operations: 404 for a missing object, and 503 on a worker.
+ * Returns the default request for triggering an error status. For 404, it refers to a missing
+ * object. For 503, it is sent to a worker.
  */
 function defaultCall(status: number): Call {
   if (status === 404) return { id: 'nothing' }

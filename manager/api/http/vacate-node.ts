@@ -43,9 +43,9 @@ export async function vacateNode(backend: Backend, id: string): Promise<void> {
 }
 
 /**
- * Returns the node if it must be drained before its removal, or undefined if not. It must be
- * drained if it is up and has tasks of replicated services, the only tasks that can move. Managers
- * are never drained, because they cannot be removed.
+ * Returns the node if it must be drained before it is removed, and undefined otherwise. A node
+ * needs draining if it is up and runs tasks of replicated services, because only those tasks can
+ * move. Managers are never drained, because they cannot be removed.
  */
 function findOccupied(view: View, id: string): Node | undefined {
   const node = view.nodes.get(id)

@@ -20,8 +20,8 @@ const VERSIONS = [
   ...['1.42', '1.44', '1.46', '1.48', '1.50'],
 ]
 /**
- * All supported operations of Docker's API, except for two that cannot succeed with an ordinary
- * request. `statuses.test.ts` tests these two.
+ * The supported operations of Docker's API, except for attaching to a container and unlocking the
+ * swarm. Those two cannot succeed with an ordinary request, and are tested in `statuses.test.ts`.
  */
 const OPERATIONS = Object.entries(CALLS).filter(
   ([operation]) =>

@@ -1,6 +1,6 @@
 /**
  * Tests copying files to and from a container, and querying its resource usage and processes. The
- * requests go to a node other than the one running the container.
+ * container runs on a different node from the one that receives the requests.
  */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

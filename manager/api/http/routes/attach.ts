@@ -159,8 +159,8 @@ async function followStandalone(
   const visit = await containers
     .visit(task.id, isOn ? runs - 1 : runs, following.signal)
     .catch(ignoreMissing)
-  // The container was removed before it started. No error is needed here, because the client's
-  // start request reports the reason.
+  // The container was removed before it started. The client's separate request to start it will
+  // fail and explain why, so no error is needed here.
   if (visit === undefined) return 0
   const { startedMs, end } = visit
   const inputOnce = standalone.options?.inputOnce === true && task.spec?.container?.tty !== true

@@ -89,8 +89,9 @@ async function build(api: Api, ask: Ask): Promise<Answer> {
     held.push(text)
     heldChars += text.length
     while (heldChars > HELD_CHARS_MAX) heldChars -= held.shift()?.length ?? 0
-    // Start the reply now, because the server cannot detect a client disconnect until the reply has
-    // started. A quiet build holds back its output, so nothing else would start the reply.
+    // Start the reply now, because the server can detect a client disconnect only after the reply
+    // has started. A quiet build sends no output until it ends, so the reply would otherwise start
+    // too late.
     lines.begin()
   }
   const work = async (): Promise<void> => {

@@ -58,7 +58,7 @@ async function commitContainer(api: Api, ask: Ask): Promise<Answer> {
   }
 }
 
-/** Pauses the container. Returns false if it just exited or someone else just paused it. */
+/** Pauses the container. Returns false if it has already exited or is already paused. */
 async function pauseIfRunning({ backend }: Api, id: string): Promise<boolean> {
   try {
     await backend.standalone.pause(id)

@@ -64,8 +64,8 @@ type Wanted = {
   readonly next: number
   readonly sinceMs: number | undefined
   /**
-   * The sequence number of the first event that occurs after the request arrives. Only events
-   * before this one are checked against the `since` time.
+   * The sequence number that separates past events from those that occur after the request arrives.
+   * Only past events are filtered by the `since` time.
    */
   readonly oldEnd: number
   readonly untilMs: number | undefined
@@ -83,8 +83,8 @@ async function listEvents(api: Api, ask: Ask): Promise<Answer> {
       'invalid-argument',
       `\`since\` time (${Math.floor(sinceMs / 1_000)}) cannot be after \`until\` time (${Math.floor(untilMs / 1_000)})`,
     )
-  // Check that this node is a manager: the read throws an error on any other node. Only managers
-  // receive swarm events, so a client that resumed elsewhere would wait forever.
+  // This read throws unless the node is a manager. Only managers receive swarm events, so a client
+  // that resumed its stream on a worker would wait forever.
   if (after !== undefined) await api.backend.read('stale')
   const { begin, end, last } = api.events
   const next = after !== undefined ? api.events.find(after) : sinceMs !== undefined ? begin : end

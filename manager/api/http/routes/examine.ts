@@ -222,8 +222,8 @@ async function examineQuorum(
 
 /**
  * Returns the node to examine, along with the manager addresses that it must be able to reach.
- * Managers that are down or did not respond (`silent`) are left out. Otherwise, every node would
- * report the same failed manager.
+ * Managers that are down or did not respond (`silent`) are left out, so that one failed manager is
+ * not reported by every node.
  */
 function toExamined(view: View, node: Node, silent: ReadonlySet<string>): Examined {
   const ways = [...view.nodes.by('manager', 'manager')].flatMap((manager) => {

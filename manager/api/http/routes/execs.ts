@@ -210,8 +210,8 @@ async function visit(
     if (visitor.gone.aborted) return undefined
     return visitor.show('stderr', Buffer.from(`${toHttpError(error, api.log).message}\r\n`))
   })
-  // Also stops waiting if the user detaches. The connection then closes, but the command keeps
-  // running.
+  // Wait until the command ends or the user detaches. Detaching closes the connection but leaves
+  // the command running.
   await Promise.race([ended, visitor.left])
 }
 

@@ -265,7 +265,7 @@ function refuseMissing(error: unknown): never {
 function getPulled(api: Api, ask: Ask): string {
   const { fromImage = '', tag = '' } = Object.fromEntries(ask.query)
   refuseOtherPlatform(api, ask)
-  // Old clients append a colon to the name to request all tags.
+  // To request all tags, old clients send the image name with a trailing colon.
   const name = fromImage.replace(/:$/, '')
   const reference = parseReference(name)
   return reference.digest !== undefined || tag === '' ? name : withTag(name, tag)

@@ -298,7 +298,7 @@ describe('images', () => {
     client.backend.images.pullEvents = (_, { image }) => [
       { kind: 'done', digest: DIGEST_A, isNew: image.endsWith(':2') },
     ]
-    // Old clients append a colon to the name to request all tags.
+    // To request all tags, old clients send the image name with a trailing colon.
     for (const name of ['ghcr.io/x/web', 'ghcr.io/x/web:']) {
       const { text } = await client.ask(`POST /images/create?fromImage=${name}`)
       expect(

@@ -137,8 +137,8 @@ async function removeImage(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Removes unused images. Two kinds of unused images stay: those that this node keeps for services,
- * and those that it loaded from its airgap folder for offline use.
+ * Removes unused images, except those that this node keeps for services or loaded from its airgap
+ * folder for offline use.
  */
 async function pruneImages(api: Api, ask: Ask): Promise<Answer> {
   const { backend, wallMs } = api

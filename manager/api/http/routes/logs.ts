@@ -120,8 +120,8 @@ async function* streamLogs(
     if (event.kind === 'gap') gaps.push(event.message)
     else yield formatLines(event, format)
   }
-  // Missing log lines are reported only at the end of the stream, because Docker's clients stop
-  // reading at the first error.
+  // Warn about missing log lines only at the end of the stream, because Docker clients stop reading
+  // at the first error.
   if (gaps.length === 0) return
   const reasons = await withNames(api.backend, gaps.join(', '))
   const warning = Buffer.from(

@@ -100,8 +100,8 @@ async function inspectNetwork(api: Api, ask: Ask): Promise<Answer> {
   const scope = ask.query.get('scope') ?? ''
   const network = findNetwork(api, view, ask.params['id'] ?? '')
   // As in Docker, a lookup with `scope=swarm` also finds the local networks `host` and `bridge`.
-  // Clients look up a network this way before they create a service on it. Services cannot use
-  // `bridge`, but that error comes later, when the service is created.
+  // Clients do this lookup before they create a service on a network. Services cannot use `bridge`,
+  // but that is reported only when the client tries to create the service.
   if (scope === 'swarm' && [HOST_NETWORK, 'bridge'].includes(network.id))
     return json({ ...toJson(api, network), Scope: scope })
   if (scope !== '' && scope !== scopeOf(network))
@@ -258,8 +258,8 @@ async function findView(api: Api, ask: Ask): Promise<View | undefined> {
 
 /**
  * Returns this manager's copy of the cluster state, or undefined if this node is not a manager.
- * This works without a leader, but the copy may be slightly stale. That is good enough for
- * config-only networks, which exist only on this node.
+ * This works without a leader, but the copy may be slightly stale. Requests for config-only
+ * networks can tolerate that, because those networks exist only on this node.
  */
 async function findStaleView({ backend }: Api): Promise<View | undefined> {
   return backend.local().isManager ? backend.read('stale') : undefined

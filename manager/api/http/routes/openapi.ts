@@ -1,7 +1,8 @@
 /**
  * `GET /tsswarm/v1/openapi.json` returns an OpenAPI document for tsswarm's extensions to Docker's
- * API. Each of these routes describes itself in its `operation` field, and the program refuses to
- * start if one is missing. `statuses.test.ts` checks the descriptions against real replies.
+ * API. The document is built from the `operation` field of each extension route. The daemon refuses
+ * to start if an extension route lacks that field. `statuses.test.ts` checks the document against
+ * real replies.
  */
 import { assert } from '../../../../lib/assert.ts'
 import { json, type Operation, type Route } from '../route.ts'

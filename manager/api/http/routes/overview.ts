@@ -14,8 +14,9 @@ import { newTaskErrors } from './tasks.ts'
 const PAUSE_MS_MIN = 200
 const PAUSE_MS_MAX = 700
 /**
- * Caps the CPU usage of the dashboard stream. After each line, the stream pauses for the line's
- * computation time multiplied by this factor, within the limits above.
+ * Caps the CPU usage of the dashboard stream. After sending a line, the stream pauses for this many
+ * times as long as the line took to compute. The pause stays between `PAUSE_MS_MIN` and
+ * `PAUSE_MS_MAX`.
  */
 const PAUSE_FACTOR = 40
 

@@ -92,8 +92,9 @@ export async function withDigest({ backend }: Api, spec: ServiceSpec): Promise<P
     return { spec: { ...spec, task: { ...task, container } }, warnings: [] }
   } catch (error) {
     if (!(error instanceof SwarmError)) throw error
-    // The error `already-exists` means that the image was loaded directly onto this node. Other
-    // nodes cannot fetch it by digest, so the service keeps the image name without a digest.
+    // The error `already-exists` means that the image was loaded onto this node rather than pulled
+    // from a registry. Other nodes cannot fetch it by digest, so leave the service's image
+    // unpinned.
     if (error.code === 'already-exists') return { spec, warnings: [] }
     const warning = `image ${image} could not be accessed on a registry to record its digest`
     const outcome = `each node will access ${image} independently, possibly leading to different nodes running different versions of the image`
@@ -130,8 +131,8 @@ async function resolveName(backend: Backend, request: PullRequest): Promise<Reso
     if (image.isLoaded === true) await untilOffered(backend, request.image, image.digest)
     return image
   } catch (error) {
-    // Refuse to return a digest: the image was loaded directly onto this node, and other nodes
-    // could not fetch it by digest.
+    // `already-exists` means that the image was loaded directly onto this node, and other nodes
+    // cannot fetch it by digest. Rethrow the error, so that no service is pinned to a digest.
     if (error instanceof SwarmError && error.code === 'already-exists') throw error
     // On a worker, the read fails and `view` is undefined, because a worker does not know the
     // images of other nodes.
@@ -151,9 +152,9 @@ async function resolveName(backend: Backend, request: PullRequest): Promise<Reso
 }
 
 /**
- * Waits until the cluster state lists the image on this node, so that other nodes can fetch it from
- * here. Nodes cannot share images while any manager runs an older version. In that case, throws
- * SwarmError `already-exists`.
+ * Waits until the cluster state shows that this node has the image, so that other nodes can fetch
+ * it from here. Throws SwarmError `already-exists` if nodes cannot share images, which is the case
+ * while any manager runs an older version.
  */
 async function untilOffered(backend: Backend, name: string, digest: string): Promise<void> {
   const view = await backend.read('stale').catch(() => undefined)

@@ -158,9 +158,8 @@ async function updateService(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Returns the spec from the request, plus the fields that the client's API version does not know.
- * The values of these fields are copied from `read`, the spec that the client read before making
- * its update.
+ * Returns the spec from the request, filling in the fields that the client's API version lacks.
+ * Their values come from `read`, the stored spec that the client based its update on.
  */
 function withUnknown(ask: Ask, read: ServiceSpec): unknown {
   const body = ask.body ?? {}
@@ -168,9 +167,9 @@ function withUnknown(ask: Ask, read: ServiceSpec): unknown {
 }
 
 /**
- * Saves the client's changes to a service, and merges them with concurrent changes by other
- * clients. The merge needs `read`, the spec that the client started from. If the manager no longer
- * has that spec, the update is rejected on any concurrent change.
+ * Saves the client's changes to a service, merging them with concurrent changes by other clients.
+ * The base of the merge is `read`, the spec that the client started from. If the manager no longer
+ * has that spec, any concurrent change makes the update fail.
  */
 async function writeMerged(
   api: Api,
@@ -218,9 +217,9 @@ function listDoubts({ task }: ServiceSpec): readonly string[] {
 }
 
 /**
- * Returns a warning for each of the service's networks that overlaps a route on some node. Only
- * networks with a user-specified subnet are checked. The warnings belong in the service's reply
- * because the Docker CLI prints no warnings when it creates a network.
+ * Returns a warning for each of the service's networks whose subnet overlaps a route on any node.
+ * Only user-specified subnets are checked. The warnings are sent in the reply for the service,
+ * because the Docker CLI does not print warnings when it creates a network.
  */
 function listOverlaps(view: View, { task }: ServiceSpec): readonly string[] {
   const targets = new Set(listAttachments(task).map(({ target }) => target))
@@ -245,8 +244,8 @@ async function removeService(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Parses the spec in the request. Some spec fields exist only to record exactly what the client
- * wrote, such as a sub-millisecond duration. These fields are dropped if any manager is too old to
+ * Parses the spec in the request. Some spec fields only preserve the client's exact input, such as
+ * a sub-millisecond duration. These fields are dropped if any manager runs a version that cannot
  * store them.
  */
 async function readSpec(api: Api, ask: Ask): Promise<ServiceSpec> {

@@ -275,9 +275,9 @@ function findByName({ backend }: Api, reference: string): StandaloneContainer {
 }
 
 /**
- * Runs `find`, and converts a `not-found` error to `invalid-argument`. `find` looks up a network or
- * container that a new container depends on. On status 404, Docker clients would assume that the
- * image is missing and pull it.
+ * Runs `find`, which looks up a network or container that a new container depends on. Converts a
+ * `not-found` error to `invalid-argument`, because Docker clients take status 404 to mean that the
+ * image is missing, and would pull it.
  */
 function withoutPull<T>(find: () => T): T {
   try {

@@ -97,8 +97,8 @@ async function findNextRoot(
       : api.backend.newNextRoot(rootCa, undefined)
   const present = signingRoot(rootCa)
   const isSame = certificatePem.trim() === present.certificatePem.trim()
-  // If the client resends the current root certificate, nothing changes. The exception is a request
-  // that adds a private key that the managers do not have yet.
+  // Resending the current root certificate changes nothing, unless the request also supplies a
+  // private key that the managers lack.
   if (isSame && (present.keyPem !== '' || keyPem === '')) return undefined
   if (keyPem !== '' || listSigners(wanted, given).length > 0)
     return api.backend.newNextRoot(rootCa, given)

@@ -138,8 +138,8 @@ export function newTaskErrors(view: View): (task: Task) => Task {
 }
 
 /**
- * If a prepared task cannot start because its service is waiting for other services, explains this
- * in the task's error message.
+ * If the task cannot start because its service is waiting for other services, explains this in the
+ * task's error message.
  */
 function explainWait(view: View, task: Task): Task {
   const service = view.services.get(task.serviceId)
@@ -179,8 +179,8 @@ function candidates(
 }
 
 /**
- * Returns whether a task was created from its service's current spec. Clients use this filter while
- * waiting for an update to finish.
+ * Applies the `_up-to-date` filter, which selects tasks by whether they match their service's
+ * current spec. Clients use it while waiting for an update to finish.
  */
 function passesUpToDate(filters: Filters, view: View, task: Task): boolean {
   return passes(filters, '_up-to-date', (value) => {

@@ -105,9 +105,9 @@ export class Auditor {
   }
 
   /**
-   * Counts a denied request against the caller's rate limit for audit entries. Returns undefined if
-   * the caller is over the limit, so the denial must not be recorded. Otherwise, returns the number
-   * of denials skipped since the last recorded one.
+   * Applies the rate limit for logging a caller's denied requests. Returns undefined if the caller
+   * is over the limit, in which case this denial must not be logged. Otherwise, returns the number
+   * of denials skipped since the last logged one.
    */
   #countDenial({ tokenId }: ApiCaller): number | undefined {
     const nowMs = this.#api.wallMs()

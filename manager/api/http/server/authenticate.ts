@@ -43,8 +43,8 @@ export async function authenticate(gate: Gate, request: IncomingMessage): Promis
   if (session !== undefined) return getCaller(await readState(gate), session, gate.wallMs())
   const bearer = /^bearer +(\S+)$/i.exec(request.headers.authorization ?? '')?.[1]
   // Clients on the local socket or with mutual TLS need no token. If such a client sends a bearer
-  // token that is not a tsswarm token, ignore it. The client may be a proxy that passes on its own
-  // credentials.
+  // token in a format other than tsswarm's, ignore the token. The client may be a proxy that
+  // forwards credentials meant for itself.
   if (isTrusted(socket) && bearer?.startsWith(TOKEN_PREFIX) !== true)
     return findForwarded(request)?.caller ?? nameAdmin(socket)
   const certificateHash = bearer === undefined ? findCertificateHash(socket) : undefined

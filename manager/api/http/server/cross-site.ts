@@ -1,7 +1,7 @@
 /**
  * Protects against cross-site request forgery (CSRF) by refusing requests from pages of other
- * sites. Such a page cannot read the dashboard's session, but the browser may add a client
- * certificate automatically.
+ * sites. Such a page cannot obtain the dashboard's session secret. Its requests could still be
+ * authenticated, though, because the browser may send a client certificate automatically.
  */
 import type { IncomingMessage } from 'node:http'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -22,11 +22,12 @@ function isCrossOrigin({
 }: Parameters<typeof checkSameOrigin>[0]): boolean {
   const site = headers['sec-fetch-site']
   if (site === 'same-origin' || site === 'none') return false
-  // Other sites may link to the dashboard's page, which contains no data.
+  // Allow links from other sites to the dashboard page. This is safe because the page itself
+  // contains no cluster data.
   if (site !== undefined) return !(method === 'GET' && /^\/ui\/?(?:\?|$)/.test(url))
   // Browsers omit Sec-Fetch-Site for WebSockets and non-TLS pages, so compare Origin with Host
-  // instead. Apply this check only to dashboard sessions. Other requests may come through a proxy
-  // such as Portainer, which forwards Origin but rewrites Host.
+  // instead. Do this only for requests from a signed-in dashboard user. Other requests could fail
+  // the comparison by mistake, because proxies such as Portainer forward Origin but rewrite Host.
   if (headers.origin === undefined || findSessionSecret(headers) === undefined) return false
   return URL.parse(headers.origin)?.host !== headers.host
 }

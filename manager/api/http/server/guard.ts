@@ -32,8 +32,8 @@ type Held = { readonly request: IncomingMessage; readonly caller: ApiCaller }
 export class Guard {
   readonly #api: Api
   /**
-   * The `docker exec` instances of non-administrators. Each caller has its own table, so that
-   * nobody else can start its instances.
+   * The `docker exec` instances created by non-administrators. Each caller has a separate table, so
+   * that one caller cannot start another's instance.
    */
   readonly #execs = new Map<string, ExecTable>()
   readonly #auditor: Auditor
@@ -88,8 +88,8 @@ export class Guard {
   }
 
   /**
-   * Watches a long-running request, and closes its connection as soon as its credentials no longer
-   * grant the rights in `caller`.
+   * Watches a long-running request. `caller` holds the rights that the request started with. The
+   * connection is closed as soon as the request's credentials no longer grant those rights.
    */
   hold(request: IncomingMessage, connection: Closable, caller: ApiCaller): void {
     if (caller === NOBODY || request.socket.destroyed) return
@@ -142,8 +142,9 @@ async function checkEntry(api: Api, route: Guarded, ask: Ask): Promise<Ask> {
   if (caller.isAdmin || findPermission(route) !== 'container:exec') return ask
   if (!route.path.includes('/containers/:id')) return ask
   const task = await findContainer(api, params['id'] ?? '')
-  // The caller needs the `privileged` grant if the container is standalone or if this node is a
-  // worker. A worker cannot tell which stack owns a container's networks and secrets.
+  // Normally, the caller needs permission for each thing that the container uses. For a standalone
+  // container, or on a worker, it needs the `privileged` grant instead. A worker cannot do the
+  // normal check, because it does not know which stack owns a network or secret.
   const isKnown = findStandalone(api, task) === undefined && api.backend.local().isManager
   const needed = isKnown
     ? listNeededGrants(await api.backend.read('stale'), caller, task.spec)

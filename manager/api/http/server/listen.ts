@@ -28,8 +28,8 @@ type TlsPort = {
   readonly host: string
   readonly port: number
   /**
-   * Creates a gate that screens TCP connections before they reach the server. It protects against
-   * clients that connect but never start the TLS handshake.
+   * Creates a front end that accepts TCP connections and hands them to the server. It protects the
+   * server from clients that connect but never start the TLS handshake.
    */
   readonly newGate: (server: TlsServer) => ApiGate
 }
@@ -39,8 +39,8 @@ export type ApiListener =
   /** Mutual TLS: every client with a certificate from the CA is an administrator. */
   | (TlsPort & { readonly kind: 'tcp'; readonly tls: ServerTls })
   /**
-   * A TLS listener that requires a token from every client. `watchTls` supplies the server
-   * certificate after startup and whenever it changes.
+   * A TLS listener that requires a token from every client. The server certificate is not available
+   * at startup. `watchTls` delivers it later, and again whenever it changes.
    */
   | (TlsPort & {
       readonly kind: 'tokens'
@@ -74,8 +74,8 @@ const NODE_UNITS = ['swarm-manager', 'swarm-worker', 'swarm-ca']
 const CLOSE_GRACE_MS = 1_000
 
 /**
- * Records whether each socket is trusted. The client of a trusted socket is an administrator and
- * needs no token. Sockets without an entry are untrusted if they use TLS, and trusted otherwise.
+ * Records whether each socket is trusted. A client on a trusted socket is an administrator and
+ * needs no token. A socket that is not in this map is trusted only if it does not use TLS.
  */
 const trust = new WeakMap<object, boolean>()
 
@@ -125,8 +125,8 @@ export async function listen(
       return listenTls(server, listener)
     }
     case 'tokens': {
-      // A client certificate is optional, and the handshake accepts any certificate. It
-      // authenticates the client only if an API token has that certificate's hash on record.
+      // Client certificates are optional, and the TLS handshake accepts any certificate. A
+      // certificate authenticates the client only if its hash is stored with an API token.
       const optional = { requestCert: true, rejectUnauthorized: false }
       const server = createTlsServer({ ...options, ...optional }, onRequest)
       const { close } = await listenTls(server, listener)
@@ -157,9 +157,9 @@ async function closeServer(server: Server, untilDone: () => Promise<void>): Prom
 }
 
 /**
- * Returns a function that waits for all connections to close. A Node.js server counts only the
- * connections that it accepted itself, not those handed to it. This function therefore keeps its
- * own list.
+ * Tracks the server's connections, and returns a function that waits for all of them to close. The
+ * server's own count is not enough, because Node.js omits connections that were accepted elsewhere
+ * and handed to the server.
  */
 function watchConnections(server: TlsServer): () => Promise<void> {
   const connections = new Set<Socket>()

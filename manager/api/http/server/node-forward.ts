@@ -40,9 +40,10 @@ export function findForwarding({ headers }: Pick<IncomingMessage, 'headers'>): s
 }
 
 /**
- * Returns whether the client named a target node and sent `Expect: tsswarm-node`. Clients send this
- * header so that the wrong node never answers. A server without forwarding support does not know
- * the expectation, so it rejects the request (RFC 9110).
+ * Returns whether the client named a target node and sent `Expect: tsswarm-node`. The header
+ * protects the client from servers that cannot forward requests and would answer in the target
+ * node's place. Such a server rejects the request instead, because the `Expect` value is unknown to
+ * it (RFC 9110).
  */
 export function isForwardingExpected({ headers }: Pick<IncomingMessage, 'headers'>): boolean {
   return headers.expect?.toLowerCase() === HEADER && findForwarding({ headers }) !== undefined
@@ -92,10 +93,10 @@ export async function forwardConnection(
   let headers: readonly string[]
   try {
     const admission = await guard.admit(request, undefined)
-    // Only administrators may forward an upgrade, because the client's raw bytes go straight to the
-    // target node's local socket. If that node refused the upgrade, it would read the following
-    // bytes as a second request. That request would lack the header that limits the caller's
-    // rights.
+    // Only administrators may forward an upgrade request, because the client's raw bytes go
+    // straight to the target node's local socket. If that node refused the upgrade, it would parse
+    // the following bytes as a second request. That request would lack the header that limits the
+    // caller's rights, so it would run as an administrator.
     checkAdmin(admission.caller, 'open a two-way stream through another node')
     guard.hold(request, connection, admission.caller)
     headers = listSent(api, request, admission.caller)

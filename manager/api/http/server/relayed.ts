@@ -1,7 +1,7 @@
 /**
  * Serves a browser's HTTP requests through the tunnel that `tsswarm ui` opens to the API. The
- * browser's connection gets a socket object of its own. It therefore does not inherit the tunnel's
- * rights, whether they come from the local socket or from a client certificate.
+ * tunnel may have rights of its own, from the local socket or from a client certificate. The
+ * browser must not inherit them, so its connection gets a separate socket object.
  */
 import type { Server } from 'node:http'
 import { Socket } from 'node:net'

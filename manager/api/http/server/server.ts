@@ -55,7 +55,10 @@ export type ApiOptions = {
   readonly wallMs?: () => number
   /** The oldest API version that clients may use. 140 stands for 1.40. */
   readonly versionMin?: number
-  /** Without an audit log, nothing is recorded. Without a signer, no token can be created. */
+  /**
+   * If `audit` is omitted, requests are not logged. If `signer` is omitted, API tokens cannot be
+   * created.
+   */
   readonly audit?: AuditLog
   readonly signer?: ApiSigner
 }

@@ -54,8 +54,8 @@ export type ContainerFacts = {
   readonly standalone?: StandaloneContainer | undefined
   readonly bridge?: StandaloneContainers['bridge']
   /**
-   * The container's address on its interface to the host, and the host paths of its files, such as
-   * /etc/hosts. Undefined if the container is on another node.
+   * Where the container is on its host: the IP address of its host-facing interface, and the host
+   * paths of files such as its /etc/hosts. Undefined if the container is on another node.
    */
   readonly place?: ContainerPlace | undefined
 }

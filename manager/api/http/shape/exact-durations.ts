@@ -24,8 +24,9 @@ const SHOWN_ZERO = 'TaskTemplate.RestartPolicy.Window'
 const MS_NANOSECONDS = 1e6
 
 /**
- * Returns the durations in the spec that are not whole milliseconds, plus a restart window of 0.
- * The key is the path of the field, and the value is in nanoseconds.
+ * Returns the spec's durations that must be preserved exactly, in nanoseconds, keyed by field path.
+ * These are the durations that are not a whole number of milliseconds, and the restart window if it
+ * is explicitly set to 0.
  */
 export function readExactDurations(json: unknown): ReadonlyMap<string, number> {
   const exact = new Map<string, number>()
@@ -38,8 +39,8 @@ export function readExactDurations(json: unknown): ReadonlyMap<string, number> {
 }
 
 /**
- * Returns the spec's JSON with the client's exact durations restored. `exact` maps field paths to
- * those durations.
+ * Restores the unrounded durations that the client sent, and returns the resulting JSON of the
+ * spec. `exact` maps each field path to its unrounded duration.
  */
 export function withExactDurations(json: unknown, exact: ReadonlyMap<string, number>): unknown {
   let changed = json

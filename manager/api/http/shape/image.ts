@@ -77,8 +77,8 @@ export function imageToJson(image: NodeImage, details: ImageDetails, version: nu
     DockerVersion: details.dockerVersion,
     Author: details.author,
     Config: configToJson(image, details),
-    // Docker dropped `Container` and `ContainerConfig` in API 1.45, but docker-compose 1.29 needs
-    // them regardless of the API version.
+    // Docker dropped `Container` and `ContainerConfig` in API 1.45. They are sent for all API
+    // versions anyway, because docker-compose 1.29 needs them.
     Container: containerId,
     ContainerConfig: { ...configToJson(image, details), ...(name === '' ? {} : { Image: name }) },
     Architecture: architecture,

@@ -282,8 +282,8 @@ const container: Shape<ContainerSpec> = object(emptyContainerSpec, {
   CapabilityDrop: since(141, ofContainer.some('capabilityDrop', list(text))),
   Ulimits: since(141, ofContainer.some('ulimits', list(ulimit))),
   OomScoreAdj: since(146, ofContainer.some('oomScoreAdj', integer)),
-  // In Docker, the following options exist only for standalone containers. In tsswarm, services
-  // have them too, with the same names.
+  // Docker offers the following options only for standalone containers. tsswarm also offers them
+  // for services, under the same names.
   Privileged: since(OWN, ofContainer.some('privileged', flag)),
   Devices: since(OWN, ofContainer.some('devices', list(device))),
   ShmSize: since(OWN, ofContainer.some('shmSizeBytes', count)),

@@ -19,8 +19,8 @@ import { isObject } from '../../../../lib/json.ts'
 export type Keep = (json: unknown, before: unknown, version: number) => unknown
 
 /**
- * A sentinel API version that marks tsswarm's extensions to Docker's API. Only tsswarm's own
- * clients know these fields.
+ * A special API version that marks a field as a tsswarm extension. It is higher than every real
+ * version, because no Docker client knows these fields.
  */
 export const OWN: number = Number.POSITIVE_INFINITY
 
@@ -41,8 +41,8 @@ export type Shape<T> = {
 }
 
 /**
- * Describes how one field of an object is converted to and from JSON. `read` returns the object
- * `value` with that field set from the JSON.
+ * Describes how one field of an object is converted to and from JSON. `read` parses the field's
+ * JSON and returns the object `value` with the field filled in.
  */
 export type Field<T> = {
   readonly read: (value: T, json: unknown, path: string) => T
@@ -156,9 +156,8 @@ export function fieldsOf<T>(): {
 }
 
 /**
- * Describes a field that tsswarm does not support. Replies never contain it. A request may contain
- * it only with an empty value or one of the `harmless` values. A harmless value asks for something
- * that tsswarm does anyway.
+ * Describes a field that tsswarm does not support. Replies never contain it. In a request, it must
+ * be empty or have one of the `harmless` values, which match what tsswarm does anyway.
  */
 export function unsupported<T>(...harmless: readonly unknown[]): Field<T> {
   return {
@@ -321,8 +320,8 @@ export function choice<const V extends string>(
 }
 
 /**
- * Describes a boolean that Docker encodes as one of two strings: `no` holds the string for false,
- * and `yes` the string for true. An empty string also means false.
+ * Describes a boolean that Docker encodes as one of two strings. The string `yes` means true. The
+ * string `no` and the empty string mean false.
  */
 export function either(no: string, yes: string, others: readonly string[]): Shape<boolean> {
   const word = choice([no, yes], { fallback: no, unsupported: others })
@@ -334,8 +333,9 @@ export function either(no: string, yes: string, others: readonly string[]): Shap
 }
 
 /**
- * Describes a list. `keys` names the fields that identify an item. When an old client sends an
- * update, they are used to find each item's previous version, whose newer fields must be preserved.
+ * Describes a list. `keys` names the fields that identify an item. They are needed when an old
+ * client sends an update without the newer fields. Each item is matched to its stored version by
+ * these keys, and the missing fields are copied from there.
  */
 export function list<T>(shape: Shape<T>, keys: readonly string[] = []): Shape<readonly T[]> {
   const keyOf = (item: unknown): string =>

@@ -67,7 +67,7 @@ function parseTmpfsOption(target: string, option: string): Partial<Mount> {
       return { readOnly: true }
     case 'exec':
       return { tmpfsExec: true }
-    // Options such as `rw` and `noexec` apply to every tmpfs anyway, so nothing needs to be stored.
+    // These options are the defaults for every tmpfs mount, so nothing needs to be stored.
     case 'rw':
     case 'noexec':
     case 'nosuid':

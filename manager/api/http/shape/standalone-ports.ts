@@ -72,9 +72,9 @@ function newPort(
 }
 
 /**
- * Returns false if the same port occurs earlier in the list. Used to filter out duplicates, which
- * occur when a client copies the settings of an existing container. Those settings list each port
- * twice, for IPv4 and for IPv6.
+ * Returns false if the same port occurs earlier in the list, so that duplicates can be filtered
+ * out. Duplicates occur when a client copies an existing container's settings, which list each port
+ * once for IPv4 and once for IPv6.
  */
 function isFirst(port: PortConfig, at: number, all: readonly PortConfig[]): boolean {
   const isSame = (other: PortConfig): boolean =>

@@ -123,8 +123,8 @@ const ofDns = fieldsOf<DnsConfig>()
 const ofLog = fieldsOf<LogDriver>()
 
 /**
- * Describes a field that is stored in a nested object of the request. `key` names that object, such
- * as `container`.
+ * Describes a JSON field whose value is stored in a sub-object of the parsed request. `key` names
+ * that sub-object, such as `container`.
  */
 function into<
   K extends 'container' | 'requirements' | 'limits' | 'reservations' | 'options' | 'own' | 'dns',

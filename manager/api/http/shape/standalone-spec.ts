@@ -382,9 +382,9 @@ function setOf(name: string, keys: readonly string[]): JsonObject {
 }
 
 /**
- * Picks settings from the client's JSON. The settings named in `defaults` are always in the result,
- * with their default value if the client left them empty. The settings named in `options` are in
- * the result only if the client set them.
+ * Copies selected settings from the client's JSON. Settings in `defaults` are always included, and
+ * get their default value if the client left them empty. Settings in `options` are included only if
+ * the client set them.
  */
 function pick(json: unknown, defaults: JsonObject, options: readonly string[]): JsonObject {
   const always = Object.entries(defaults).map(([name, value]) => {
