@@ -222,7 +222,8 @@ export class Node {
         return
       }
     } else if (this.#roles.nextStep() === 'forget-member') {
-      // This worker crashed during its demotion, so its leftover Raft log is removed now.
+      // This node is now a worker, but it crashed before its demotion was complete. Remove its
+      // leftover Raft log.
       this.#manager.forgetMember()
     }
     await this.#startAgent()
@@ -237,8 +238,8 @@ export class Node {
     try {
       await this.#resume()
     } catch (error) {
-      // If the manager fails to start after unlocking, the error is fatal, just as it is at daemon
-      // startup.
+      // Treat a manager that fails to start after unlocking as a fatal error. The same failure is
+      // fatal at daemon startup.
       this.#options.onFatal(error)
       throw error
     }
@@ -270,8 +271,9 @@ export class Node {
     const raftId = newRaftId({ members: [], random: systemRandom })
     const managers = [record.advertiseAddr]
     const identity = { ...certificates, record: { ...record, raftId, managers } }
-    // Describe the node now, instead of waiting for its agent to connect. The manager picks the
-    // ingress subnet before that, and needs the node's routes to avoid an overlap.
+    // Collect the node's description now, without waiting for its agent to send it. The description
+    // lists the node's routes. The manager needs them right away, to pick an ingress subnet that
+    // overlaps none of them.
     const description = await this.#options.describe(identity)
     this.#identity.remove()
     this.#member.bootstrap(cluster.id, {
@@ -325,8 +327,8 @@ export class Node {
   }
 
   /**
-   * Starts the manager and the agent after the cluster has accepted this node. If that fails, the
-   * node reports to the cluster that it has left.
+   * Starts the agent, and the manager if this node is one, after the cluster has accepted the node.
+   * If that fails, the node tells the cluster that it is leaving.
    */
   async #enter(identity: Identity): Promise<void> {
     let late: unknown
@@ -358,9 +360,9 @@ export class Node {
   }
 
   /**
-   * Whether a crash interrupted `swarm init`. The sign is that this node is the only manager and
-   * the cluster object does not exist. The command never reported success, so it is safe to remove
-   * what it left behind.
+   * Whether a crash interrupted `swarm init`. If so, this node is the only manager, but its store
+   * has no cluster object yet. The leftover state is safe to remove, because the command never
+   * reported success.
    */
   #isInitUnfinished(): boolean {
     const shell = this.manager?.shell
@@ -429,8 +431,9 @@ export class Node {
   }
 
   /**
-   * Leaves the cluster while the node is still locked, so the managers cannot be notified. The
-   * node's containers are removed, because no cluster manages them anymore.
+   * Leaves the cluster while autolock still has this node's keys locked. Without its keys, the node
+   * cannot notify the managers. Its tasks' containers are removed, because no cluster manages them
+   * anymore.
    */
   async #leaveLocked(): Promise<void> {
     const { runtime, log, onLeft } = this.#options
@@ -473,9 +476,12 @@ export class Node {
   }
 
   /**
-   * Stops the node after a SIGTERM. A leader first transfers its leadership. The node tells the
-   * cluster when it expects to be back, and its tasks keep running. If the whole host is shutting
-   * down, the daemon stops the containers instead, and the cluster replaces the tasks immediately.
+   * Stops the node after a SIGTERM. A leader first transfers its leadership. The rest depends on
+   * what is shutting down:
+   * - Only the daemon: the node tells the cluster when it expects to be back, and its tasks keep
+   *   running.
+   * - The whole host: the daemon stops the containers, and the cluster replaces the tasks
+   *   immediately.
    */
   async stop(): Promise<void> {
     clearInterval(this.#lookTimer)
@@ -620,8 +626,8 @@ export class Node {
   }
 
   /**
-   * Switches to the renewed node and root certificates for new connections, and reports them to the
-   * cluster.
+   * Makes new connections use the renewed node certificate and root certificates. Also sends the
+   * managers an updated description of this node.
    */
   #identityRenewed(): void {
     this.manager?.renewed()

@@ -69,8 +69,8 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
     ...(config.containerd === undefined ? {} : { containerd: withScheme(config.containerd) }),
   })
   const target = findApiSocket(config)
-  // Containers reach the API through a relay socket, which the keeper (the daemon's helper process)
-  // serves. Open it now, because tasks that mount it can start before the API is listening.
+  // Containers reach the API through a relay socket in the keeper, the daemon's helper process.
+  // Open that socket now, because a task that mounts it may start before the API is listening.
   if (target !== undefined) await keeper.relayApi(target)
   const runtime = await openContainerd({
     ...{ host, logShipping },

@@ -9,14 +9,15 @@
 import type { AssignmentMark } from './gen/dispatcher.ts'
 
 /**
- * The lowest assignment mark (epoch and log index), for an agent that has not received any task
- * assignments yet.
+ * The initial position of an agent that has not received any task assignments yet. It compares as
+ * older than every assignment message.
  */
 export const ZERO_MARK: AssignmentMark = { epoch: 0, index: 0 }
 
 /**
- * Compares the marks (epoch and log index) of two assignment messages. Returns a negative number if
- * `a` is older than `b`, 0 if they are equal, and a positive number if `a` is newer.
+ * Orders two task assignment messages, first by cluster generation (epoch) and then by Raft log
+ * index. Returns a negative number if `a` is older than `b`, 0 if they are equal, and a positive
+ * number if `a` is newer.
  */
 export function compareMarks(a: AssignmentMark, b: AssignmentMark): number {
   return a.epoch === b.epoch ? a.index - b.index : a.epoch - b.epoch

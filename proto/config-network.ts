@@ -1,8 +1,8 @@
 /**
  * Defines Docker's config-only networks and parses their options (docs/networking.md). A
  * config-only network holds one node's settings for a LAN, such as the interface name. Tasks do not
- * connect to it. They connect to a swarm-wide macvlan network, which takes its settings on each
- * node from that node's config-only network.
+ * connect to it directly, but to a swarm-wide macvlan network. On each node, that macvlan network
+ * reads its settings from the local config-only network.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { IpamConfig } from './gen/specs.ts'

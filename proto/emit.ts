@@ -63,7 +63,8 @@ interface FieldText {
   readonly write: string
   readonly read: string
   /**
-   * The expression for the field's value after decoding. It uses the local variable from `declare`.
+   * A code fragment that evaluates to the field's decoded value. It reads the local variable that
+   * the `declare` fragment defines.
    */
   readonly result: string
 }
@@ -80,8 +81,9 @@ const integer = (wire: number): Scalar => ({
   empty: '0',
   isSet: (value) => `${value} !== 0`,
 })
-// Describes a floating-point type. A field is left out of the encoding only if it is exactly 0, so
-// -0 and NaN must be written. The check uses `Object.is`, because `===` treats -0 as 0.
+// Describes how a floating-point type is encoded. The encoder omits a field whose value is the
+// default, +0, but must write -0 and NaN. The check uses `Object.is`, because `===` cannot tell -0
+// from +0.
 const real = (wire: number): Scalar => ({ ...integer(wire), isSet: (v) => `!Object.is(${v}, 0)` })
 
 export const SCALARS: Readonly<Record<ScalarName, Scalar>> = {
@@ -227,7 +229,10 @@ function emitMessage({ name, fullName, comment, fields }: MessageType): string {
   return `
 ${shared.join('')}${shared.length > 0 ? '\n' : ''}${docOf(comment)}export interface ${name} {
 ${inMembers((text) => `${docOf(text.comment)}readonly ${text.member}: ${text.type}`)}
-/** Unknown fields from a newer version, kept verbatim and encoded after the others. */
+/**
+ * Fields that the decoder did not recognize, such as those of a newer version. They are kept
+ * verbatim, and encoded after the known fields.
+ */
 readonly $unknown?: Uint8Array
 }
 

@@ -1,7 +1,7 @@
 /**
- * Rules for encrypted networks, shared by managers and agents (docs/encryption.md). They define
- * which networks are encrypted, and each node's IP address inside the tunnels. The address is
- * derived from the node's id, so managers do not have to assign it.
+ * Defines which networks are encrypted, and which IP address each node has inside the encrypted
+ * tunnels (docs/encryption.md). Managers and agents share this code. The address is derived from
+ * the node's id, so managers do not have to assign it.
  */
 import { sha256 } from '../lib/crypto.ts'
 import type { Network, PathKey } from './gen/objects.ts'
@@ -34,8 +34,8 @@ export function pathAddressOf(nodeId: string): string {
   const digest = sha256(new TextEncoder().encode(nodeId)).subarray(0, HASH_BYTES)
   const groups = Array.from({ length: HASH_BYTES / 2 }, (_, at) => {
     const group = (digest[2 * at] ?? 0) * 256 + (digest[2 * at + 1] ?? 0)
-    // Replace a group of zeros with 1. The kernel abbreviates zero groups when it prints an IPv6
-    // address, so its output could otherwise differ from this string.
+    // Use 1 instead of 0 for any 16-bit group of the address. The kernel abbreviates zero groups
+    // when it prints an IPv6 address, and its output must match this string exactly.
     return (group || 1).toString(16)
   })
   return [PREFIX, ...groups].join(':')

@@ -1,7 +1,7 @@
 /**
- * Tests gRPC calls over real connections: Unix sockets, and a TLS port with two servers behind it.
- * The tests also cover how calls end, backpressure, and refusing a call before its messages are
- * decoded. No message from another node may crash the process.
+ * Tests gRPC calls over real connections. They use Unix sockets, and one TLS port that two servers
+ * share. The tests also cover the ways a call can end, backpressure, and rejecting a call before
+ * its messages are decoded. They check that no message from a peer can crash the process.
  */
 import { webcrypto } from 'node:crypto'
 import { once } from 'node:events'
@@ -634,8 +634,8 @@ describe('one TLS listener for two servers', () => {
     await expect(newClient(closed, textService).ask('')).rejects.toMatchObject(UNAVAILABLE)
     closed.close()
 
-    // Give the closed channel enough time to reconnect, in case it wrongly tries. The test measures
-    // that time by opening a second channel and waiting for its third connection attempt.
+    // The closed channel must not reconnect. To give it enough time to try, open a second channel
+    // and wait until that one has made three connection attempts.
     const other = open(world.address, tls(world, { identity: world.member }))
     const client = newClient(other, textService)
     await expect.poll(() => client.ask('').catch(() => '')).toMatch(/^member/)
@@ -831,8 +831,9 @@ function tls(
 }
 
 /**
- * Starts a TLS port with two servers behind it: one for clients with a certificate from the right
- * CA, and one for all others. The first `refusals` connections are closed immediately.
+ * Listens on a TLS port that two servers share. One serves clients whose certificate is from the
+ * trusted CA, and the other serves everyone else. `refusals` is the number of initial connections
+ * that are closed immediately.
  */
 async function newTlsWorld({ refusals = 0 } = {}): Promise<TlsWorld> {
   const [ca, otherCa] = [await newCa(), await newCa()]

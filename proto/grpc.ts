@@ -448,8 +448,8 @@ type Connector = ReturnType<grpc.ChannelCredentials['_createSecureConnector']>
 
 /**
  * Channel credentials that can abort unfinished TLS handshakes when their channel is closed.
- * Otherwise grpc-js would complete the handshake and leak the connection. When thousands of agents
- * switch managers, these leaked connections would overload the manager that they are leaving.
+ * Without this, grpc-js would complete the handshake and leak the connection. If thousands of
+ * agents switched to another manager, their leaked connections would overload the previous one.
  */
 class AbandonableCredentials extends grpc.ChannelCredentials {
   readonly #inner: grpc.ChannelCredentials

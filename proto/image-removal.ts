@@ -1,7 +1,8 @@
 /**
  * Decides whether an image may be removed from a node, and which of its names to remove. The rules
  * and messages match `docker rmi`, with one exception: removal never leaves a dangling (unnamed)
- * image. So while a container uses an image, even force cannot remove the image's last name.
+ * image. As a result, the last name of an image that a container uses cannot be removed, even with
+ * `--force`.
  */
 import { SwarmError } from '../lib/errors.ts'
 import { parseReference } from '../lib/image-reference.ts'
@@ -20,7 +21,8 @@ export function planRemoval(
 ): readonly ImageName[] {
   const isById = isImageId(image, reference)
   const meant = isById ? image.names : withDigestNames(image, listMeant(image.names, reference))
-  // Removing an image's last visible name also removes its hidden placeholder name.
+  // An image may have a placeholder name that users never see. If all of its visible names are
+  // being removed, remove the placeholder too.
   const isLast = image.names.every((name) => meant.includes(name) || isHidden(name))
   const going = isLast && meant.length > 0 ? image.names : meant
   const id = shorten(image.id.replace('sha256:', ''))
@@ -71,9 +73,9 @@ export function isBuildStep(images: readonly NodeImage[], { id, names }: NodeIma
 }
 
 /**
- * Extends `going`, the list of names to remove. If a repository loses its last tag, its digest
- * references are removed too, as in Docker. These are names such as `web:1@sha256:…`, which
- * services create.
+ * Returns the names to remove: those in `going`, plus any digest references that must go with them.
+ * As in Docker, removing a repository's last tag also removes its digest references. A digest
+ * reference is a name such as `web:1@sha256:…`, which services create.
  */
 function withDigestNames({ names }: NodeImage, going: readonly ImageName[]): readonly ImageName[] {
   const isTag = ({ name }: ImageName): boolean => !name.includes('@')

@@ -27,8 +27,8 @@ type Options = ReadonlyMap<string, string>
 
 const SHORT_ID_LENGTH = 12
 /**
- * The work budget for evaluating the template of a log tag. Each evaluation step and each character
- * counts against it.
+ * Limits the work spent on expanding a log tag's template. Both evaluation steps and characters
+ * count toward the limit.
  */
 const WORK_MAX = 50_000
 const NOWHERE: LogOrigin = {

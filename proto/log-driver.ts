@@ -15,13 +15,15 @@ export type LogLimits = { readonly fileBytes: number; readonly fileCount: number
 /** The default log file limits. */
 export const LOG_LIMITS: LogLimits = { fileBytes: 10 * 1024 * 1024, fileCount: 10 }
 /**
- * Emulates the `none` log driver with limits that cause the log file to be truncated after every
- * write. This works even with older versions of the keeper (the process that writes log files),
- * which do not know that driver.
+ * Emulates the `none` log driver. With these limits, the keeper (the process that writes log files)
+ * truncates the file after every write. This also works with older keepers, which do not support
+ * the `none` driver.
  */
 const NO_LOGS: LogLimits = { fileBytes: 0, fileCount: 1 }
 
-/** The default number of log files for each driver, if the user sets only their size. */
+/**
+ * The number of log files that each driver keeps if the user sets `max-size` but not `max-file`.
+ */
 const OWN_FILES: ReadonlyMap<string, number> = new Map([
   ['', 1],
   ['json-file', 1],
@@ -58,14 +60,13 @@ const ALTERNATIVES: ReadonlyMap<string, string> = new Map([
   ['loki', 'use fluentd or syslog with a Fluent Bit or Alloy that sends to Loki'],
   ['etwlogs', 'it is for Windows, use journald or syslog'],
 ])
-/** The log drivers that older agents (cluster version 2) support. */
+/** The log drivers that agents of older releases (cluster version 2) support. */
 const FIRST_DRIVERS = ['', 'json-file', 'local']
 const FIRST_OPTIONS = ['max-size', 'max-file']
 
 /**
- * The lowest allowed size limit for a log file, in bytes. A lower limit is raised to this value.
- * The reason is that the largest chunk of output must fit into half a file
- * (`agent/runtime/log-file.ts`).
+ * The minimum size limit for a log file, in bytes. A lower setting is raised to this value. Half a
+ * file must be able to hold the largest chunk of container output (`agent/runtime/log-file.ts`).
  */
 const SIZE_MIN = 150_000
 const FILES_MAX = 1_000
@@ -106,8 +107,8 @@ export function isShipped(driver: LogDriver | undefined): boolean {
 }
 
 /**
- * Whether the output is unavailable to `service logs`, because the driver is `none` or the user has
- * disabled the log files.
+ * Whether `service logs` is unable to show the container's output. This is the case if the driver
+ * is `none`, or if `cache-disabled` turns off the local log files.
  */
 export function isUnreadable(driver: LogDriver | undefined): boolean {
   const { name = '', options } = driver ?? {}
@@ -183,8 +184,8 @@ function readLimits(
     throw refusal(
       `${field}compress: compress cannot be true when max-file is less than 2 or max-size is not set`,
     )
-  // If the limit is one log file, two smaller files are used instead. With a single file, each
-  // rotation would discard all output.
+  // If the user allows only one log file, use two files of half the size instead. With a single
+  // file, each rotation would discard all output.
   return fileCount === 1
     ? { fileBytes: Math.floor(fileBytes / 2), fileCount: 2 }
     : { fileBytes, fileCount }

@@ -1,7 +1,7 @@
 /**
- * Parses the options of the log drivers `syslog`, `gelf`, `fluentd` and `journald`: the server's
- * address, the format, retries and TLS, with Docker's defaults. `log-driver.ts` has already refused
- * unknown options.
+ * Parses the options of the `syslog`, `gelf`, `fluentd` and `journald` log drivers. They set the
+ * server address, message format, retries and TLS. The defaults match Docker's. Unknown options
+ * never get here, because `log-driver.ts` rejects them first.
  */
 import { findBytes, findDuration } from '../lib/amount.ts'
 import { SwarmError } from '../lib/errors.ts'

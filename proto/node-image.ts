@@ -20,8 +20,9 @@ export type NodeImage = {
   /** The containers that use this image, including stopped ones. */
   readonly users: readonly ImageContainer[]
   /**
-   * Whether the agent keeps the image for its own purposes. For example, a service rollback may
-   * need the image, or it was loaded from the image folder for air-gapped nodes.
+   * Whether the agent needs to keep this image. For example, it keeps images that a service
+   * rollback may need. It also keeps images loaded from the image folder, which supplies air-gapped
+   * nodes.
    */
   readonly isKept: boolean
   /** The id of the parent image in the build. Empty if this image was not built on this node. */
@@ -83,8 +84,8 @@ export type ImageDetails = ImageConfig & {
   readonly comment: string
   readonly dockerVersion: string
   /**
-   * The container that this image was committed from, and the name and ID of that container's
-   * image.
+   * For an image that was committed from a container: the container's ID, and the name and ID of
+   * the image that the container ran.
    */
   readonly origin?: {
     readonly containerId: string
@@ -131,7 +132,10 @@ export type LayerProgress = {
 export type PullEvent =
   /** The progress of each layer, base layer first. */
   | { readonly kind: 'layers'; readonly layers: readonly LayerProgress[] }
-  /** The last event of a pull. `isNew` is true if the name did not refer to this image before. */
+  /**
+   * The last event of a pull. `isNew` is true if the pull created the image name or pointed it to a
+   * different image.
+   */
   | { readonly kind: 'done'; readonly digest: string; readonly isNew: boolean }
 
 /** The progress of one layer while an image is being pushed. */
@@ -226,8 +230,8 @@ export function isImageId({ id, names }: NodeImage, text: string): boolean {
 }
 
 /**
- * Returns the image names that the reference `text` matches. If `text` has a digest, they must have
- * the same repository and digest. Otherwise they must have the same repository and tag.
+ * Returns the entries of `names` that match the image reference `text`. The repository must always
+ * match. In addition, the digest must match if `text` has one, and the tag must match otherwise.
  */
 export function listMeant(names: readonly ImageName[], text: string): readonly ImageName[] {
   const reference = parseReference(text)

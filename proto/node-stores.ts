@@ -32,7 +32,10 @@ export interface LocalVolumes {
   measure(name: string): Promise<number>
 }
 
-/** A node's images. Refused operations use Docker's error messages. */
+/**
+ * The interface to a node's images. When it rejects an operation, the error message matches
+ * Docker's.
+ */
 export interface LocalImages {
   list(): Promise<readonly NodeImage[]>
   /** Returns the number of images. This is faster than counting the result of `list`. */

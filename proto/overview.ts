@@ -5,7 +5,8 @@
  */
 
 /**
- * Maps object IDs to their changed rows in the overview. `null` means that the object was removed.
+ * The rows of an overview table that have changed, by object ID. `null` means that the object was
+ * removed.
  */
 export type RowChanges<T> = Readonly<Record<string, T | null>>
 
@@ -106,7 +107,7 @@ export type TaskRow = {
   /** The CPU cores and memory (in bytes) that the task reserves on its node. */
   readonly Cpus?: number
   readonly Memory?: number
-  /** Set if the task is not using its service's current spec. */
+  /** Set if the task's spec is outdated, because its service now has a different spec. */
   readonly IsOld?: true
   /**
    * Additional task details. Present only for tasks of the service named in the request's `history`

@@ -47,8 +47,8 @@ export interface Field {
   readonly comment: string | undefined
   readonly type: ValueType
   /**
-   * Whether the field has the `(shared)` option, which interns its messages. Equal messages that
-   * are decoded close together then share one object in memory.
+   * Whether the field has the `(shared)` option. If so, recently decoded values of the field are
+   * cached, so that equal values share one object in memory.
    */
   readonly isShared: boolean
   /**

@@ -17,7 +17,7 @@ export function isTerminal(state: TaskState): boolean {
   return TaskStateNumber[state] >= TaskStateNumber.complete
 }
 
-/** Whether the managers want a task with this desired state to run, now or later. */
+/** Whether this desired state means that the task should run, either now or later. */
 export function isWanted(desired: TaskState): boolean {
   return TaskStateNumber[desired] <= TaskStateNumber.running
 }

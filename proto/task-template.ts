@@ -18,13 +18,13 @@ import type { Platform } from './gen/types.ts'
 export type TemplateHost = { readonly hostname: string; readonly platform: Platform }
 
 /**
- * The work budget for expanding the templates in one string. Each evaluation step and each
- * character counts against it.
+ * Limits the work spent on expanding the templates in one string. Both evaluation steps and
+ * characters count toward the limit.
  */
 const WORK_MAX = 50_000
-/** The total work budget for expanding all templates in one container spec. */
+/** Limits the total work spent on expanding all templates in one container spec. */
 const TEXTS_WORK_MAX = 1_000_000
-/** The work budget for expanding the template in one secret or config. */
+/** Limits the work spent on expanding the template in one secret or config. */
 const CONTENTS_WORK_MAX = 10_000_000
 /**
  * Matches valid hostnames, which may include a domain. The kernel stores at most 64 bytes, and a

@@ -20,8 +20,8 @@ export const DEPTH_MAX = 64
  */
 const SHORT_BYTES_MAX = 64
 /**
- * The number of messages cached for each `(shared)` field. `SHARED_BYTES_MAX` is the maximum size
- * of a cached message.
+ * `SHARED_SLOTS` is how many decoded messages are cached for each field with the `(shared)` option.
+ * `SHARED_BYTES_MAX` is the maximum size of a cached message.
  */
 const SHARED_SLOTS = 256
 const SHARED_BYTES_MAX = 4_096
@@ -62,8 +62,8 @@ export const EMPTY_LIST: readonly never[] = Object.freeze([])
 export const EMPTY_MAP: ReadonlyMap<never, never> = new Map<never, never>()
 
 /**
- * A range of `buf` to compare with cached bytes. This avoids creating a `subarray`, which would
- * take longer than the comparison itself.
+ * A range of bytes in `buf`, to be compared with a cached encoding. Offsets are used because
+ * creating a `subarray` would take longer than the comparison itself.
  */
 type Bytes = { readonly buf: Uint8Array; readonly start: number; readonly end: number }
 
@@ -74,9 +74,9 @@ type Bytes = { readonly buf: Uint8Array; readonly start: number; readonly end: n
 type Kept<T> = { readonly bytes: Uint8Array; readonly depth: number; readonly value: T }
 
 /**
- * An interning cache for a field whose messages are often equal, such as the spec that all tasks of
- * a service share. Equal messages decode to the same object. The cache also keeps the encoding of
- * the last message that was written.
+ * A cache for a field whose messages are often equal, such as the spec that all tasks of a service
+ * share. When decoding, it returns the same object for equal messages. When encoding, it can reuse
+ * the bytes of the previous message.
  */
 export class Shared<T> {
   /** The cached messages, by the hash of their bytes. */
@@ -94,8 +94,8 @@ export class Shared<T> {
    */
   find(bytes: Bytes, depth: number): T | undefined {
     const kept = this.#kept[hashOf(bytes) % SHARED_SLOTS]
-    // A cached message is reused only at the same nesting depth, because the same bytes could
-    // exceed the depth limit if they were nested deeper.
+    // Reuse a cached message only at the nesting depth where it was decoded. At a greater depth,
+    // the same bytes might exceed the depth limit and have to be rejected.
     return kept?.depth === depth && isEqual(kept.bytes, bytes) ? kept.value : undefined
   }
 
@@ -115,8 +115,8 @@ export class Shared<T> {
   }
 
   /**
-   * Records that `value` was written. If the same object is written twice in a row, its encoding is
-   * cached.
+   * Records that the message `value` was just encoded. If the same object is encoded twice in a
+   * row, its bytes are cached for reuse.
    */
   noteWritten(value: T, bytes: () => Uint8Array): void {
     if (this.#written === value) this.#writtenBytes = bytes()
@@ -278,8 +278,8 @@ export class Reader {
   #low = 0
   #high = 0
   /**
-   * A copy of the input that backs all the long byte arrays in the decoded message. It is created
-   * on first use.
+   * A copy of the input, created on first use. Long byte arrays in the decoded message are views
+   * into this copy.
    */
   #copy: Uint8Array | undefined
 
@@ -435,8 +435,8 @@ export function encode<T>(value: T, write: (value: T, writer: Writer) => void): 
   if (scratch.reset() > SCRATCH_BYTES_MAX) scratch = new Writer()
   write(value, scratch)
   const bytes = scratch.written()
-  // Large buffers are never reused, so a message that fills one exactly can be returned without a
-  // copy.
+  // Skip the copy if the message exactly fills a large buffer. Large buffers are never reused, so
+  // the caller can keep this one.
   const isOwn = bytes.length > SCRATCH_BYTES_MAX && bytes.length === bytes.buffer.byteLength
   if (!isOwn) return scratch.finish()
   scratch = new Writer()
@@ -492,9 +492,9 @@ export function sortedEntries<K extends string | number, V>(
   return [...map].sort(([a], [b]) => (a < b ? -1 : 1))
 }
 
-// Throws if a decoded 64-bit integer is too large to be exact as a JavaScript number. The value may
-// already have been rounded, but the check still works: a number beyond 2^53 never rounds to a safe
-// integer.
+// Throws if a decoded 64-bit integer is too large for a JavaScript number to hold exactly. Decoding
+// may already have rounded the value. The check still works, because a number beyond 2^53 never
+// rounds to a safe integer.
 function safe(value: number): number {
   if (!Number.isSafeInteger(value)) throw new RangeError(`64-bit integer ${value} is beyond 2^53`)
   return value

@@ -71,8 +71,8 @@ export class Host {
   /** The state that the agent last wrote to its simulated disk. */
   saved: Uint8Array | undefined
   /**
-   * The kinds of the agent's outputs so far, such as `dial`, in order. Operations, disk writes and
-   * messages are recorded in other fields instead.
+   * Records the kind of each action that the agent has requested, such as `dial`, in order.
+   * Container operations, disk writes and messages are recorded in other fields instead.
    */
   log: string[] = []
   readonly sent: Extract<AgentOutput, { kind: 'send' }>['message']['body'][] = []

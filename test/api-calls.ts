@@ -41,7 +41,10 @@ const WORLD = {
     task({ id: 'ended', nodeId: 'node1', slot: 2, status: ended }),
   ],
 }
-/** The kinds of nodes that can receive a request. */
+/**
+ * The node states in which a sample request can be sent: manager, worker, outside any cluster, and
+ * locked.
+ */
 export const NODES = {
   manager: {},
   worker: { isManager: false },
@@ -66,8 +69,8 @@ export type Call = {
   readonly keys?: number
 }
 /**
- * A successful request. `also` maps each of the operation's other status codes to a request that
- * produces it.
+ * The sample requests for one API operation. The main request succeeds. `also` maps each other
+ * status code to a request that produces it.
  */
 export type Calls = Call & { readonly also?: Readonly<Record<number, Call>> }
 

@@ -63,8 +63,8 @@ import { TestVolumes } from './volumes.ts'
 
 export const WALL_MS = 1_700_000_000_000
 /**
- * How far the cluster's clock advances in each simulation step. This is longer than any delay in
- * the default settings.
+ * How far the cluster's clock advances in each simulation step. It is long enough for any default
+ * delay to expire within one step.
  */
 const STEP_MS = 10_000
 const STEPS_MAX = 200

@@ -74,7 +74,10 @@ export type Part<T> = T extends
   ? T
   : { readonly [K in keyof T]?: Part<T[K]> }
 
-/** Returns a published port that maps TCP port 8080 on all host addresses to a task's port 80. */
+/**
+ * Returns a published TCP port. It listens on port 8080 of every host address, and forwards to port
+ * 80 of a task.
+ */
 export function publishedPort(part: Partial<PublishedPort> = {}): PublishedPort {
   return {
     ...{ protocol: 'tcp', publishedPort: 8_080, targetPort: 80, backends: ['172.28.0.2'] },
@@ -128,7 +131,8 @@ export function config(part: Part<Config> = {}): Config {
 }
 
 /**
- * Returns an overlay network with the allocator's fields filled in. The name defaults to the id.
+ * Returns an overlay network with the fields that the managers would allocate already filled in.
+ * The name defaults to the id.
  */
 export function network(part: Part<Network> = {}): Network {
   const id = part.id ?? 'net1'
@@ -331,8 +335,8 @@ const CLUSTER_DEFAULT: Cluster = {
 function build<T>(template: T, base: NoInfer<T>, parts: readonly Part<NoInfer<T>>[]): T {
   let built: unknown = base
   for (const part of parts) built = merged(template, built, part)
-  // The cast is safe, because every field that the test leaves out is filled in from the base
-  // object or the template.
+  // The cast is safe, because `merged` fills in every field that the test omitted. It takes the
+  // values from `base` or `template`.
   return frozen(built) as T
 }
 
@@ -343,8 +347,8 @@ function merged(template: unknown, base: unknown, part: unknown): unknown {
   const out: Record<string, unknown> = { ...from }
   for (const [key, value] of Object.entries(part))
     out[key] = merged(isMessage(template) ? template[key] : undefined, from[key], value)
-  // The base object lacks this message, so its defaults came from the template. Clear any nested
-  // messages that the test did not specify.
+  // The base object has no value for this message, so the template was copied instead. The template
+  // fills in every nested message, so clear those that the test did not ask for.
   if (from === template)
     for (const [key, value] of Object.entries(from))
       if (!(key in part) && isMessage(value)) out[key] = undefined

@@ -65,8 +65,8 @@ export class TestBuilding implements ImageBuilding, ImageBuild {
   }
 
   async listSteps(): Promise<ReadonlyMap<string, BuildImage>> {
-    // Reverse the intermediate images, so that tests cannot rely on creation order. The real image
-    // store does not guarantee that order.
+    // Return the intermediate images in reverse order, so that tests cannot depend on getting them
+    // in creation order. The real image store makes no such guarantee.
     const images = this.steps.map(({ name, key, id }, at) => ({
       name,
       labels: new Map([[STEP_LABEL, `${key} ${id} ${at}`]]),

@@ -1,7 +1,8 @@
 /**
  * A fake buildx client for tests that cannot use the real plugin. It makes the same calls as buildx
  * 0.34 with its default driver. It connects through the HTTP API, and serves files and secrets over
- * a BuildKit session. When the node requests a path, the client treats it as a prefix.
+ * a BuildKit session. When the node requests a path, the client offers every file whose path starts
+ * with it.
  */
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
@@ -58,7 +59,7 @@ export class BuildxClient {
   readonly control: Client<typeof controlService>
   /** The paths of the files whose contents the node requested. */
   readonly sent: string[] = []
-  /** The exclude patterns from the node's file requests. */
+  /** The file patterns that the node asked to exclude when it requested files from this client. */
   readonly excluded: Set<string> = new Set()
   readonly #socket: string
   readonly #gateway: Client<typeof lLBBridgeService>
@@ -67,8 +68,8 @@ export class BuildxClient {
   /** `socket` is the path of the API's socket. */
   constructor(socket: string) {
     this.#socket = socket
-    // grpc-js can only dial an address, so a relay socket forwards its connections to upgraded HTTP
-    // connections of the API.
+    // The API serves gRPC over upgraded HTTP connections, but grpc-js can only dial an address. So
+    // grpc-js dials this relay socket, which forwards each connection to the API.
     const relay = createServer(async (near) => link(near, await this.upgrade('/grpc', {})))
     relay.listen(`${socket}.grpc`)
     const channel = newChannel(`unix:${socket}.grpc`, { credentials: { kind: 'insecure' } })

@@ -3,7 +3,7 @@
  * reference model of the store, made of plain maps that are copied on every change.
  *
  * Ids and service names come from small pools, so that objects change often and names are reused.
- * Objects are never renamed, because the API does not allow it. The store also could not apply a
+ * Objects are never renamed, because the API does not allow it. Besides, the store cannot apply a
  * log entry that moves a name from one object to another.
  */
 import fc from 'fast-check'
@@ -98,8 +98,8 @@ export function changeFor(view: View, wish: Wish): Change | undefined {
       return isFree(view, wish.table, id, name) ? { kind, table: 'networks', object } : undefined
     }
     case 'stacks':
-      // Generates no updates for an existing stack revision, because revisions are normally
-      // immutable.
+      // A stack revision is normally immutable, so no change is generated if the revision already
+      // exists.
       return isThere
         ? undefined
         : { kind, table: 'stacks', object: stack({ id, revision: wish.id + 1 }) }

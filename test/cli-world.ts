@@ -162,8 +162,8 @@ export class ScriptedDaemon {
       response.writeHead(status)
       response.end(Buffer.isBuffer(body) || body === undefined ? body : JSON.stringify(body))
     }
-    // The CLI sends an `Expect` header with requests for other nodes. Node.js emits
-    // `checkExpectation` for these requests, so that event needs the same handler.
+    // The CLI adds an `Expect` header to requests that target another node. For such requests,
+    // Node.js emits `checkExpectation` instead of `request`, so both events need the handler.
     this.#server = createServer(onRequest).on('checkExpectation', onRequest)
   }
 

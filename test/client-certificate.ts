@@ -1,6 +1,6 @@
 /**
- * Issues certificates for the HTTP API's TLS tests. They can have any subject, work for both
- * servers and clients on loopback, and are signed by a separate CA rather than the cluster's.
+ * Issues certificates for the HTTP API's TLS tests. A test can choose any subject. Each certificate
+ * is valid for both servers and clients on loopback. A test CA signs them, not the cluster's CA.
  */
 import { webcrypto } from 'node:crypto'
 import 'reflect-metadata'

@@ -37,8 +37,8 @@ afterEach(async () => {
 })
 
 /**
- * Returns the claims for a node certificate signed by a manager whose clock is `aheadDays` days
- * fast.
+ * Returns the contents of a node certificate, as issued by a manager whose clock is `aheadDays`
+ * days fast.
  */
 function claimsAt(
   aheadDays: number,
@@ -93,9 +93,9 @@ async function managerAt(aheadDays: number): Promise<string> {
 }
 
 /**
- * Renews a node's certificate against managers whose clocks are off by `clocksDays` days each.
- * Returns the clock offset of the manager that signed the accepted certificate. If no certificate
- * was accepted, returns the error code.
+ * Renews a node's certificate against several managers. `clocksDays` gives each manager's clock
+ * offset in days. Returns the offset of the manager whose certificate the node accepted, or the
+ * error code if the renewal failed.
  */
 async function renewedAt(heldDays: number, clocksDays: readonly number[]): Promise<unknown> {
   const held = claimsAt(heldDays)

@@ -72,15 +72,15 @@ export async function requestCertificate(options: {
 }
 
 /**
- * Requests a new certificate that carries this node's desired role. A manager's clock may be wrong,
- * so managers are tried in turn. The first certificate that is valid and not yet due for renewal is
- * accepted.
+ * Requests a new certificate that carries this node's desired role. A manager with a wrong clock
+ * may issue an unusable certificate, so the managers are tried in turn. The first certificate that
+ * is valid and not yet due for renewal is accepted.
  *
- * If there is no such certificate, the valid one that expires last is used. It must improve on the
- * current certificate (`held`) by having a different role or a later expiry. Otherwise this
- * function throws.
+ * If there is none, the fallback is the valid certificate that expires last. The fallback must have
+ * a different role or a later expiry than the current certificate (`held`). Otherwise this function
+ * throws.
  *
- * A manager that cannot reach any other manager signs its own certificate.
+ * If this node is a manager and cannot reach any other manager, it signs its own certificate.
  */
 export async function renewCertificate(options: {
   readonly managers: readonly string[]
@@ -160,8 +160,8 @@ async function fetchRoot(addr: string, digest: string): Promise<string> {
       .getRootCertificate({}, { deadlineMs: CALL_MS })
       .catch((cause: unknown) => {
         if (!(cause instanceof SwarmError && cause.code === 'unimplemented')) throw cause
-        // The node does not implement this gRPC call, so it must be a worker. Workers also listen
-        // on the cluster port, but only to send images to other nodes.
+        // The remote node does not implement this gRPC call, so it must be a worker. Workers listen
+        // on the same port as managers, but only to send images to other nodes.
         throw new SwarmError('unavailable', `${addr} is not a manager`, { cause })
       })
     if (digestOf(certificatePem) !== digest)
@@ -213,8 +213,8 @@ export function askManagers<T>(
 }
 
 /**
- * An `isFinal` callback that always moves on to the next manager after a refusal. The refusing
- * manager may have stale data, or may not know yet that it was removed from the cluster.
+ * Treats no refusal as final, so the caller always tries the next manager. A manager may refuse
+ * wrongly because its data is stale, or because it does not know yet that it was removed.
  */
 function neverFinal(): boolean {
   return false

@@ -25,9 +25,9 @@ import { ManagerRole } from '../manager/manager-role.ts'
 import type { GroupMember } from './group-member.ts'
 
 /**
- * The maximum number of state changes that are queued for a watcher between two rounds of the main
- * loop. On overflow, the watcher must reload the whole cluster state. Normal load stays far below
- * this limit.
+ * The maximum number of state changes that can be queued for watchers during one iteration of the
+ * main loop. If the queue overflows, watchers must reload the whole cluster state. Normal load
+ * stays far below this limit.
  */
 const WATCHED_EVENTS_MAX = 20_000
 /** Tells watchers that the whole cluster state was replaced and must be reloaded. */
@@ -134,8 +134,8 @@ export class LocalManager {
       images: images?.server,
     })
     this.#role = role
-    // The manager starts with an empty state and then loads it from the Raft log, so watchers must
-    // reload everything.
+    // Tell watchers to reload everything, because the manager rebuilds its state from the Raft log
+    // when it starts.
     this.#tellWatchers(role, RESET)
     const feed = role.shell.subscribe({ eventsMax: WATCHED_EVENTS_MAX })
     role.shell.watch((changes, view) => {
@@ -186,8 +186,8 @@ export class LocalManager {
   }
 
   /**
-   * Records that this manager must stop because `force-new-cluster` has replaced its Raft group.
-   * `epoch` is the new group's generation number.
+   * Records that this manager must stop, because `force-new-cluster` has created a new Raft group
+   * without it. `epoch` is the new group's generation number.
    */
   shutOut(epoch: number): void {
     if (this.isShutOut) return
@@ -197,8 +197,8 @@ export class LocalManager {
   }
 
   /**
-   * Returns an explanation for the user if `force-new-cluster` has replaced this manager's Raft
-   * group, and undefined otherwise.
+   * If this manager was left out of a new cluster created by `force-new-cluster`, returns a message
+   * that explains this to the user. Otherwise returns undefined.
    */
   findShutOutReason(): string | undefined {
     const { epoch = 0, shutOutBy = 0 } = this.#options.identity.present?.record ?? {}

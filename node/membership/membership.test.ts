@@ -1,6 +1,9 @@
 /**
- * Tests what a leaderless manager concludes after asking another manager about its Raft membership:
- * it is still a member, it was removed, or `force-new-cluster` has created a group without it.
+ * A manager that has no leader asks another manager whether it is still a Raft member. These tests
+ * cover the three possible outcomes:
+ * - It is still a member.
+ * - It was removed.
+ * - `force-new-cluster` has created a new group without it.
  */
 import { expect, test } from 'vitest'
 import { judgeMembership } from './membership.ts'

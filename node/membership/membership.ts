@@ -1,25 +1,26 @@
 /**
- * A manager without a leader asks the other managers whether it is still a Raft member. This file
- * interprets the answer, depending on which Raft group it comes from:
- * - The manager's own group: only this answer can end the membership.
- * - A newer group, created by `force-new-cluster`: the manager stops. It keeps its log, which may
- *   be the only copy of some data (docs/disasters.md).
- * - An older group: the answer is ignored.
+ * A manager that has no leader asks another manager whether it is still a Raft member. This file
+ * interprets the answer. `force-new-cluster` replaces the Raft group with a new one, so the two
+ * managers may be in different groups:
+ * - If both are in the same group, the answer decides whether the asking manager was removed.
+ * - If the responder's group has replaced the asking manager's, the asking manager stops. It keeps
+ *   its log, which may be the only copy of some data (docs/disasters.md).
+ * - If the responder's group is the obsolete one, the answer is ignored.
  *
  * `role-changes.ts` and the simulator act on the result.
  */
 
 export type MembershipVerdict =
   /**
-   * The manager keeps running, because no other manager has reported that it is no longer a Raft
-   * member.
+   * The manager keeps running, because the other manager's answer does not show that it was removed
+   * from the Raft group.
    */
   | 'stays'
   /** The manager was removed from its Raft group, and must rejoin with an empty log. */
   | 'removed'
   /**
-   * `force-new-cluster` has replaced the manager's Raft group with a new one that does not include
-   * this manager.
+   * This manager belongs to an obsolete Raft group. Another manager ran `force-new-cluster`, which
+   * created a new group without this manager.
    */
   | 'shut-out'
 

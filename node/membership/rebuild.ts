@@ -1,9 +1,12 @@
 /**
  * Replaces a manager's damaged or outdated Raft log with a copy from the other managers (`tsswarm
- * daemon --rebuild`, docs/disasters.md). First the Raft group gives the manager a new Raft id. This
- * step needs a leader, and if it fails, nothing changes. Only then is the old log renamed. It is
- * never deleted. After a crash, the user can rerun the command. `manager/member-join.ts` decides
- * whether the group accepts the new member.
+ * daemon --rebuild`, docs/disasters.md). There are two steps:
+ * 1. The Raft group gives the manager a new Raft id. This needs a leader. If it fails, nothing
+ *    changes.
+ * 2. The old log is moved aside. It is never deleted.
+ *
+ * After a crash, the user can rerun the command. `manager/member-join.ts` decides whether the group
+ * accepts the new member.
  */
 import { closeSync, existsSync, fsyncSync, openSync, renameSync } from 'node:fs'
 import { join } from 'node:path'

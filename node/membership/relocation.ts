@@ -1,13 +1,12 @@
 /**
  * Detects changes to this node's address, for example after a new DHCP lease or a move to another
  * network. The daemon checks at startup and while it runs, and notifies the managers
- * (`role-changes.ts`). The first rule that applies determines the address:
- * 1. Use the daemon's `--advertise-addr` setting. Skip this rule if the user gave `init` or `join`
- *    a different address and has not changed the setting since.
- * 2. Keep the saved address if a network interface still has it.
- * 3. Use the new address of the interface that used to have the saved one.
- * 4. Keep the saved address. This covers a node behind NAT, whose address was never on an
- *    interface.
+ * (`role-changes.ts`). It uses the first of these addresses that applies:
+ * 1. The daemon's `--advertise-addr` setting, unless it is overridden. Passing another address to
+ *    `init` or `join` overrides the setting until the user changes it.
+ * 2. The saved address, if a network interface still has it.
+ * 3. The new address of the interface that used to have the saved address.
+ * 4. The saved address, even though no interface has it. This covers a node behind NAT.
  */
 import { isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
@@ -18,8 +17,9 @@ import { resolveAdvertise } from './advertise.ts'
 type Interfaces = ReturnType<typeof networkInterfaces>
 
 /**
- * Returns the updates to the node's saved record after an address change, or undefined if none are
- * needed. `setting` is the value of `--advertise-addr`, or an empty string.
+ * Checks whether the node's address has changed. Returns the fields to update in the node's saved
+ * record, or undefined if there are none. `setting` is the value of `--advertise-addr`, or an empty
+ * string if it is not set.
  */
 export function findRelocation(
   record: NodeRecord,
@@ -32,14 +32,15 @@ export function findRelocation(
 }
 
 /**
- * Checks whether `init` or `join` overrode the daemon's current `--advertise-addr` setting. Returns
- * the setting if so, and an empty string otherwise.
+ * The user may give `init` or `join` an address that overrides the daemon's `--advertise-addr`
+ * setting. Returns `setting` if that override still applies, and an empty string otherwise.
  */
 function findOverridden(record: NodeRecord, setting: string, interfaces: Interfaces): string {
   if (record.overriddenSetting !== undefined)
     return record.overriddenSetting === setting ? setting : ''
-  // Records in the format of tsswarm 0.1.0 lack `overriddenSetting`. Assume an override if the
-  // saved address differs from the setting and is still on a network interface.
+  // tsswarm 0.1.0 did not record whether `init` or `join` overrode the setting. Assume that it was
+  // overridden if the saved address differs from the setting and still exists on a network
+  // interface.
   const isPresent = linkOf(parseAddress(record.advertiseAddr, 0).host, interfaces) !== undefined
   const isOther = findAdvertised(record, setting, interfaces) !== record.advertiseAddr
   return isPresent && isOther ? setting : ''

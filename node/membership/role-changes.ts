@@ -80,14 +80,14 @@ export class RoleChanges {
    */
   async look(isActive: boolean): Promise<void> {
     const { identity, manager, loop } = this.#options
-    // Exchanges addresses with the other managers first, because a freshly started manager may need
-    // their current addresses to find a leader.
+    // Exchange addresses with the other managers even if this node is not active yet. A manager
+    // that has just started may need their current addresses to find a leader.
     if (manager.role !== undefined && identity.present !== undefined)
       this.#addresses.look(manager.role, identity.present)
     if (!isActive) return
     this.relocate()
-    // Applying the cluster's autolock setting fails while there is no leader. The error is ignored,
-    // because the next call of `look` retries.
+    // Applies the cluster's autolock setting. This fails while there is no leader. The error is
+    // ignored, because this method runs periodically and will try again.
     manager.followLock().catch(() => undefined)
     this.#askIfMember()
     if (this.#isChanging || this.nextStep() === undefined) return

@@ -1,12 +1,15 @@
 /**
- * RoleFollower chooses a node's next step toward its desired role, until its certificate, Raft
- * membership and log all match that role. It has no side effects. Each step depends only on the
- * current state, so the node resumes at the right step after a crash. `role-changes.ts` and the
- * simulator carry out the steps.
+ * RoleFollower chooses a node's next step toward its desired role. It is done when the node's
+ * certificate, Raft membership and log all match that role. It has no side effects:
+ * `role-changes.ts` and the simulator carry out the steps. Each step depends only on the current
+ * state, so the node resumes at the right step after a crash.
  *
  *   promoted:  renew ─▶ join-and-start
- *   removed:   stop ─▶ forget-member ─▶ join-and-start   (demoted and promoted before it noticed)
- *   demoted:   renew ─▶ stop ─▶ forget-member            (even if detected only through a refusal)
+ *   removed:   stop ─▶ forget-member ─▶ join-and-start
+ *   demoted:   renew ─▶ stop ─▶ forget-member
+ *
+ * "Removed" means that the node was demoted and promoted again before it noticed. The steps for
+ * "demoted" also apply if the node learns of its demotion only from a refused request.
  */
 import type { Code } from '../../lib/errors.ts'
 import { type Life, renewalMs } from '../../manager/ca/certificate-life.ts'
@@ -16,8 +19,9 @@ import type { NodeChange } from '../../proto/gen/dispatcher.ts'
 /** How long to wait before retrying a failed certificate renewal. */
 const RENEW_RETRY_MS = 5_000
 /**
- * The minimum interval between routine certificate renewals. If this node's clock is far off from a
- * manager's, even a new certificate may look expired, which would cause a renewal loop.
+ * The minimum interval between routine certificate renewals. If this node's clock is far off from
+ * the signing manager's, even a new certificate may look expired. Without this limit, the node
+ * would then renew in a loop.
  */
 const RENEW_AGAIN_MS = 600_000
 /**
@@ -35,7 +39,10 @@ export type RoleFacts = {
   readonly hasLog: boolean
   /** Whether a manager runs in this process. */
   readonly isManager: boolean
-  /** Whether `force-new-cluster` has replaced this node's Raft group with a newer one. */
+  /**
+   * Whether this node's Raft group is obsolete, because another manager has run
+   * `force-new-cluster`.
+   */
   readonly isShutOut?: boolean
 }
 
@@ -62,8 +69,8 @@ export class RoleFollower {
    */
   #wanted: Wanted | undefined
   /**
-   * A copy of the node's desired role from when the current certificate renewal began. Undefined if
-   * no renewal is in progress.
+   * The value that `#wanted` had when the current certificate renewal began. Undefined if no
+   * renewal is in progress.
    */
   #renewing: Wanted | undefined
   /**
@@ -77,21 +84,21 @@ export class RoleFollower {
    */
   #isShutOut = false
   /**
-   * Whether this manager may delete its old Raft log after `force-new-cluster` has replaced its
-   * group. Set when the node is demoted. It stays set if the node is promoted again.
+   * Whether this manager may delete its Raft log, which is obsolete after `force-new-cluster` on
+   * another manager. Demoting the node sets this flag, and promoting it again does not clear it.
    */
   #isLogGivenUp = false
   /**
-   * The start of the wait before this manager next asks whether it is still a Raft member, in
-   * wall-clock time. Set when the leader is lost, and again each time the manager asks. Undefined
+   * When this manager lost its leader, or when it last asked whether it is still a Raft member,
+   * whichever is later. The delay before it asks again counts from this wall-clock time. Undefined
    * while there is a leader.
    */
   #aloneSinceMs: number | undefined
   /** When the certificate is due for routine renewal, in wall-clock time. */
   #renewAtMs = Number.POSITIVE_INFINITY
   /**
-   * When this node first saw a request to renew its certificate with the same role, in wall-clock
-   * time.
+   * When this node first saw a certificate renewal request that does not change its role, in
+   * wall-clock time.
    */
   #toRenewSinceMs: number | undefined
   /**
@@ -139,9 +146,9 @@ export class RoleFollower {
       this.#renewing = this.#wanted
       return 'renew'
     }
-    // Do not start a manager whose Raft group was replaced by `force-new-cluster` (`isShutOut`).
-    // Its log may be the only copy of some data, so it is kept until an operator intervenes
-    // (docs/disasters.md).
+    // `isShutOut` means that `force-new-cluster` created a new Raft group without this manager, so
+    // the manager must not start. Its log may hold the only copy of some data, and is kept until an
+    // operator intervenes (docs/disasters.md).
     if (claims.role === 'worker' || isManager || isShutOut) return undefined
     return raftId === 0 || !hasLog ? 'join-and-start' : 'start'
   }
@@ -170,9 +177,9 @@ export class RoleFollower {
   }
 
   /**
-   * Handles a refusal from another manager, after this node asked whether it is still a Raft
-   * member. Only managers may ask that, so `permission-denied` means that this node was demoted.
-   * Its next step is then to request a worker certificate.
+   * Called when another manager refuses to say whether this node is still a Raft member. Only
+   * managers may ask that question, so `permission-denied` means that this node was demoted. The
+   * node then requests a worker certificate.
    */
   refused(code: Code): void {
     if (code === 'permission-denied') this.#wanted ??= { role: 'worker', renewCertificate: true }
@@ -207,8 +214,8 @@ export class RoleFollower {
 
   /**
    * Whether it is time for a certificate renewal that the managers requested. After a role change,
-   * the node renews immediately. After a root rotation, each node waits for a different time, so
-   * that the renewals do not overload the managers.
+   * the node renews immediately. After a root CA rotation, each node first waits for its own delay,
+   * so that the renewals do not overload the managers.
    */
   #isAnotherWanted(role: CertificateClaims['role'], wallMs: number): boolean {
     const wanted = this.#wanted

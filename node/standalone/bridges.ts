@@ -48,9 +48,11 @@ export class Bridges {
   }
 
   /**
-   * Creates a node-local network. The caller must ensure that the name is unused. The new subnet
-   * must not overlap any existing network, including one whose file is damaged. The addresses in
-   * use on such a network are taken from `containers`, which lists all containers on this node.
+   * Creates a node-local network. The caller must ensure that the name is unused.
+   *
+   * The new subnet must not overlap any existing network. If a network's file is damaged, its
+   * subnet is unknown, so the addresses of its containers are avoided instead. For that purpose,
+   * `containers` lists all containers on this node.
    */
   create(spec: NetworkSpec, containers: readonly StandaloneContainer[]): Network {
     const { runtime, files } = this.#options

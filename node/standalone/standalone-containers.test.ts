@@ -438,7 +438,8 @@ test('no other container or network gets the addresses of a container whose file
   expect(other.task?.networks[0]?.networkId).toBe(networkId)
   expect(other.task?.networks[0]).not.toEqual(task?.networks[0])
 
-  // The old network's file is damaged too, but a new network still must not reuse its subnet.
+  // A new network must not reuse the old network's subnet, even though the old network's file is
+  // damaged.
   const last = newTestStandalone(runtime, files)
   await last.open()
   expect(last.createNetwork(emptyNetworkSpec).ipam[0]?.subnet).not.toBe(ipam[0]?.subnet)

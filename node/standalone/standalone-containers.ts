@@ -126,8 +126,8 @@ export class NodeStandalone implements StandaloneContainers {
    */
   async open(): Promise<void> {
     const { runtime, files, log } = this.#options
-    // Buffers exit events that arrive while the runtime's containers are being listed. They are
-    // applied afterwards, because the list may still show those containers as running.
+    // Buffer the exit events that arrive while the containers are being listed, and apply them
+    // afterward. Otherwise a stale entry in the list could mark an exited container as running.
     const early: Exit[] = []
     let isLoaded = false
     runtime.standalone.watch((exit) => {
@@ -160,9 +160,9 @@ export class NodeStandalone implements StandaloneContainers {
       this.#planned.set(id, container)
       this.#options.places.hold(container)
     }
-    // Set up networking if the node has any `docker run` containers or local networks. This step
-    // also passes each container's name servers to the DNS resolver. It is therefore needed even if
-    // the containers use only swarm networks.
+    // Set up networking if the node has any `docker run` containers or local networks. Even
+    // containers that use only swarm networks need this step, because it also passes their name
+    // servers to the DNS resolver.
     const all = this.#listPlanned()
     if (this.listNetworks().length + all.length > 0)
       await this.#options.bridges.tell(all).catch((error: unknown) => {
@@ -507,9 +507,10 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Frees the static IP addresses that container `id` requests, by taking them away from stopped
-   * containers. As in Docker, a stopped container has no claim to its address. This method locks
-   * those containers, so the caller must not hold any container's lock.
+   * Container `id` may request static IP addresses that stopped containers still hold. This method
+   * takes those addresses away from them, because a stopped container has no claim to its address,
+   * as in Docker. It locks each of those containers, so the caller must not hold any container's
+   * lock.
    */
   async #reclaim(id: string, endpoints: readonly WantedEndpoint[]): Promise<void> {
     for (const endpoint of endpoints.filter(({ ofSwarm }) => !ofSwarm))
@@ -539,8 +540,9 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Allocates the container's addresses on these networks. If a requested static address is held by
-   * another container, allocation on that network is deferred until the container starts.
+   * Allocates the container's addresses on the networks in `endpoints`. Another container may
+   * already hold a requested static address. In that case, allocation on that network waits until
+   * this container starts.
    */
   #place(
     container: StandaloneContainer,
@@ -578,8 +580,8 @@ export class NodeStandalone implements StandaloneContainers {
       const { options = emptyStandaloneOptions } = container
       const task = withLiveLinks(container, this.list())
       this.#planned.set(container.id, container)
-      // A network must be set up on the host before the container joins it, and must stay until the
-      // container has left it. So at this point both the old and the new networks are set up.
+      // Set up both the container's old and new networks on the host. The new ones must exist
+      // before the container joins them. The old ones must remain until it has left them.
       await bridges.tell(this.#listPlanned())
       await runtime.standalone.connect(withJoined(task), options)
       this.#change(held, { ...container, status: held.status })
@@ -642,8 +644,9 @@ export class NodeStandalone implements StandaloneContainers {
       this.#options.log.error({ container: held.container.id }, 'files of a container are gone')
       this.#setStatus(held, afterFailure(status, { exitCode: status.exitCode, error }))
     } else if (found.state === 'running') {
-      // The previous daemon started this container but exited before saving that fact, so the start
-      // is recorded now.
+      // The container may be running although its record says otherwise. This happens if the daemon
+      // exited after starting the container, but before saving the record. In that case, record the
+      // start now.
       if (!isAlive(status)) {
         const hasCheck = findCheckOf(held.container, found.imageCheck) !== undefined
         const run = { wallMs: Date.now(), isByUser: false, hasCheck }
@@ -657,8 +660,8 @@ export class NodeStandalone implements StandaloneContainers {
   async #startAll(): Promise<void> {
     const all = [...this.#held.values()]
     const due = all.filter(({ container }) => mustStartWithDaemon(container))
-    // Mark all due containers as restarting before starting the first one. Users can then stop or
-    // remove a container that is still waiting for its turn.
+    // The containers start one at a time, so first mark all of them as restarting. A user can then
+    // stop or remove a container that is still waiting for its turn.
     for (const held of due)
       this.#setStatus(held, { ...held.status, state: 'restarting', stopped: false })
     for (const { id } of inStartOrder(due.map(({ container }) => container))) {
@@ -713,8 +716,8 @@ export class NodeStandalone implements StandaloneContainers {
       this.#tell(held, 'start')
     } catch (cause) {
       const failure = newStartFailure(cause, held.container, this.list())
-      // Record the failed start, unless a user caused it by stopping or removing the container
-      // while it waited for an address.
+      // Record the failed start, unless a user caused the failure. That happens if the user stops
+      // or removes the container while it is waiting for an address.
       if (!held.isEnding) this.#setStatus(held, afterFailure(held.status, failure))
       await this.#unlink(held)
       if (held.isEnding) return
@@ -737,8 +740,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Cancels a container's scheduled restart. Returns false if none is scheduled, or if it is too
-   * late and the container is running again.
+   * Cancels a container's scheduled restart. Returns false if no restart was scheduled, or if the
+   * container has already started again.
    */
   async #cancelRestart(held: HeldContainer): Promise<boolean> {
     if (held.status.state !== 'restarting') return false
@@ -779,8 +782,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Schedules another attempt to start a container that needs an address from the managers.
-   * Attempts continue while the managers are unreachable.
+   * Schedules another attempt after a container on a swarm network has failed to start. The
+   * container needs an address from the managers, and they may be unreachable for a while.
    */
   #retry(held: HeldContainer): void {
     this.#setStatus(held, { ...held.status, state: 'restarting', stopped: false })
@@ -855,8 +858,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   async #findImageCheck(held: HeldContainer): Promise<Healthcheck | undefined> {
-    // Asks the runtime for the health check defined in the container's image. If the runtime does
-    // not respond, only the container's own health check settings apply.
+    // Asks the runtime for the health check defined in the container's image. If the request fails,
+    // the image is treated as having no health check.
     const list = await this.#options.runtime.list().catch(() => [])
     return list.find(({ taskId }) => taskId === held.container.id)?.imageCheck
   }
@@ -872,8 +875,8 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Updates the container's record in memory and on disk. If saving fails, the change lasts only
-   * until the daemon exits, and the next daemon reads the container's state from the runtime.
+   * Updates the container's record in memory and on disk. If saving fails, the change is lost when
+   * the daemon exits. After a restart, the daemon gets the container's state from the runtime.
    */
   #change(held: HeldContainer, container: StandaloneContainer): void {
     held.container = container
@@ -940,7 +943,7 @@ function withPrefix(prefix: string, check: () => void): void {
 
 /**
  * Builds a placeholder for a container whose record file is damaged. Only its id and addresses are
- * known. Swarm networks and local networks are told apart by the format of their ids.
+ * known. The format of a network's id shows whether it is a swarm network or a local one.
  */
 function newUnreadable(id: string, networks: readonly NetworkAddress[]): StandaloneContainer {
   const endpoints = networks.map(({ networkId }) => {

@@ -1,7 +1,8 @@
 /**
  * SwarmPlaces obtains IP addresses from the managers for `docker run` containers on swarm networks.
- * To request addresses, it adds the container to the node description that is sent to the managers.
- * The container waits until the addresses are assigned, and keeps them until it leaves the network.
+ * It requests them by listing the container in the description that this node reports to the
+ * managers. The container waits until its addresses are assigned, and keeps them until it leaves
+ * the network.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { listAttachments } from '../../agent/attachments.ts'
@@ -45,9 +46,9 @@ export class SwarmPlaces {
   }
 
   /**
-   * Checks that the node description would still be valid with this container added, and throws a
-   * SwarmError if not. The managers reject an invalid description as a whole, which would stop the
-   * node from running any tasks.
+   * Throws a SwarmError if the managers would reject this container's network attachments. The node
+   * sends them as part of its node description. One invalid attachment would get the whole
+   * description rejected, and the node could then run no tasks.
    */
   check(container: StandaloneContainer): void {
     const others = [...this.#wanted].flatMap(([id, own]) => (id === container.id ? [] : own))
@@ -76,8 +77,8 @@ export class SwarmPlaces {
 
   /**
    * Waits for the managers to assign the container an address on each of its swarm networks.
-   * Returns the addresses in the same order as the container's networks. Throws a SwarmError if no
-   * address is assigned, or if the container leaves its networks during the wait.
+   * Returns the addresses in the same order as the networks. Throws a SwarmError if the wait times
+   * out, or if the container leaves the networks in the meantime.
    */
   async join(container: StandaloneContainer): Promise<readonly NetworkAddress[]> {
     this.check(container)

@@ -38,8 +38,8 @@ type Follower = {
   state: 'waiting' | 'opening' | 'open'
   stream: ContainerStream | undefined
   /**
-   * The meaning depends on `state`. In `waiting`, this is the time of the next connection attempt.
-   * In `open`, it is the deadline for the node's next usage report.
+   * While `state` is `waiting`, this is the time of the next connection attempt. While it is
+   * `open`, this is the deadline for the node's next usage report.
    */
   dueMs: number
   failures: number
@@ -92,8 +92,8 @@ export class UsageCollector {
     const all = [...this.#followers]
     const opening = all.filter(([, { state }]) => state === 'opening').length
     const due = all.filter(([, { state, dueMs }]) => state === 'waiting' && dueMs <= this.#nowMs)
-    // Connects to the most overdue nodes first, so that retries of unresponsive nodes cannot starve
-    // the others.
+    // Connect first to the nodes that have waited longest, so that repeated attempts to reach
+    // unresponsive nodes cannot starve the others.
     due.sort(([, left], [, right]) => left.dueMs - right.dueMs)
     for (const [id, follower] of due.slice(0, Math.max(0, OPENING_MAX - opening)))
       void this.#follow(id, follower)

@@ -17,8 +17,8 @@ export const REPORT_MS = 10_000
 /** How long a usage measurement is cached, so that all managers get the same one. */
 const REUSE_MS = REPORT_MS - 1_000
 /**
- * The gap between the first two readings of the CPU counters. CPU usage is the difference between
- * two readings, so the first report has to wait this long.
+ * The time between the first two readings of the CPU counters. CPU usage is computed from the
+ * difference between two readings, so the first usage report is delayed by this much.
  */
 const FIRST_INTERVAL_MS = 1_000
 
@@ -102,7 +102,8 @@ export function compareReadings(
   before: Reading,
   after: Reading,
 ): Pick<NodeUsage, 'millicores' | 'services'> {
-  // One microsecond of CPU time per millisecond equals one millicore.
+  // A millicore is one microsecond of CPU time per elapsed millisecond, so the division needs no
+  // scaling.
   const toMillicores = (us: number): number =>
     Math.round(Math.max(0, us) / Math.max(1, after.atMs - before.atMs))
   const services = new Map<string, ServiceUsage>()

@@ -1,7 +1,7 @@
 /**
- * Finds the docker CLIs installed on this machine, and runs shell commands in which `docker` is one
- * of them. Tests first record a command's output against a real Docker Engine, and later compare it
- * with the output against tsswarm.
+ * Finds the docker CLI versions installed on this machine, and runs shell commands with a chosen
+ * version as `docker`. Tests record a command's output from a real Docker Engine, and later compare
+ * tsswarm's output with the recording.
  *
  * Both runs must use the same API version, because the CLI's requests and output depend on it. They
  * use 1.41, the newest version that the recorded Engine supports.

@@ -77,9 +77,10 @@ describe.runIf(isInstalled)('docker', { timeout: 60_000 }, () => {
       return plan.out.trim().split('\n')
     }
     try {
-      // `docker stack deploy` does not send the dependencies between services, so tsswarm's first
-      // plan lists them as a change. tsswarm then deploys them. The second plan checks that another
-      // `docker stack deploy` has not removed them.
+      // Each `both()` call deploys the stack with docker, gets tsswarm's plan, and then deploys
+      // with tsswarm. Docker does not send the dependencies between services, so the first plan
+      // must add them. The second plan must be empty, which shows that deploying with docker did
+      // not remove them.
       expect(await both()).toEqual([
         '~ service shop_api',
         '    Dependencies: nothing -> {"Service":"shop_db","Condition":"started"}',

@@ -3,8 +3,9 @@
  * network namespace, host name and mounts, so the machine's networks stay unchanged. A virtual link
  * connects the two.
  *
- * They share a PID namespace whose first process exits when its stdin closes. That kills both
- * Engines, so they never outlive the recorder, even if it is killed.
+ * Both Engines run in one PID namespace, whose PID 1 exits when the recording process closes its
+ * stdin. The kernel then kills the Engines. They therefore never outlive the recording process,
+ * even if that process is killed.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'

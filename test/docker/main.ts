@@ -61,8 +61,9 @@ async function record(
 }
 
 /**
- * Adds the newly recorded output to one command of a transcript. The output of the newest docker
- * CLI is always kept. The output of an older CLI is kept only if it differs.
+ * Returns one command of a transcript (a recorded docker CLI session) with its new output filled
+ * in. The newest CLI version's output is always stored. An older version's output is stored only if
+ * it differs.
  */
 function withOutputs(
   step: Step,

@@ -96,8 +96,8 @@ export async function replay(
     for (const { command } of steps) outputs.push(newOutput(await run(command), VERSION))
     return { outputs, faults }
   } catch (error) {
-    // An invalid reply may be what caused the timeout, so the timeout is reported only if all
-    // replies were valid.
+    // A command has failed to finish, for example by timing out. An invalid API reply may be the
+    // cause, so if there were any, report those instead.
     if (faults.length === 0) throw error
     return { outputs: [], faults }
   } finally {

@@ -46,8 +46,8 @@ export const differences: readonly Difference[] = listDifferences(
 )
 
 /**
- * Returns every pair of a transcript (a recorded docker CLI session) and an installed CLI version
- * that it was recorded with.
+ * Lists the runs to replay. Each run pairs a transcript (a recorded docker CLI session) with an
+ * installed CLI version. A version is used only if the transcript was recorded with it.
  */
 export function listRuns(): readonly (NamedTranscript & { readonly client: Client })[] {
   const clients = findClients()

@@ -1,7 +1,9 @@
 /**
- * Tests access control with real daemons and the docker CLI. It covers a token scoped to one stack,
- * that token's Docker context, root certificate rotation, the nodes' gRPC ports, and the audit logs
- * of two nodes.
+ * Tests access control with real daemons and the docker CLI. The tests cover:
+ * - a token that is limited to one stack, and its Docker context
+ * - root certificate rotation
+ * - the nodes' gRPC ports
+ * - the audit logs of two nodes
  */
 import { execFile, spawn } from 'node:child_process'
 import { hash } from 'node:crypto'
@@ -52,8 +54,9 @@ function writeStack(settings: string): string {
 }
 
 /**
- * Calls a gRPC method on a node's port with a user's API token, and returns whether the call
- * reached the method. A closed connection counts as a refusal.
+ * Sends a gRPC call with a user's API token to the port that nodes use to talk to each other.
+ * Returns `reached` if the call got to the method. Returns `refused` otherwise, including if the
+ * connection is closed.
  */
 async function callNodePort(path: string, certificate: object): Promise<'refused' | 'reached'> {
   const options = { ...certificate, rejectUnauthorized: false }

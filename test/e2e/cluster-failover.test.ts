@@ -11,8 +11,8 @@ import { asJson, type Cluster, listConfigs, openCluster, Writer } from './cluste
 
 const WAIT_MS = 60_000
 /**
- * How long the test stalls the leader: long enough to lose leadership, but not long enough for its
- * node to be marked as down.
+ * How long the test stalls the leader. This is long enough for the manager to lose its leadership,
+ * but too short for its node to be marked as down.
  */
 const STALL_MS = 8_000
 let cluster: Cluster

@@ -243,7 +243,7 @@ export class Cluster {
     })
   }
 
-  /** Returns the leader's host. It queries all hosts, because one of them may be down. */
+  /** Returns the leader's host. It asks each host in turn, because some of them may be down. */
   async leader(): Promise<Host> {
     return waitFor('a leader', CONVERGE_MS, async () => {
       for (const host of this.hosts) {
@@ -354,7 +354,8 @@ export type ClusterOptions = Size & {
 
 /**
  * Starts a cluster. Each test file passes a unique `number`, so that files can run concurrently.
- * The last `strangers` hosts run a daemon but do not join the cluster.
+ * `strangers` is the number of hosts that run a daemon but do not join the cluster. They come last
+ * in the host list.
  */
 export async function openCluster(
   number: number,
@@ -513,8 +514,8 @@ export async function placesOf(
 }
 
 /**
- * Returns the name of the namespace that implements this network on the host. It exists as long as
- * a task on the host uses the network.
+ * Returns the name of the Linux network namespace that the host uses for this swarm network. The
+ * namespace exists only while a task on the host uses the network.
  */
 export async function segmentOf(cluster: Cluster, host: Host, network: string): Promise<string> {
   const id = String(

@@ -679,8 +679,8 @@ test('links that are placed during a copy to a volume do not redirect it', async
   for (const name of names) writeFileSync(join(folder, 'from', name), 'overwritten')
   writeFileSync(join(folder, 'victim'), 'as it was')
 
-  // Races the copy by planting symbolic links in its target folder. If the copy finishes before a
-  // link is planted, the test retries with a new copy.
+  // While the copy is running, plant symbolic links in its target folder. The copy may win this
+  // race and finish before any link is planted. In that case, try again with a new copy.
   const reason = await until(async () => {
     const to = mkdtempSync(join(folder, 'to-'))
     const copying = copyInto(world.host, { from: join(folder, 'from'), to, room: `${to}.room` })
@@ -887,8 +887,8 @@ test('a container gets the hosts, DNS, groups, sysctls, limits and OOM score of 
 
 test('an init forwards signals and reaps orphans', async () => {
   const task = await run(
-    // The subshell exits before its background child, so the container's PID 1 must reap the
-    // orphan.
+    // The subshell exits before its background child does. The child becomes an orphan, which the
+    // container's PID 1 must reap.
     'trap "echo got term; exit 3" TERM; (sleep 0.1 & echo $! > /pid) ; cat /proc/1/comm; ' +
       'while [ -e /proc/$(cat /pid) ]; do sleep 0.1; done; echo reaped; while :; do sleep 0.1; done',
     { init: true, stopGraceMs: 30_000 },
@@ -967,8 +967,8 @@ test('devices are added by path and by CDI name with their edits', async () => {
   const tryOut = (path: string, device: Partial<Device>): Promise<string> =>
     outputOf(
       `echo $ACME $(cat /acme/name); (: < ${path}) && echo read; (: > ${path}) && echo write`,
-      // The test device is the kernel log, and reading it requires CAP_SYSLOG. Grant that
-      // capability, so that any denied access must come from the device's cgroup rule.
+      // The test uses the kernel log as its device, and reading that requires CAP_SYSLOG. Grant the
+      // capability, so that only the device's cgroup rule can deny access.
       { capabilityAdd: ['SYSLOG'], devices: [{ ...emptyDevice, ...device }] },
     )
 
@@ -1022,8 +1022,9 @@ test('a container can share the PID and IPC namespaces of its node, and is pinne
   expect(shared).toBe(host.stdout.trim())
   expect(own.split('\n').slice(2)).toEqual(['1024', 'Cpus_allowed_list:\t0'])
   expect(await exitOf(parent)).toMatchObject({ exitCode: 143 })
-  // Check that the runtime also killed the container's child process. The kernel does that when PID
-  // 1 of a namespace exits, but this container shares the host's PID namespace.
+  // Check that the runtime also killed the container's child process. Normally the kernel does that
+  // when the container's PID 1 exits. It does not here, because this container shares the host's
+  // PID namespace.
   expect(() => readCgroup(parent, 'pids', 'cgroup.procs', 'cgroup.procs')).toThrow('ENOENT')
 })
 
@@ -1134,8 +1135,8 @@ test('a container writes directly into the keeper’s pipe, with any user', asyn
   })
   const pipes = join(world.paths.pipeDirectory, task.id)
   expect(said).toEqual([join(pipes, 'stdout'), 'again'])
-  // The keeper enlarges any pipe that fills up. This script reads each pipe's size with
-  // `fcntl(F_GETPIPE_SZ)`, which is command 1032.
+  // Check that the keeper (the process that stores container output) has enlarged the pipe that
+  // filled up. The Perl script prints each pipe's size. 1032 is the `fcntl` command `F_GETPIPE_SZ`.
   const ask = 'for (@ARGV) { open F, "+<", $_; print fcntl(F, 1032, 0), " " }'
   const argv = ['perl', '-e', ask, join(pipes, 'stdout'), join(pipes, 'stderr')]
   await until(async () => (await world.keeper.run(argv)).stdout === '65536 1048576 ')
@@ -1182,8 +1183,8 @@ test('an archive that is added to the folder later is imported', async () => {
 
 test('containers are listed although their records do not fit into one message', async () => {
   const client = newContainerdClient(world.host.facts.containerdAddress)
-  // These 20 containers have as much metadata in containerd as about 2,000 ordinary ones, so
-  // listing them exceeds the gRPC message size limit.
+  // Create 20 containers with oversized metadata, as much in total as about 2,000 ordinary
+  // containers have. A listing of them then exceeds the gRPC message size limit.
   const ids = Array.from({ length: 20 }, (_, at) => `large${String(at).padStart(20, '0')}`)
   const spec = { ...emptyAny, typeUrl: 'test', value: new Uint8Array(2 ** 20) }
   const runtimeName = { name: 'io.containerd.runc.v2', options: undefined }

@@ -112,7 +112,8 @@ test('a user finds out why services are not running', async () => {
 })
 
 test('a user watches a rollout, pauses it and rolls it back', async () => {
-  // The new tasks never become healthy, so the rollout gets stuck on its first slot.
+  // After the update, the new tasks never become healthy, so the rollout gets stuck on the first
+  // replica.
   const spec = serviceSpec({ name: 'api', replicas: 2 })
   const Healthcheck = {
     Test: ['CMD-SHELL', 'test -z "$BROKEN"'],

@@ -101,9 +101,9 @@ test('full-size packets pass, unless a link has a smaller MTU or VXLAN is blocke
   expect(ip('netns')).not.toContain(`ts-${hash}-`)
 
   ip('-n', bridge, 'link', 'set', name, 'mtu', '1400')
-  // The expected size is the link's MTU of 1400 bytes, minus 50 for the overlay header, plus 4 that
-  // a bridge allows for a VLAN tag. The lower MTU affects only one direction, so the other is not
-  // checked.
+  // The largest packet is 1,354 bytes: the link's MTU (1,400), minus the overlay header (50), plus
+  // the 4 extra bytes that a bridge allows for a VLAN tag. Only one direction is checked, because
+  // the lower MTU does not affect the other.
   expect((await probe())[0]).toBe(1_354)
   ip('-n', bridge, 'link', 'set', name, 'mtu', '1500')
 

@@ -14,9 +14,9 @@ const WAIT_MS = 120_000
 const SECOND = 1_000_000_000
 const STOP_AFTER_MS = 10_000
 /**
- * The time from a host's disconnection to the replacement of a fenced task (one that must never run
- * twice). The managers mark the node as down after 10 s. They then wait another 25.667 s, until the
- * agent is guaranteed to have stopped the old task.
+ * How long after a host is disconnected the managers replace a task that must never run twice. They
+ * mark the node as down after 10 s. They then wait another 25.667 s, by which time the agent is
+ * guaranteed to have stopped the old task.
  */
 const FENCE_MS = 25_667 + 10_000
 

@@ -43,8 +43,8 @@ beforeAll(async () => {
     ...{ hosts: 1, managers: 1, flags: ['--docker-engine', SOCKET] },
     prepare: async (made) => {
       host = made
-      // Docker sets the FORWARD policy to drop only if it has to enable IP forwarding itself. The
-      // test needs this policy, so it disables forwarding before Docker starts.
+      // The test needs Docker to set the FORWARD chain's policy to DROP. Docker does that only if
+      // it finds IP forwarding disabled, so disable forwarding before Docker starts.
       inHost('sh', '-c', 'echo 0 > /proc/sys/net/ipv4/ip_forward')
       await startEngine()
       await loadImage()

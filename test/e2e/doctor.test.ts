@@ -133,8 +133,8 @@ test('a link with a smaller MTU between the hosts is found', async () => {
   const { exitCode, stdout } = await tsswarm(first, ['doctor'])
 
   expect(exitCode).toBe(1)
-  // The expected size is the link's MTU of 1400 bytes, minus 50 for the overlay header, plus 4 that
-  // a bridge allows for a VLAN tag.
+  // The largest packet is 1,354 bytes: the link's MTU (1,400), minus the overlay header (50), plus
+  // the 4 extra bytes that a bridge allows for a VLAN tag.
   expect(stdout).toContain(`packets of more than 1354 bytes do not get to ${first.name}`)
   expect(stdout).toContain('--opt com.docker.network.driver.mtu=1354')
 }, 120_000)

@@ -182,8 +182,8 @@ test.each([
   for (const to of all) expect(readFileSync(join(to, 'result'), 'utf8')).toBe('kept\n')
   const link = await mustTsswarm(asked, 'task', 'cp', `${place}:/link`, '-')
   expect(link).toContain('/out/result')
-  // `/bin/sh` comes from the image and can be copied. `/etc/passwd` was deleted in the container,
-  // so it cannot be copied.
+  // Unchanged files from the image, such as `/bin/sh`, can be copied too. Copying `/etc/passwd`
+  // must fail, because the container deleted it.
   await mustTsswarm(asked, 'task', 'cp', `${place}:/bin/sh`, `${folder}-sh`)
   const gone = await tsswarm(asked, ['task', 'cp', `${place}:/etc/passwd`, '-'])
   expect(gone).toMatchObject({
@@ -320,7 +320,8 @@ test('Docker’s command line works as with Docker', async () => {
 
 test('attach connects to the first process, which continues after a detach', async () => {
   const flags = ['--detach', '-t', '-i', '--name', 'console', '--restart-condition', 'none']
-  // The daemon may be slow to restart, and the task must not be replaced in the meantime.
+  // The test restarts the daemon later, which may be slow. This long timeout keeps the managers
+  // from replacing the task in the meantime.
   flags.push('--disconnect-lost-after', '10m')
   const constraint = ['--constraint', `node.hostname==${runner.name}`]
   await mustTsswarm(asked, 'service', 'create', ...flags, ...constraint, IMAGE, 'sh')
@@ -438,8 +439,8 @@ test('a shell continues when the leader dies, and ends with its node’s daemon'
   await cluster.createService(leader, { name: 'shell', constraints })
   const config = { AttachStdin: true, Tty: true, ConsoleSize: [24, 80], Cmd: ['sh'] }
   const { connection, path } = await start(here, config, 'shell')
-  // The terminal echoes the typed text without expanding variables. So an expanded value in the
-  // output proves that the shell ran the command.
+  // The terminal echoes the input, so seeing `word` in the output would prove nothing. Only the
+  // shell expands `$KEPT` to 42, so that value proves that the command ran.
   const say = async (word: string): Promise<void> => {
     connection.write(`echo "${word} $KEPT"\n`)
     await readUntil(connection, `${word} 42`)

@@ -1,6 +1,6 @@
 /**
- * Tests starting a daemon when the disk that holds its state directory is full. The swarm has a
- * single node, so it works again only if that node recovers on its own.
+ * Tests starting a daemon when the disk that holds its state directory is full. The swarm has only
+ * this one node, so the node must recover without help from other managers.
  */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { statfsSync } from 'node:fs'
@@ -67,8 +67,9 @@ test('a daemon that starts on a full disk reports it, keeps its containers, and 
 
 test('a host that boots with a full disk runs its tasks when there is space again', async () => {
   const before = await cluster.untilRunning(host, 'web', 2)
-  // The simulated power cut unmounts the state directory's file system, which would lose its
-  // contents. Keep it alive with a second bind mount, and mount it back afterward.
+  // The simulated power cut unmounts the state directory's file system, which would discard its
+  // contents. To preserve them, bind-mount the file system elsewhere first, and mount it back
+  // afterward.
   const kept = join(cluster.state.place.folder, 'disk')
   execFileSync('mount', ['--mkdir', '--bind', '--make-private', host.stateDirectory, kept])
   cluster.cutPower(host)

@@ -283,7 +283,8 @@ describe('a cluster', () => {
   })
 
   test.each([
-    // In each of these cases, the update tolerates failures in a quarter of the service's slots.
+    // In each case, `MaxFailureRatio` lets a quarter of the replicas fail before the update rolls
+    // back.
     ['start-first', { replicas: 4, Parallelism: 1 }],
     ['stop-first', { replicas: 4, Parallelism: 1 }],
     ['stop-first', { replicas: 8, Parallelism: 2 }],

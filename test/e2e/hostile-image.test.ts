@@ -219,8 +219,8 @@ test('a deeply nested manifest is refused', async () => {
 })
 
 /**
- * The maximum allowed memory growth, in MB. It is far below the unpacked image's size, but far
- * above what a correct implementation needs.
+ * The most that a process's memory use may grow, in MB. A correct implementation needs far less.
+ * Holding the unpacked image in memory would need far more.
  */
 const GROWTH_MB_MAX = 128
 

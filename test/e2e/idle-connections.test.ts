@@ -1,7 +1,7 @@
 /**
  * Tests that idle connections do not disturb managers. A container holds a thousand connections to
- * each port of each manager, and reopens any that close, while the managers restart. Except during
- * elections, the swarm must have a leader and accept writes.
+ * each port of each manager, and reopens any that close. Meanwhile, the managers are restarted.
+ * Except during elections, the swarm must have a leader and accept writes.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -38,7 +38,8 @@ const registries: ChildProcess[] = []
 beforeAll(async () => {
   cluster = await openCluster(48, {
     ...{ hosts: 3, managers: 1 },
-    // The first host runs registries without TLS, and its address is in this range.
+    // The test's registries have no TLS, so they must be allowed as insecure. They run on the first
+    // host, whose address is in this range.
     flags: ['--insecure-registry', '198.18.0.0/15'],
   })
   first = cluster.host(1)
@@ -102,7 +103,7 @@ const create = (name: string, image: string, ...args: readonly string[]): Promis
     image,
   )
 
-/** Builds an image that has its own name in `/version`. */
+/** Builds an image that contains a file `/version` with the image's name. */
 async function build(host: Host, name: string): Promise<void> {
   const folder = join(cluster.state.place.folder, 'context')
   mkdirSync(folder, { recursive: true })
@@ -147,8 +148,8 @@ test('images that were loaded or built on a worker run on all nodes without a re
   expect(await countNodes()).toBe(3)
   await expect(docker(holder, 'rmi', built)).rejects.toThrow('(must force) - container')
 
-  // Powers off the host where the image was loaded, so the last node must get the image from
-  // another peer.
+  // Power off the host where the image was loaded. The last node must then get the image from
+  // another node that has a copy.
   cluster.cutPower(holder)
   await cluster.untilNodes(first, 'the node to be down', (nodes) =>
     nodes.some((node) => node.hostname === holder.name && node.state === 'down'),

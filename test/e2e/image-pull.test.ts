@@ -28,8 +28,8 @@ beforeAll(async () => {
 afterAll(() => host.close())
 
 /**
- * Returns an image with one layer for each element of `noise`. Random data makes the layers
- * incompressible.
+ * Returns a busybox image with one extra layer for each byte array in `noise`. Callers pass random
+ * bytes, so that the layers cannot be compressed.
  */
 function newLargeImage(name: string, noise: readonly Uint8Array[], Cmd: string[]): BuiltImage {
   const layers = noise.map((bytes, at) => [imageFile(`noise-${at}`, bytes)])
@@ -82,8 +82,9 @@ test('a pull continues after a restart of its registry at 60 %', async () => {
 
   expect(restarted).toBeDefined()
   expect(said).toBe(`${hash('sha256', Buffer.concat(noise))}  -`)
-  // Check that the download resumed after the registry's crash. Then only the data that was in
-  // transit is sent twice. Starting over would have transferred 1.6 times the size of the image.
+  // Check that the download resumed after the registry crashed, instead of starting over. Resuming
+  // repeats only the data that was in transit. Starting over would transfer 1.6 times the image's
+  // size.
   expect(sentBytes / sizeBytes).toBeLessThan(1.35)
 })
 
@@ -127,7 +128,8 @@ test('tasks get the progress of their pull', async () => {
       response.end(bytes)
       return
     }
-    // The server sends the rest of the layer only after the client has reported its progress.
+    // Send the first part of the layer now. Hold back the rest until the runtime has reported its
+    // download progress.
     response.write(bytes.subarray(0, 3.2e6))
     void heard.promise.then(() => response.end(bytes.subarray(3.2e6)))
   })
@@ -150,8 +152,8 @@ function taskOf(serviceId: string, image: string): Task {
 }
 
 /**
- * Prepares a series of tasks for one service, each with a different image. All containers except
- * the last are removed.
+ * Simulates updating a service through `images`, by preparing one task for each image in turn. Each
+ * task's container is removed before the next task is prepared. Returns the last task.
  */
 async function update(serviceId: string, ...images: readonly string[]): Promise<Task> {
   return host.withRuntime({}, async (runtime) => {

@@ -1,7 +1,8 @@
 /**
- * Tests managing a node's images with the unmodified docker CLI. Images that a service needs cannot
- * be removed. The node under test is a worker that runs a registry on loopback. The registry is
- * also open to all hosts over TLS, with a password. Its certificate is stored under `/etc/docker`.
+ * Tests managing a node's images with the unmodified docker CLI, including that an image needed by
+ * a service cannot be removed. The node under test is a worker that runs a registry on loopback.
+ * All hosts can also reach the registry over TLS, with a password. The registry's certificate is
+ * stored under `/etc/docker`.
  */
 import { type ChildProcess, execFile, execFileSync, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -225,8 +226,9 @@ test('a service on all nodes uses a private registry with its certificate and lo
   await cluster.untilRunning(leader, 'private', 2)
   const stored = JSON.stringify(await cluster.call(leader, 'GET', '/services/private'))
   expect(stored).toContain(`${locked}/app:1@${image.manifest.digest}`)
-  // Search the disks for the registry credentials, which clients send in base64. Base64 encodes
-  // groups of three bytes, so encoding the first 39 bytes yields an exact prefix of the full text.
+  // The registry credentials must not appear on any disk in base64, the form in which clients send
+  // them. Base64 encodes three bytes at a time. The first 39 bytes (a multiple of three) therefore
+  // encode to an exact prefix of what the client sent.
   const secret = Buffer.from(`{"username":"${name}","password":"${password}"`).subarray(0, 39)
   const kept = cluster.hosts.map((host) => host.stateDirectory)
   const search = ['-rlF', secret.toString('base64url'), ...kept]

@@ -1,6 +1,8 @@
 /**
- * Tests what can go wrong when nodes join, leave and change their roles: a port is in use, a node
- * is removed while it is down, or a manager is promoted again right after its demotion.
+ * Tests these problem cases when nodes join, leave or change roles:
+ * - A port is in use.
+ * - A node is removed while it is down.
+ * - A manager is promoted again right after its demotion.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { afterAll, beforeAll, expect, test } from 'vitest'
@@ -62,8 +64,8 @@ test.for([
 
   const demote = (): Promise<void> => cluster.updateNode(asked, id, { Role: 'worker' })
   await demote().catch((error: unknown) => {
-    // A leader that demotes itself may step down before its reply reaches the manager that
-    // forwarded the request. The outcome is then unknown, so the test retries.
+    // When the leader is demoted, it may step down before replying to the manager that forwarded
+    // the request. The outcome is then unknown, so the test retries.
     if (role === 'leader' && String(error).includes('outcome unknown')) return demote()
     throw error
   })

@@ -169,8 +169,8 @@ test('a writer of 1 MB/s is not blocked and loses no line when its keeper is kil
     const killedAt = performance.now()
     await vi.waitFor(async () => expect(await keeper.pid()).not.toBe(killed), { interval: 10 })
     outagesMs.push(performance.now() - killedAt)
-    // Once the log reaches this size, the keeper has caught up on the output that was written while
-    // it was down.
+    // Output piled up while the keeper was down. Wait until the log has grown enough to include all
+    // of that backlog.
     const enough = countLoggedBytes('t1') + 700_000
     await vi.waitUntil(() => countLoggedBytes('t1') > enough, { timeout: 60_000, interval: 5 })
   }
@@ -283,8 +283,8 @@ test('tasks reach the outside but not each other, and published ports keep the c
   const published = port?.publishedPort ?? 0
   expect(published).toBeGreaterThan(0)
   expect(await call(INTERNET, HOST_ADDRESS, published)).toBe(INTERNET_ADDRESS)
-  // A caller on the host or in one of its tasks may appear to the server as the gateway. This
-  // happens when the keeper proxies the connection, or when source NAT is used to route the replies
+  // For some calls from the host or its tasks, the server sees the gateway's address as the source.
+  // Either the keeper proxies the connection, or source NAT is applied so that replies return
   // through the host.
   const gateway = address.replace(/\d+$/, '1')
   expect(await call(HOST, '127.0.0.1', published)).toBe(gateway)
@@ -542,8 +542,8 @@ test('processes outlive daemon and keeper, and their exits are known', async () 
 })
 
 /**
- * Returns the DNS table that answers queries from the task at `address`. The table has one service,
- * "web", with 100 tasks and the virtual IP 10.0.1.2.
+ * Returns the DNS records that the resolver serves to the task at `address`. They describe one
+ * service, "web", with 100 tasks and the virtual IP 10.0.1.2.
  */
 function namesFor(address: string, nameServers: readonly string[]): NameTable {
   const tasks = Array.from({ length: 100 }, (_, i) => ({

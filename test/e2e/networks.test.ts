@@ -183,7 +183,8 @@ test('connections, names and virtual IPs outlive all daemons, and a dead host af
     return [...answer.matchAll(/^Address: (10\S+)/gm)].map(([, address = '']) => address)
   }
   const vip = (): string => lookUp('peer')[0] ?? ''
-  // Hosts learn the addresses of new tasks shortly after the managers see the tasks running.
+  // The managers already see the tasks as running, but it takes a moment for their addresses to
+  // reach every host.
   await vi.waitFor(() => expect(lookUp('tasks.peer')).toHaveLength(5), WAIT_MS)
   const callAll = async (): Promise<readonly string[]> => {
     const answers = await Promise.all(Array.from({ length: 20 }, () => call(own, vip(), 7)))

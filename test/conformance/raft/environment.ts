@@ -185,8 +185,8 @@ export class Environment {
   }
 
   /**
-   * Prints the node's pending Raft work (its Ready), and either carries it out or queues it for the
-   * node's storage threads.
+   * Prints the node's pending Raft output (`Ready`) and processes it. If the node uses asynchronous
+   * storage, its storage work is only queued.
    */
   processReady(id: number): void {
     const member = this.#member(id)
@@ -259,8 +259,8 @@ export class Environment {
   }
 
   /**
-   * Processes pending Ready batches, incoming messages and storage work until the given nodes are
-   * idle.
+   * Runs the given nodes until they are idle. Each round handles their pending Raft output
+   * (`Ready`), incoming messages and storage work.
    */
   stabilize(ids: readonly number[]): void {
     const members = ids.map((id) => this.#member(id))

@@ -1,7 +1,7 @@
 /**
- * Runs etcd's quorum test files. Their commands, `committed` and `vote`, apply to a simple or a
- * joint configuration. Each result is also computed in other ways, such as with a second algorithm
- * or with the halves of a joint configuration swapped. Any disagreement is printed.
+ * Runs etcd's quorum test files. Their commands, `committed` and `vote`, work on a simple or a
+ * joint Raft configuration. Each result is cross-checked, for example with a second algorithm, or
+ * by swapping the two halves of a joint configuration. Any mismatch is printed.
  */
 import {
   type AcknowledgedIndex,

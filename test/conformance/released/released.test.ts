@@ -47,8 +47,8 @@ describe.each(releases)('%s', (release) => {
 
   test.each(HOSTS)('every object on %s is unchanged', async (name) => {
     const { store, nodeId } = openState(unpackHost(release, name, folder))
-    // The store does not record which manager is the leader, so the test reads the leader from the
-    // released version's recorded node list.
+    // The store does not record which manager is the leader. The test therefore takes the leader
+    // from the node list that was recorded with the release.
     const leader = listObjects(readJson(release, 'expected/nodes.json')).find(
       ({ ManagerStatus: status }) => Reflect.get(Object(status), 'Leader') === true,
     )
@@ -94,8 +94,8 @@ describe.each(releases)('%s', (release) => {
 })
 
 /**
- * Lists the expected values that are missing from `found` or differ there. Human-readable messages
- * may change, and lists may gain elements.
+ * Yields the path of each value in `wanted` that is missing or different in `found`. Human-readable
+ * text is not compared, and lists in `found` may have extra elements.
  */
 function* listMissing(wanted: unknown, found: unknown, path: string): Generator<string> {
   if (Array.isArray(wanted)) {
@@ -134,8 +134,8 @@ function openState(stateDirectory: string): {
 type Json = Readonly<Record<string, unknown>>
 
 /**
- * Returns a list of objects as recorded from the released version. The `bridge` network's subnet is
- * omitted, because that version did not report it.
+ * Returns the objects that the given release listed when it was recorded. The `bridge` network's
+ * IPAM settings are omitted, because the release did not report that network's subnet.
  */
 function listExpected(release: string, list: string): readonly Json[] {
   return listObjects(readJson(release, `expected/${list}.json`)).map(({ IPAM, ...rest }) =>

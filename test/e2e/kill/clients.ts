@@ -12,7 +12,8 @@ import { type Answer, History, type Request } from '../../sim/checkers/history.t
 import { asJson, asList, type Cluster, messageOf } from '../cluster.ts'
 
 /**
- * The request timeout. It is longer than any daemon pause, so that late responses are recorded too.
+ * The request timeout. It is longer than the test ever pauses a daemon, so that a paused daemon's
+ * late responses are still recorded.
  */
 const ANSWER_MS = 40_000
 const THINK_MS = 8

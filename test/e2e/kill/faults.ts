@@ -34,8 +34,8 @@ const TABLE = 'e2e-kill'
 export const DISK_MIB = 320
 const FILLER = 'filler'
 /**
- * How many large configs the test creates while a disk is full. Together they need more than two
- * log segments, so the host with the full disk cannot store them all.
+ * How many large configs the test creates while one host's disk is full. Together they take more
+ * than two Raft log segments, so that host is sure to run out of log space.
  */
 const BULK_COUNT = 60
 const BULK_BYTES = 700_000
@@ -114,7 +114,7 @@ async function pauseLeader(world: World): Promise<string> {
   const longerMs = drawMs(world, 0, 3_000)
   const stoppedMs = performance.now()
   // Up to 20 writes may be in flight when the leader is paused, and they may still be acknowledged.
-  // Any further acknowledged write proves that there is a new leader.
+  // So once more than 20 writes are acknowledged, there must be a new leader.
   const enough = clients.writes + 20
   kill(leader.pid, 'SIGSTOP')
   try {
@@ -273,8 +273,8 @@ function findLastSegment({ stateDirectory }: Host): string {
 }
 
 /**
- * Returns the end offset of the log's last record. Every sector of a record has a non-zero byte,
- * and only zeros follow the last record.
+ * Returns the offset at which the log's last record ends, by skipping the all-zero sectors at the
+ * end of the file. This works because every sector of a record contains a non-zero byte.
  */
 function findEnd(path: string): number {
   const bytes = readFileSync(path)

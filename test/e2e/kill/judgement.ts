@@ -12,8 +12,8 @@ import { checkHistory } from '../../sim/checkers/registers.ts'
 
 export type Judgement = {
   /**
-   * The number of acknowledged updates. The next field, `lost`, lists the acknowledged writes that
-   * were lost, each with its object's name and its label.
+   * `updates` is the number of acknowledged updates. `lost` lists the writes that were acknowledged
+   * but then lost. Each item gives the object's name and the label that was written.
    */
   readonly updates: number
   readonly lost: readonly string[]

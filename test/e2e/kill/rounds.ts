@@ -21,8 +21,8 @@ import { CLOCK_ENVIRONMENT } from './wall-clock.ts'
 const MANAGERS = 3
 const SETTLE_MS = 90_000
 /**
- * Number of acknowledged writes before and after each fault, so that every round has writes that
- * could be lost.
+ * How many acknowledged writes a round waits for before its fault, and again after it. This ensures
+ * that every round has writes that could be lost.
  */
 const WRITES_AROUND = 20
 /** How many characters of each daemon's log tail to print if the cluster does not recover. */
@@ -52,13 +52,16 @@ export type Plan = {
   /** The names of the faults to choose from; all faults by default. */
   readonly faults?: readonly string[] | undefined
   readonly tell: (number: number, round: Round) => void
-  /** Selects the cluster's address range. Runs with different numbers can run in parallel. */
+  /**
+   * A number that selects the test cluster's IP address range. Test runs can execute in parallel if
+   * they use different numbers.
+   */
   readonly number: number
 }
 
 /**
- * Runs the rounds and returns their results. Any acknowledged writes that are missing at the end
- * are reported in the last round's result.
+ * Runs the fault injection rounds and returns their results. If any acknowledged write is missing
+ * at the end, the last round's result reports it.
  */
 export async function runRounds(plan: Plan): Promise<readonly Round[]> {
   const random = newSeededRandom(plan.seed)
