@@ -8,7 +8,7 @@ import { joinBytes } from '../lib/bytes.ts'
 import { type AgentState, emptyAgentState, encodeAgentState } from '../proto/gen/agent.ts'
 import { type TaskRecord, toKnown } from './task.ts'
 
-/** How many tasks are encoded together as one block. */
+/** The number of tasks per block. The encoded bytes are cached and reused block by block. */
 const BLOCK_TASKS = 16
 
 type Block = { readonly records: readonly TaskRecord[]; readonly bytes: Uint8Array }
@@ -16,8 +16,8 @@ type Block = { readonly records: readonly TaskRecord[]; readonly bytes: Uint8Arr
 export class SavedState {
   readonly #pieces = new WeakMap<TaskRecord, Uint8Array>()
   /**
-   * The encoded task blocks from the last `encode` call, in order. A block is reused if its tasks
-   * have not changed.
+   * The result of the last `encode` call, as blocks of several tasks each. The next call reuses any
+   * block whose tasks have not changed.
    */
   #blocks: readonly Block[] = []
 

@@ -210,8 +210,8 @@ test('the delay after a failed round grows up to five seconds', () => {
   }
 
   const waits = times.slice(1).map((time, at) => time - (times[at] ?? 0))
-  // The agent knows two managers, so it makes two attempts per round. The delays therefore
-  // alternate: a short one between the two attempts, then the backoff before the next round.
+  // The agent tries both managers, then backs off before it tries both again. The delays therefore
+  // alternate between a short pause and the backoff.
   const [within, between] = [0, 1].map((rest) => waits.filter((_, at) => at % 2 === rest))
   expect(Math.max(...(within ?? []))).toBeLessThanOrEqual(110)
   expect(between?.[0]).toBeLessThanOrEqual(110)

@@ -23,11 +23,11 @@ import type {
 import type { Managers } from './managers.ts'
 
 /**
- * The backoff before the agent tries again after failing to connect to every manager. It must be
- * short, because the leader marks a node down after 12 s without contact.
+ * The backoff after the agent has tried every manager without success. It must be short, because
+ * the leader marks a node as down after 12 s without contact.
  *
- * For example, two of three managers are unreachable, and the third has just become leader. The two
- * failed attempts plus this delay take 11 s, just under the limit.
+ * For example, suppose that two of three managers are unreachable, and the third has just become
+ * leader. Two failed attempts plus this delay take 11 s, just under the limit.
  */
 const RECONNECT: Backoff = { baseMs: 100, maxMs: 5_000 }
 /** A session that lasts at least this many milliseconds resets the reconnect backoff. */
@@ -45,9 +45,9 @@ const DIAL_PERIODS = 1.5
 const DIAL_MS_MIN = 3_000
 const DIAL_MS_MAX = 7_500
 /**
- * The maximum number of times that the connect timeout doubles. It doubles after each round in
- * which the agent fails to connect to any manager. Managers are slow when thousands of agents
- * connect at once, and early retries would add to the load.
+ * The maximum number of times that the connect timeout doubles. It doubles whenever the agent has
+ * tried all managers without success. Managers respond slowly when thousands of agents connect at
+ * once, and giving up early to retry would only add load.
  */
 const DIAL_DOUBLINGS_MAX = 2
 /**
@@ -63,9 +63,9 @@ const HEARTBEAT_PERIOD_MS = 2_000
  */
 const SILENT_PERIODS = 2
 /**
- * How many heartbeat periods the agent waits for a reply from the leader before it disconnects.
- * This applies even if the connected manager keeps acknowledging heartbeats. It is only a safety
- * net, because a manager that cannot reach the leader should end the session itself.
+ * The agent disconnects after this many heartbeat periods without a reply from the leader, even if
+ * its own manager still responds. This is only a safety net, because a manager that cannot reach
+ * the leader should end the session itself.
  */
 const UNANSWERED_PERIODS = 4
 /**
@@ -147,7 +147,10 @@ export class Session {
   #state: State
   #nowMs: number
   #lastId = 0
-  /** How many times in a row the agent has tried all managers without getting a lasting session. */
+  /**
+   * The number of consecutive failed rounds. A round fails if the agent has tried every manager and
+   * no session has lasted.
+   */
   #failures = 0
   #periodMs = HEARTBEAT_PERIOD_MS
   #starts = 0
@@ -283,12 +286,12 @@ export class Session {
       this.#praise(state.stream)
       return body
     }
-    // A manager sends its list of managers even if it cannot start a session, so that the agent can
-    // try another one.
+    // Accept the list of managers even before the session has started. A manager that cannot start
+    // the session still sends the list, so that the agent can try another manager.
     if (body.kind === 'managers') return body
-    // The agent is still waiting for confirmation that the session has started. However, a manager
-    // sends this kind of message only after the confirmation. So the confirmation was lost, and the
-    // agent needs a new session.
+    // The agent has not received the confirmation that the session has started. A manager sends
+    // this kind of message only after that confirmation, so the confirmation must have been lost.
+    // Open a new session.
     if (body.kind !== 'heartbeatAck' || body.heartbeatAck.mark !== undefined)
       this.reopen('the start of the session was lost on the way', 'good')
     return undefined
@@ -311,8 +314,8 @@ export class Session {
   }
 
   /**
-   * Ends the session permanently, first sending a goodbye message if connected. `returnMs` says how
-   * soon the daemon expects to be back.
+   * Ends the session permanently. If connected, the agent first sends a goodbye message. `returnMs`
+   * tells the manager how long the daemon expects to be away, in milliseconds.
    */
   close(returnMs: number): void {
     const state = this.#state
@@ -374,10 +377,10 @@ export class Session {
   }
 
   /**
-   * Marks the connected manager as good, so that the agent prefers it when reconnecting. This
-   * happens only after the manager has relayed a reply from the leader. An overloaded manager may
-   * accept a session and then fail to serve it. If accepting were enough, agents would keep
-   * returning to that manager and worsen its overload.
+   * Marks the connected manager as good, so that the agent prefers it when reconnecting. A manager
+   * counts as good only after it has relayed a reply from the leader. Accepting the session is not
+   * enough, because an overloaded manager may accept a session and then fail to serve it. Agents
+   * would keep returning to that manager and make its overload worse.
    */
   #praise(stream: Stream): void {
     if (stream.isPraised || stream.answeredSequence === 0) return
@@ -446,8 +449,8 @@ function answer(stream: Stream, sequence: number, nowMs: number): void {
 }
 
 /**
- * Records that the manager acknowledged a heartbeat that the leader has not answered yet. The
- * manager is alive, but it may have lost its own connection to the leader.
+ * Records that the connected manager has received a heartbeat but has no answer from the leader
+ * yet. This proves that the manager is alive, but not that it can reach the leader.
  */
 function hold(stream: Stream, sequence: number, nowMs: number): void {
   if (sequence <= stream.heldSequence || sequence > stream.sequence) return

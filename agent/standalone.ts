@@ -85,7 +85,7 @@ export function afterExit(status: StandaloneStatus, exit: Exit): StandaloneStatu
   }
 }
 
-/** Returns the new status of an exited container that its restart policy is about to restart. */
+/** Returns the `restarting` status for a container that has exited and is about to be restarted. */
 export function toRestart(status: StandaloneStatus): StandaloneStatus {
   return { ...status, state: 'restarting', restarts: status.restarts + 1 }
 }
@@ -126,9 +126,9 @@ export function nextDelayMs(lastMs: number, { startedMs, finishedMs }: Run): num
 }
 
 /**
- * Whether the container must be started when the daemon starts. A container with the policy
- * `always` is started even if a user has stopped it, as in Docker. A container that has never run
- * is not started.
+ * Whether the daemon must start this container at startup. As in Docker, a container with the
+ * restart policy `always` is started even if a user stopped it. A container that has never run is
+ * not started.
  */
 export function mustStartWithDaemon(container: StandaloneContainer): boolean {
   const { state, runs } = statusOf(container)

@@ -298,9 +298,9 @@ test('a forgotten task is stopped and removed', () => {
 })
 
 test.each<[TaskState, Container | undefined, TaskState, string, string | undefined]>([
-  // The daemon restarts. The columns are:
-  // - given: saved task state, container found on the node
-  // - expected: state, error, next operation
+  // In these cases, the daemon has restarted. The columns are:
+  // - input: the task's state as saved by the agent, and the container found on the node
+  // - expected result: the new state, the error and the next operation
   ['preparing', undefined, 'preparing', '', 'prepare'],
   ['preparing', container('created'), 'preparing', '', 'prepare'],
   ['ready', container('created'), 'starting', '', 'start'],
@@ -366,9 +366,9 @@ test.each<[string, Container | undefined, boolean]>([
 })
 
 test.each<[TaskState, Container | undefined, TaskState, string | undefined]>([
-  // The agent has lost its saved state. The columns are:
-  // - given: task state according to the managers, container found on the node
-  // - expected: state, next operation
+  // In these cases, the agent has lost its saved state. The columns are:
+  // - input: the task's state according to the managers, and the container found on the node
+  // - expected result: the new state and the next operation
   ['assigned', undefined, 'preparing', 'prepare'],
   ['ready', undefined, 'preparing', 'prepare'],
   ['assigned', container('running'), 'running', undefined],
@@ -385,9 +385,9 @@ test.each<[TaskState, Container | undefined, TaskState, string | undefined]>([
 })
 
 test.each<[TaskState, TaskState, TaskState, string, string | undefined]>([
-  // The agent's saved state is out of date. The columns are:
-  // - given: saved task state, task state according to the managers
-  // - expected: state, error, next operation
+  // In these cases, the agent's saved state is out of date. The columns are:
+  // - input: the task's state as saved by the agent, and its state according to the managers
+  // - expected result: the new state, the error and the next operation
   ['preparing', 'ready', 'preparing', '', 'prepare'],
   ['ready', 'ready', 'starting', '', 'start'],
   ['accepted', 'running', 'failed', 'task: its container is gone', undefined],
@@ -494,8 +494,8 @@ function watchOf({ watch }: TaskRecord): Watch {
 }
 
 /**
- * Simulates a daemon restart: saves and restores the task's record, and then finds its container in
- * the given `state`.
+ * Simulates a daemon restart. The task's record is saved and restored, and the agent then finds the
+ * container in the given `state`.
  */
 function found(record: TaskRecord, state: Container['state'], exit?: Partial<Exit>): TaskRecord {
   return adopt(restore(toKnown(record)), container(state, exit), 20)

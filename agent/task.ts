@@ -121,8 +121,8 @@ export type Step =
   /** Replace the agent's record of the task with this one. */
   | { readonly kind: 'become'; readonly record: TaskRecord }
   /**
-   * Wait briefly so that the container's program can start listening on its ports. Then replace the
-   * agent's record of the task with `record`.
+   * Wait briefly to give the container's program time to open its ports. Then replace the agent's
+   * record of the task with `record`.
    */
   | { readonly kind: 'settle'; readonly record: TaskRecord }
   /** Remove the task's record, because the task is fully cleaned up on this node. */
@@ -184,8 +184,8 @@ const NEW_RECORD: Omit<TaskRecord, 'task' | 'status'> = {
 }
 
 /**
- * How long the agent retries a failing preparation, in milliseconds, if a service update created
- * the task. The task is then rejected, so that the update does not wait for it forever.
+ * How long the agent keeps trying to prepare a task that a rolling update created, in milliseconds.
+ * After that, it rejects the task, so that the update does not wait forever.
  */
 const PREPARE_MAX_MS = 30 * SECOND_MS
 
@@ -222,9 +222,9 @@ export function planStep(record: TaskRecord, wallMs: number): Step | undefined {
 }
 
 /**
- * Whether the agent can skip this task until an event affects it. This is true if the task is
- * running, should keep running, and needs no timer. Only health checks and the disconnect timeout
- * need timers.
+ * Whether the agent can ignore this task until an event affects it. That is the case if the task is
+ * running, should keep running, and needs no timer. A task needs a timer if it has a health check,
+ * or a limit on running without contact with the managers.
  */
 export function isAtRest(record: TaskRecord): boolean {
   const { task, status, operation, ending, isForgotten, watch } = record
@@ -264,8 +264,9 @@ export function isFencing({ ending }: TaskRecord): boolean {
 }
 
 /**
- * Returns the next step in stopping a task whose disconnect timeout has expired (see `isCutOff`).
- * Returns undefined if there is nothing to stop, or if an operation is in progress.
+ * Returns the next step in stopping a task that has run too long without contact with the managers
+ * (see `isCutOff`). Returns undefined if there is nothing to stop, or if an operation is in
+ * progress.
  */
 export function planFence(record: TaskRecord, wallMs: number): Step | undefined {
   if (record.operation !== undefined) return undefined
@@ -304,8 +305,8 @@ function planShutdown(record: TaskRecord, wallMs: number): Step {
 /** Records that an operation (a call to the container runtime) was started for the task. */
 export function begin(record: TaskRecord, id: number, kind: OperationKind): TaskRecord {
   const operation = { id, kind, isCancelled: false }
-  // Preparing a task creates its container. Record from the outset that a container may exist, so
-  // that it is removed later.
+  // Preparing a task creates its container. Record the container as created right away, so that it
+  // is cleaned up even if the preparation fails partway.
   return kind === 'prepare'
     ? { ...record, operation, container: 'created' }
     : { ...record, operation }
@@ -320,8 +321,8 @@ export function begin(record: TaskRecord, id: number, kind: OperationKind): Task
  */
 export function refuse(record: TaskRecord, error: string, wallMs: number): TaskRecord | undefined {
   const { task, status, container, operation, ending, isForgotten } = record
-  // The container of a `starting` task may not have started yet, because that state is saved before
-  // the actual start.
+  // A task can be in the `starting` state while its container has not started yet, because the
+  // agent saves that state before it starts the container.
   const isPrepared = status.state === 'starting' && container === 'created'
   const isNew = container === 'none' && !wasStarted(status.state)
   if (operation !== undefined || ending !== undefined || !(isNew || isPrepared)) return undefined
@@ -379,8 +380,9 @@ export function fail(record: TaskRecord, error: SwarmError, wallMs: number): Tas
       // The operation was cancelled, because the task should no longer run. This does not count as
       // a failure.
       if (idle.isForgotten || !isWanted(idle.task.desiredState)) return { ...idle, failures: 0 }
-      // A rolling update waits for its new tasks to be prepared. If the preparation keeps failing
-      // for too long, reject the task, so that the update can decide whether to continue.
+      // A rolling update waits until its new tasks are prepared (image pulled, container created).
+      // If the preparation keeps failing for too long, reject the task. The update can then decide
+      // whether to continue.
       const isInVain = idle.task.madeByUpdate && wallMs - failingSinceMs >= PREPARE_MAX_MS
       if (!error.retriable || isInVain)
         return become(idle, { state: 'rejected', error: error.message, wallMs })
@@ -390,8 +392,9 @@ export function fail(record: TaskRecord, error: SwarmError, wallMs: number): Tas
     }
     case 'start':
       // The container may be running even though the start call failed, so stop it before reporting
-      // the failure. If the error is retriable, the runtime is at fault rather than the task's
-      // program. In that case, `unseen` tells the managers to replace the task immediately.
+      // the failure. A retriable error is the runtime's fault, not that of the task's program. In
+      // that case, the `unseen` flag is set, which tells the managers to replace the task
+      // immediately.
       return {
         ...idle,
         failures: 0,
@@ -421,8 +424,8 @@ export function observePull(record: TaskRecord, { bytes, totalBytes }: PullProgr
 
 export function observeExit(record: TaskRecord, exit: Exit, wallMs: number): TaskRecord {
   const ended: TaskRecord = { ...record, exit, container: 'exited' }
-  // If a runtime call for the container is still in progress, postpone updating the task's status,
-  // because the call's result is needed to interpret the exit.
+  // If a call to the container runtime is in progress, do not update the task's status yet. The
+  // meaning of the exit depends on that call's result.
   return record.operation === undefined ? settleExit(ended, wallMs) : ended
 }
 
@@ -451,8 +454,8 @@ export function adopt(
 }
 
 /**
- * Whether the container needs health checks, which it does while it is running and is supposed to
- * keep running.
+ * Whether to run the container's health check. Checks run only while the container is running and
+ * is supposed to keep running.
  */
 export function isWatched(record: TaskRecord): boolean {
   return (
@@ -510,16 +513,16 @@ export function reassign(record: TaskRecord, task: Task, wallMs: number): TaskRe
   if (isTerminal(record.status.state)) return assigned
   // If the managers have already moved the task to a final state, the agent adopts that state.
   if (isTerminal(told.state)) return { ...assigned, status: told }
-  // If the managers say that the task was started but the agent's record does not, the agent's
-  // saved state is outdated.
+  // The managers may know that the task was started while the agent has no record of the start. In
+  // that case the agent's saved state is outdated.
   const isStartForgotten = wasStarted(told.state) && !wasStarted(record.status.state)
   return isStartForgotten ? failUnseen(assigned, wallMs) : assigned
 }
 
 /**
- * Whether to cancel the task's pending shutdown, because the managers want the task to run after
- * all. This can happen if the managers lose their latest changes and assign the task to this node
- * again. A shutdown cannot be canceled once the agent has begun to stop the container.
+ * Whether to cancel the task's pending shutdown because the managers now want the task to run
+ * again. This can happen if the managers lose their latest changes, including the order to shut
+ * down. It is too late to cancel once the agent has begun to stop the container.
  */
 function isSpared({ ending, operation, container }: TaskRecord, task: Task): boolean {
   const isUntouched = operation === undefined && container === 'running'
@@ -527,8 +530,8 @@ function isSpared({ ending, operation, container }: TaskRecord, task: Task): boo
 }
 
 /**
- * Fails a task that was already started but whose container is not running. It cannot be restarted,
- * because a task is never started twice.
+ * Fails a task that was started earlier but has no running container now. The agent does not
+ * restart the container, because a task is never started twice.
  */
 function failUnseen(record: TaskRecord, wallMs: number): TaskRecord {
   if (record.container === 'none') {
@@ -547,8 +550,8 @@ export function wasStarted(state: TaskState): boolean {
 }
 
 /**
- * Whether the task's status shows that its container has run. If so, the start is already recorded
- * on disk, so a crash cannot cause a second start.
+ * Whether the task's status shows that its container has run. If so, the agent has already recorded
+ * the start on disk, and will not start the container again after a crash.
  */
 export function hasRun({ status }: TaskRecord): boolean {
   return status.container !== undefined || status.state === 'failed' || status.state === 'complete'
@@ -608,8 +611,9 @@ export function isToDrain(record: TaskRecord): boolean {
 }
 
 /**
- * Returns the record of a task with a health check after its container starts. The task counts as
- * running once it is healthy. Check results from before a daemon restart remain valid.
+ * Returns a task's new record after its container starts, if the task has a health check. The task
+ * counts as running only once it is healthy. Health check results from before a daemon restart
+ * remain valid.
  */
 function asWatched(record: TaskRecord, check: Healthcheck, wallMs: number): TaskRecord {
   const { state, container, health: told = emptyHealth } = record.status
@@ -649,8 +653,8 @@ function settleExit(record: TaskRecord, wallMs: number): TaskRecord {
     state,
     error: isUnwanted ? '' : error,
     wallMs,
-    // An error message in place of an exit code means that the exit was not observed, because the
-    // daemon, the host or the container runtime failed.
+    // If `exit` has an error message instead of an exit code, the agent did not observe the exit.
+    // This happens when the daemon, the host or the container runtime fails.
     unseen: (failing?.unseen ?? exit.error !== '') && !isUnwanted,
     isFenced: failing?.isFenced === true && !isUnwanted,
   })

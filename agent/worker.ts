@@ -1,11 +1,12 @@
 /**
  * Worker tracks the tasks that the managers assigned to this node. It decides which operations to
  * start and which statuses to report. `task.ts` decides each task's next step. The managers send
- * their assignments as task lists, and the worker refuses a list older than the last one.
+ * versioned lists of the node's tasks, and the worker refuses any list older than the last one it
+ * accepted.
  *
- * After the agent starts, the worker changes no container until it has accepted a task list. It
- * only adopts running containers and reports exited ones. There is one exception: it stops tasks
- * that have run too long without contact with the managers.
+ * After an agent restart, the worker does not start or stop containers until it has accepted a
+ * list. Until then, it only takes over running containers and reports exited ones. As an exception,
+ * it does stop tasks that have run too long without contact with the managers.
  */
 import { assert } from '../lib/assert.ts'
 import { type Backoff, backoffMs } from '../lib/backoff.ts'
@@ -75,8 +76,8 @@ const SETTLE_MS = 500
  */
 const DRAIN_MS = 2_000
 /**
- * The maximum time to drain a task on a network, in milliseconds. The time starts when the managers
- * order the task to shut down. When it is up, the task is stopped even if other nodes still send it
+ * The maximum time to drain a task's connections, in milliseconds. It counts from when the managers
+ * order the task to shut down. After that, the task is stopped even if other nodes still send it
  * connections.
  */
 const DRAIN_MAX_MS = 7_000
@@ -115,8 +116,8 @@ export type Verdict =
 type Entry = {
   record: TaskRecord
   /**
-   * The version of the agent's saved state that must be on disk before the agent acts on this
-   * task's last change (see `DurableState`).
+   * The version of the agent's saved state that contains this task's last change. The agent acts on
+   * the change only after that version is on disk (see `DurableState`).
    */
   version: number
   /** The last task status reported to the managers. */
@@ -124,12 +125,15 @@ type Entry = {
   /** The earliest time to retry a failed operation, in monotonic milliseconds. */
   retryMs: number
   /**
-   * When the task's current wait ends, in monotonic milliseconds, or undefined if it is not
-   * waiting. A task waits briefly before it counts as running, and again before it stops so that
-   * connections can drain.
+   * The end of the task's current delay, in monotonic milliseconds, or undefined if there is none.
+   * There are two short delays: one before the task counts as running, and one before it stops, to
+   * let connections drain.
    */
   waitMs: number | undefined
-  /** The log index of the first task list that ordered this task to shut down, or 0 if none has. */
+  /**
+   * The Raft log index of the first message from the managers that ordered this task to shut down.
+   * 0 if there has been no such order.
+   */
   endIndex: number
   /**
    * The drain deadline, in monotonic milliseconds. At this time the task is stopped even if other
@@ -137,8 +141,8 @@ type Entry = {
    */
   endByMs: number | undefined
   /**
-   * The task's record at the time when the agent found nothing left to do for it. The agent skips
-   * the task for as long as this is still the current record. Undefined if work is pending.
+   * Lets the agent skip idle tasks. When a task needs no more work, its record is stored here. The
+   * agent then skips the task until its record changes. Undefined if work is pending.
    */
   restsAs: TaskRecord | undefined
 }
@@ -162,8 +166,8 @@ export class Worker {
    */
   #leftovers = new Map<string, Container>()
   /**
-   * The highest version (epoch and log index) of any task list that the agent has accepted. Older
-   * lists are refused.
+   * The version (cluster epoch and Raft log index) of the newest task list accepted from the
+   * managers. Older lists are refused.
    */
   #mark: AssignmentMark
   /**
@@ -172,20 +176,20 @@ export class Worker {
    */
   #isSynced = false
   /**
-   * Whether the agent may start operations on containers. This becomes true when it accepts its
-   * first task list after startup, or when the node leaves the cluster.
+   * Whether the agent may start or stop containers. After startup it may not, until it accepts the
+   * first task list from the managers or the node leaves the cluster.
    */
   #isReleased = false
   #isLeaving = false
   /**
    * The IDs of the tasks that were removed because the node is leaving the cluster. If the daemon
-   * crashes before the node has left, the managers may assign these tasks to it again. This set
-   * keeps them from starting a second time.
+   * crashes before the node has left, the managers may send these tasks again. This set keeps them
+   * from starting a second time.
    */
   #gone: Set<string> = new Set()
   /** Whether the worker has adopted the containers that existed when the agent started. */
   #isAdopted = false
-  /** All nodes have applied the network changes up to this Raft log index to their kernels. */
+  /** The Raft log index up to which every node has applied all network changes to its kernel. */
   #settledIndex = 0
   /** Maps the id of each operation or health check in progress to the id of its task. */
   #operations = new Map<number, string>()
@@ -273,8 +277,8 @@ export class Worker {
   }
 
   /**
-   * Returns the ids of the secrets and configs that are in memory for tasks that have not started
-   * yet.
+   * Returns the IDs of the secrets and configs that the agent holds in memory. It holds them for
+   * tasks that have not started yet.
    */
   listDependencies(): readonly string[] {
     return this.#dependencies.listIds()
@@ -301,8 +305,8 @@ export class Worker {
   }
 
   /**
-   * Records that all nodes have applied the network changes up to this Raft log index. If those
-   * changes took a task out of load balancing, it now receives no new connections.
+   * Records that all nodes have applied the network changes up to this Raft log index. A task that
+   * these changes removed from load balancing no longer receives new connections.
    */
   networksSettled(index: number): void {
     this.#settledIndex = Math.max(this.#settledIndex, index)
@@ -383,8 +387,8 @@ export class Worker {
   }
 
   /**
-   * Returns the shortest limit that any task sets on running without manager contact, in
-   * milliseconds. Returns undefined if no task has a limit.
+   * A task can limit how long it keeps running without contact with the managers. Returns the
+   * shortest of these limits in milliseconds, or undefined if no task has one.
    */
   findStopAfterMs(): number | undefined {
     let leastMs: number | undefined
@@ -406,9 +410,9 @@ export class Worker {
       const { record, reported } = entry
       if (record === entry.restsAs && record.status === reported) continue
       if (this.#gone.has(record.task.id)) continue
-      // Stop a task that has run too long without contact with the managers. Do this even if the
-      // daemon has just started and has no session yet. The task's time limit may have expired
-      // while the daemon was down.
+      // Stop a task that has run too long without contact with the managers. Do this even right
+      // after startup, before the agent has connected to a manager. The task's time limit may have
+      // expired while the daemon was down.
       if (isCutOff(entry.record, contactAgeMs)) this.#fence(entry, effects, now)
       else if (this.#isReleased) {
         this.#proceed(entry, effects, now)
@@ -450,9 +454,9 @@ export class Worker {
     this.#update(entry, reassign(entry.record, task, wallMs))
     if (ending !== undefined && entry.record.ending === undefined) Object.assign(entry, NO_WAITS)
     if (entry.endIndex === 0 && !isWanted(task.desiredState)) entry.endIndex = this.#mark.index
-    // Report the task's status again if the managers have an older status, or one for a different
-    // container. They may have missed a report. They may also have received one from a clone, a
-    // second host with this node's identity.
+    // Report the task's status again if the managers' copy is older or describes a different
+    // container. The managers may have missed a report. They may also have received one from a
+    // second host that has this node's identity.
     const told = task.status ?? emptyTaskStatus
     const { status } = entry.record
     const order = compareTaskState(status.state, told.state)
@@ -481,8 +485,8 @@ export class Worker {
 
   #update(entry: Entry, record: TaskRecord): void {
     if (mustBeDurable(entry.record, record)) entry.version = this.#durable.touch()
-    // Save the task's transition to `running` and its health, so that both survive a daemon
-    // restart. Nothing waits for this write.
+    // Also save the record when the task becomes `running` or its health changes, so that a
+    // restarted daemon knows both. The agent does not wait for this write.
     else if (!isRunning(entry.record) && isRunning(record)) this.#durable.touch()
     else if (entry.record.status.health !== record.status.health) this.#durable.touch()
     entry.record = record
@@ -527,9 +531,9 @@ export class Worker {
   }
 
   /**
-   * Stops a task that has run too long without contact with the managers. It does not wait for this
-   * decision to be saved, because a broken disk may be the reason for the lost contact. Losing the
-   * decision is harmless, because a restarted daemon would make it again.
+   * Stops a task that has run too long without contact with the managers. The agent does not wait
+   * until this decision is saved, because a broken disk may be why contact was lost. If the
+   * decision is lost in a crash, the restarted daemon makes it again.
    */
   #fence(entry: Entry, effects: WorkerEffect[], now: Now): void {
     for (;;) {
@@ -597,8 +601,8 @@ export class Worker {
   }
 
   /**
-   * Reports a task's status if it has changed. The status must be on disk first, so that a crash
-   * cannot undo what was reported.
+   * Reports a task's status if it has changed. The status is saved to disk first, so that the agent
+   * cannot forget a reported status in a crash.
    *
    * If the disk is full, a final state is reported without being saved, so that another node can
    * replace the task. This is safe because a task that has run is never started again.
@@ -618,8 +622,8 @@ export class Worker {
 }
 
 /**
- * A timer for one task. The first call starts it, and later calls return true once `ms`
- * milliseconds have passed. Returning true resets the timer, so the next call starts it again.
+ * Returns whether the task has waited for `ms` milliseconds. The first call starts the wait. After
+ * a call returns true, the next call starts a new wait.
  */
 function hasWaited(entry: Entry, ms: number, nowMs: number): boolean {
   entry.waitMs ??= nowMs + ms

@@ -1,9 +1,11 @@
 /**
  * Measures a cluster with many idle agents, before and after it loses its leader. Three managers
  * run as daemons on loopback. The agents run in other processes, each with its own certificate,
- * connection and session. Once all tasks are running, the benchmark measures each manager's idle
- * CPU and memory usage. Then it kills the leader, which forces the leader's agents to reconnect to
- * the other managers. No agent may be marked down during the failover or for some time afterwards.
+ * connection and session.
+ *
+ * Once all tasks are running, the benchmark measures each manager's idle CPU and memory usage. Then
+ * it kills the leader, so the agents connected to it must reconnect to the other managers. No
+ * agent's node may be marked down during the failover or for some time afterward.
  *
  * Options: `--agents N --tasks N --services N --processes N --steady SECONDS --after SECONDS
  * --nice=-10`.
@@ -58,8 +60,8 @@ export async function run(args: readonly string[]): Promise<void> {
   })
   const count = Number(values.agents)
   const tasks = Number(values.tasks)
-  // Each simulated agent has a connection, which needs a file descriptor in the agent's process and
-  // in the manager's process.
+  // The file descriptor limit caps the number of agents. Each agent's connection uses one
+  // descriptor in the agent's process and one in the manager's.
   process.stdout.write(`maximum number of file descriptors: ${descriptorsMax()}\n`)
   const folder = newBenchFolder('agents')
   const state = await startLoopback(folder, MANAGERS)
@@ -135,8 +137,8 @@ async function measureSteady(
 type Watch = { readonly count: number; readonly afterMs: number }
 
 /**
- * Polls the list of nodes after the leader was killed. Returns when all agents have sessions again
- * and at least `afterMs` milliseconds have passed.
+ * Polls the node list after the benchmark has killed the leader. Returns once all agents have
+ * reconnected, but not before `afterMs` milliseconds have passed.
  */
 async function watchLoss(
   managers: readonly Host[],

@@ -1,9 +1,11 @@
 /**
  * Measures how fast services are created over HTTP. The services have no tasks, so only the API is
- * measured. The benchmark compares tsswarm clusters of one and three managers with a Docker swarm
- * of one manager, for 1, 8 and 32 clients. All three use the same disk and load generator. They are
- * measured alternately, so that background load affects them equally. The results are the medians
- * of the rounds. Options: `--seconds N --rounds N --clients 1,8 --managers 1,3 --nice=-10`.
+ * measured. It compares three clusters: tsswarm with one manager, tsswarm with three, and Docker
+ * Swarm with one. Each is tested with 1, 8 and 32 clients, on the same disk and with the same load
+ * generator. The clusters take turns, so that background load affects them equally. The results are
+ * the medians of the rounds.
+ *
+ * Options: `--seconds N --rounds N --clients 1,8 --managers 1,3 --nice=-10`.
  */
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'

@@ -1,8 +1,11 @@
 /**
- * Measures the dashboard in Chromium, with one real manager and simulated agents. It reports the
- * time to the first view, the time until a change is displayed, the frame times while scrolling,
- * and the manager's CPU time per viewer. Options: `--nodes N --tasks N --services N --rounds N
- * --screenshot FILE`.
+ * Measures the dashboard in Chromium, with one real manager and simulated agents. It reports:
+ * - the time until the first page is displayed
+ * - the time until a change is displayed
+ * - the frame times while scrolling
+ * - the manager's CPU time per viewer
+ *
+ * Options: `--nodes N --tasks N --services N --rounds N --screenshot FILE`.
  */
 import { get } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -20,8 +23,8 @@ import { type Figure, printFigures } from './report.ts'
 
 const WAIT_MS = 300_000
 /**
- * The number of simultaneous dashboard viewers. A single viewer would use too little CPU time to
- * stand out from the manager's other work.
+ * The number of simultaneous dashboard viewers. With only one, the manager's extra CPU time would
+ * be too small to measure.
  */
 const VIEWERS = 10
 const CPU_SECONDS = 5
@@ -141,8 +144,8 @@ async function measureScrolling(page: Page, path: string, rounds: number): Promi
 }
 
 /**
- * Compares the manager's CPU time with and without dashboard viewers. If `services` is not empty,
- * one of these services is updated every second, which replaces all its tasks.
+ * Compares the manager's CPU time with and without dashboard viewers. Every second, it also updates
+ * one of `services`, if there are any. Each update replaces all tasks of that service.
  */
 async function measureCpu(
   manager: Host,

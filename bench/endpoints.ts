@@ -1,6 +1,6 @@
 /**
- * Measures how long a removed task keeps receiving new connections. The time runs from the
- * acknowledgment of the removal until no host routes to the task.
+ * Measures how long a removed task keeps receiving new connections. The clock starts when the
+ * removal is acknowledged, and stops when no host routes to the task anymore.
  *
  * One host has 200 tasks on 10 networks. Another host has three more tasks on each network. All
  * settings are defaults. The benchmark needs root on Linux. Option: `--rounds N` is the number of
@@ -73,8 +73,8 @@ async function fill(cluster: Cluster, network: string): Promise<void> {
 }
 
 /**
- * Removes one of three tasks and adds it back. Returns how long it took all hosts to stop routing
- * connections to the removed task, in milliseconds.
+ * Scales a service from three tasks to two, and then back. Returns how many milliseconds it took
+ * until no host routed connections to the removed task.
  */
 async function measure(cluster: Cluster, { name, segments }: Watched): Promise<number> {
   const first = cluster.host(1)
@@ -98,8 +98,8 @@ type Watched = {
     readonly namespace: string
     readonly monitor: ChildProcess
     /**
-     * When the firewall's load balancing rules last changed, keyed by the number of backend tasks
-     * after the change.
+     * Maps a number of backend tasks to the last time that the load balancing rules were set to
+     * that many backends.
      */
     readonly toldMs: Map<number, number>
   }[]

@@ -1,9 +1,11 @@
 /**
  * Measures how fast five workers pull the same image at once, with and without peer-to-peer image
- * sharing. It reports the time until all tasks are running and how many times the registry serves
- * the image. All nodes share this machine, so it also reports CPU utilization. It needs root on
- * Linux. Options: `--size 500` is the image size in MB, and `--link 1000` is the registry's link
- * speed in Mbit/s.
+ * sharing. It reports the time until all tasks are running, and how many times the registry serves
+ * the image. It also reports CPU utilization, because all nodes share this machine's CPUs, which
+ * can limit the speed.
+ *
+ * It needs root on Linux. Options: `--size 500` is the image size in MB, and `--link 1000` is the
+ * registry's link speed in Mbit/s.
  */
 import { execFileSync, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'

@@ -1,12 +1,13 @@
 /**
- * Measures how much container output is lost or delayed when the keeper is killed repeatedly while
- * the daemon is down. The keeper is the helper process that writes container output to log files.
- * The container writes 1 MB/s of numbered lines. The results are the number of missing lines, the
- * longest gap in the output, and the time until a new keeper responds.
+ * The keeper is the helper process that writes container output to log files. This benchmark kills
+ * it repeatedly while the daemon is down and a container writes 1 MB/s of numbered lines. It
+ * reports the number of missing lines, the longest gap in the output, and the time until a new
+ * keeper responds.
  *
- * The benchmark sets up its own quickstart-style host, and needs root on Linux. Options: `--seconds
- * N` is how long the daemon is down, and `--every MS` is the lifetime of each keeper. With `--every
- * 50`, a keeper is killed while it is still catching up on the output backlog.
+ * The benchmark creates its own simulated host, and needs root on Linux. Options:
+ * - `--seconds N`: how long the daemon is down
+ * - `--every MS`: how long each keeper lives. With `--every 50`, a keeper is killed while it is
+ *   still catching up on the output backlog.
  */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -38,8 +39,8 @@ const WAIT_MS = 60_000
 const MUST_BE_BACK_MS = 2_000
 const LINE_BYTES = 100
 /**
- * A shell script that writes about 1 MB/s of numbered lines. The pause between batches is shorter
- * than this rate suggests, because starting `usleep` also takes time.
+ * A shell command that writes about 1 MB/s of numbered lines. It writes 20 KB every 20 ms, but
+ * sleeps for only 12 ms, because starting `usleep` also takes time.
  */
 const WRITER =
   'awk \'BEGIN { for (;;) { for (k = 0; k < 200; k++) printf("%08d %090d\\n", i++, 0); fflush(); system("usleep 12000") } }\''

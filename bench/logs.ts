@@ -1,14 +1,14 @@
 /**
- * Measures whether suspending a log reader slows down a container that writes a lot of output. The
- * container writes 20 MB/s in lines of 200 bytes, and then 50 MB/s in lines of 4 KiB. The baseline
- * is writing to a plain file. The benchmark also reports lost heartbeats, and memory growth in the
+ * Measures whether a suspended log reader slows down a container that writes a lot of output. The
+ * container writes 20 MB/s in 200-byte lines, and then 50 MB/s in 4 KiB lines. The baseline is
+ * writing to a plain file. The benchmark also reports lost heartbeats and the memory growth of the
  * daemon and the keeper (the process that writes the logs). Background load affects the results, so
  * compare only numbers from the same run.
  *
- * It creates its own host, as the quickstart does, and needs root on Linux. Options:
+ * It creates its own simulated host and needs root on Linux. Options:
  * - `--seconds N`: how long the reader is suspended
- * - `--rate MB`: a rate to use instead of the two above, or 0 for no limit
- * - `--nice=-15`: the priority of all processes that handle the output, except the writer
+ * - `--rate MB`: the output rate in MB/s, instead of 20 and 50. 0 means no limit.
+ * - `--nice=-15`: the priority of the processes that handle the container's output
  */
 import { spawn } from 'node:child_process'
 import { parseArgs } from 'node:util'
@@ -38,7 +38,7 @@ import { printFigures } from './report.ts'
 const WAIT_MS = 180_000
 const PLAIN_SECONDS = 8
 /**
- * How many seconds a client follows the container's log before the benchmark suspends that client.
+ * How many seconds a client streams the container's log before the benchmark suspends the client.
  */
 const FOLLOWED_SECONDS = 4
 const SAMPLE_MS = 250
@@ -106,8 +106,8 @@ async function measure(host: Host, load: Load, stoppedMs: number): Promise<void>
   const name = `writer-${load.lineBytes}`
   await startWriter(host, name, { ...load, seconds: stoppedMs / 1_000 + 3 * FOLLOWED_SECONDS })
   const keeperPid = await findKeeper(host)
-  // The container first writes to a plain file, as a baseline. It logs nothing until it has
-  // finished, so any log output marks the end of that phase.
+  // Wait for the baseline phase to end. In that phase, the container writes to a plain file and
+  // logs nothing, so its first log line marks the end.
   await waitFor('the writer to have written a plain file', WAIT_MS, async () =>
     (await lastWords(host, name)) === '' ? undefined : true,
   )
@@ -189,8 +189,8 @@ async function startWriter(
   const script = [
     `${write(PLAIN_SECONDS)} > /tmp/file 2> /tmp/plain`,
     'rm /tmp/file',
-    // The line `plain` tells the benchmark that the baseline run has ended. The sleep lets the
-    // benchmark see this line before the log is flooded.
+    // Print `plain` to tell the benchmark that the baseline run has ended. Then sleep, so that the
+    // benchmark sees this line before the next run floods the log.
     'echo plain; sleep 2',
     `${write(seconds)} 2> /tmp/logged`,
     'echo speeds $(cat /tmp/plain /tmp/logged)',

@@ -1,14 +1,14 @@
 /**
  * Measures the time from service creation to running tasks. Three managers run as daemons on
  * loopback, with on-disk Raft logs and mutual TLS. The agents run in other processes and only
- * simulate containers. Services are created over HTTP, and the clock stops when the leader sees all
- * tasks running.
+ * simulate containers. The clock stops when the leader sees all tasks running.
  *
  * The benchmark also reports how long the managers' main threads were blocked (`load/slices.ts`).
- * Background load inflates these times, so CPU time is reported too, with and without processor
- * stalls (`cluster/standstills.ts`). The first round warms up V8 and is reported separately. The
- * last table covers all other rounds. Options: `--agents N --tasks N --services N --rounds N
- * --nice=-10`.
+ * Background load inflates these times, so it reports CPU time too. CPU time is shown with and
+ * without the periods in which the CPU itself stalled (`cluster/standstills.ts`). The first round
+ * warms up V8 and is reported separately.
+ *
+ * Options: `--agents N --tasks N --services N --rounds N --nice=-10`.
  */
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
@@ -93,9 +93,9 @@ export async function run(args: readonly string[]): Promise<void> {
             each.workMs[who].map((slices) => quantile(slices, P999)),
           ),
         })),
-        // Compute the 99.9th percentile of the main thread's blocking times over all rounds
-        // together. A single round has only a few hundred samples, so its 99.9th percentile would
-        // just be its maximum.
+        // Pool the samples of all rounds to compute the 99.9th percentile of the main thread's
+        // blocking time. A single round has only a few hundred samples, so its 99.9th percentile
+        // would just be its maximum.
         ...(['leader', 'others'] as const).map((who) => {
           const slices = rounds.flatMap((each) => each.workMs[who].flat())
           return {
@@ -134,8 +134,9 @@ type Found = {
   /** How many tasks per second reached the `running` state. */
   readonly perSecond: number
   /**
-   * The CPU time in milliseconds of each uninterrupted piece of work on the managers' main threads.
-   * It excludes stalls of the whole processor, such as pauses of this virtual machine.
+   * How long the managers' main threads were blocked: the CPU time of each uninterrupted piece of
+   * work, in milliseconds. It excludes any time that the CPU itself was stalled, for example by a
+   * hypervisor.
    */
   readonly workMs: {
     readonly leader: readonly (readonly number[])[]

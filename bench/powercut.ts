@@ -1,8 +1,10 @@
 /**
- * Simulates a power failure on a worker and measures how fast the cluster reacts. It reports the
- * time until the managers mark the node down, until the other hosts stop routing connections to its
- * tasks, and until its tasks are running elsewhere. Then the worker comes back, and every slot must
- * have exactly one running task.
+ * Simulates a power failure on a worker, and measures how long it takes until:
+ * - the managers mark the node as down
+ * - the other hosts stop routing connections to its tasks
+ * - its tasks are running on other nodes
+ *
+ * Then the worker is powered on again, and each replica slot must have exactly one running task.
  *
  * The cluster has three managers and one worker, and uses containers and default settings. It needs
  * root on Linux. Option: `--rounds N`.
@@ -97,8 +99,8 @@ async function measure(cluster: Cluster): Promise<Measured> {
 }
 
 /**
- * Returns the IP addresses of the node's tasks, for a text search in nftables rules. Each address
- * has a leading space, so that it cannot match the end of a longer address.
+ * Returns the IP addresses of the node's tasks, as strings to search for in nftables rules. Each
+ * starts with a space, so that it cannot match the end of a longer address.
  */
 async function listAddresses(cluster: Cluster, nodeId: string): Promise<readonly string[]> {
   const filters = encodeURIComponent(
@@ -113,8 +115,8 @@ async function listAddresses(cluster: Cluster, nodeId: string): Promise<readonly
 }
 
 /**
- * Makes sure that the node runs some tasks. Existing tasks are not rebalanced onto a node that has
- * just come back, so new ones must be created.
+ * Makes sure that the node runs some tasks. The scheduler does not move existing tasks to a node
+ * that has just come back. The service is therefore scaled down and up again to create new tasks.
  */
 async function spread(cluster: Cluster, nodeId: string): Promise<readonly TaskView[]> {
   const first = cluster.host(1)

@@ -1,9 +1,12 @@
 /**
- * Measures how long it takes to pull and unpack an image from a local registry. It compares
- * tsswarm's runtime with containerd's own client, each starting from an empty containerd. Then the
- * registry is killed in the middle of a layer and comes back a few seconds later. The pull must
- * resume without downloading any data twice. It needs root on Linux. Options: `--mb MEGABYTES
- * --layers LAYERS --nice=-15`. `--nice` helps on a busy machine.
+ * Measures how long it takes to pull and unpack an image from a local registry. tsswarm's runtime
+ * is compared with containerd's own client. Both start with an empty containerd.
+ *
+ * A second test kills the registry in the middle of a layer and restarts it a few seconds later.
+ * The pull must resume without downloading any data twice.
+ *
+ * The benchmark needs root on Linux. Options: `--mb MEGABYTES --layers LAYERS --nice=-15`. `--nice`
+ * helps on a busy machine.
  */
 import { execFile } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -30,8 +33,8 @@ export async function run(args: readonly string[]): Promise<void> {
       layers: { type: 'string', default: '4' },
       nice: { type: 'string', default: '0' },
       /**
-       * An internal option that the benchmark passes to its own child process, which only pushes
-       * the image. This keeps the push out of the memory measurement.
+       * An internal option for the benchmark's child process, which only pushes the image. The push
+       * runs in a separate process so that it does not affect the memory measurement.
        */
       'push-to': { type: 'string' },
     },

@@ -1,8 +1,7 @@
 /**
- * Simulates an upgrade by temporarily stopping the daemon on a worker and on a manager. The daemon
- * is stopped twice: with SIGTERM for 30 s, and with SIGKILL for a few seconds. The second stop is
- * short, because the node is marked down unless the killed daemon is back within 10 s, including
- * startup.
+ * Simulates an upgrade by temporarily stopping the daemon on a worker and on a manager. Each daemon
+ * is stopped twice: with SIGTERM for 30 s, and with SIGKILL for a few seconds. The second outage
+ * must be short, because a killed daemon has only 10 s to restart before its node is marked down.
  *
  * Afterward, all tasks, containers and processes must be unchanged, with no new tasks. The
  * benchmark needs root on Linux. Options: `--term SECONDS --kill SECONDS`.
@@ -46,9 +45,9 @@ export async function run(args: readonly string[]): Promise<void> {
 type Measured = { readonly backMs: readonly number[]; readonly changes: readonly string[] }
 
 /**
- * Stops a daemon for `awayMs`, and measures the time from the stop until all nodes are ready again.
- * This is done on a worker and then on a manager. A different manager serves the benchmark's
- * requests.
+ * Stops a daemon for `awayMs` milliseconds, and measures the time from the stop until all nodes are
+ * ready again. It does this first for a worker, then for a manager. The benchmark sends its API
+ * requests to another manager, which stays up.
  */
 async function measure(
   cluster: Cluster,
@@ -72,7 +71,10 @@ async function measure(
   return { backMs, changes }
 }
 
-/** Returns all tasks with their containers and processes, and all running containers. */
+/**
+ * Returns a snapshot to compare before and after a restart. It has one line for each task and one
+ * for each running container, including their PIDs.
+ */
 async function look(cluster: Cluster): Promise<readonly string[]> {
   const tasks = await cluster.listTasks(cluster.host(1), 'web')
   const containers = [...(await cluster.listAllContainers())]

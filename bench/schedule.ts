@@ -1,14 +1,13 @@
 /**
- * Benchmarks the scheduler: `npm run bench -- schedule [SCENARIO…] [times N]`. The measurement
- * starts with pending tasks in the store and ends when all are assigned to nodes. It includes the
- * scheduler's initial read of the whole store.
+ * Benchmarks the scheduler: `npm run bench -- schedule [SCENARIO…] [times N]`. It measures the time
+ * to assign all pending tasks to nodes, including the scheduler's initial read of the store.
  *
- * The scheduler runs in the leader's `ControlLoops`. Each round produces one log entry, and a
- * subscriber reads every event. The `writer` variant adds the leader's other work, such as encoding
- * and decoding log entries. The time spent hashing the state is reported separately.
+ * The scheduler runs in `ControlLoops`, as on a real leader. Each scheduling round produces one log
+ * entry, and a subscriber reads all resulting events. The `writer` variant adds the leader's other
+ * work, such as encoding and decoding log entries. Hashing the state is timed separately.
  *
- * Each sample runs in its own process. A warm-up run with different objects comes first and is
- * reported separately. The SwarmKit baselines were measured the same way (docs/scheduler.md).
+ * Each sample runs in its own process, after a warm-up run that is reported separately. The
+ * SwarmKit baselines were measured the same way (docs/scheduler.md).
  */
 import { spawnSync } from 'node:child_process'
 import { newId } from '../lib/id.ts'
@@ -54,7 +53,10 @@ const MIB = 2 ** 20
 const ENTRY = 2_000
 const WALL_MS = 1_700_000_000_000
 const HEAP_MIB = 3_600
-/** The maximum number of nodes in the V8 warm-up run. Only the largest scenario exceeds it. */
+/**
+ * The maximum number of nodes in the run that warms up V8. Only the largest scenario has more nodes
+ * than this.
+ */
 const WARM_NODES = 5_000
 const WARM_TASKS = 100_000
 
@@ -72,8 +74,8 @@ type Measured = {
    */
   readonly cpuMs: number
   /**
-   * The CPU time spent computing the state's digest (hash) after all tasks are assigned. It is not
-   * included in `cpuMs`.
+   * The CPU time spent hashing the cluster state after all tasks are assigned. It is not included
+   * in `cpuMs`.
    */
   readonly digestMs: number
   readonly roundsMs: readonly number[]
@@ -243,8 +245,8 @@ function newService(
   const ofService = { ...base, serviceId: id, serviceAnnotations, spec, specVersion: 1 }
   return Array.from({ length: count }, (_, i): Change => {
     const made = { ...ofService, id: newTaskId(id, random), slot: i + 1 }
-    // Encode and decode each task, as in production. Otherwise the tasks would share nested
-    // objects, and V8's memory layout would differ from production.
+    // Encode and decode each task, as a real manager does. Otherwise the tasks would share nested
+    // objects, and their memory layout would be unrealistic.
     return { kind: 'create', table: 'tasks', object: decodeTask(encodeTask(made)) }
   })
 }

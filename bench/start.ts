@@ -1,8 +1,8 @@
 /**
- * Measures how fast replicas start on one host with containerd, from running `tsswarm service
- * create --replicas 20` until the managers see all replicas running. The benchmark sets up its own
- * quickstart-style host. The image is preloaded from the host's airgap folder, so pull time is
- * excluded. It needs root on Linux. Options: `--replicas N --rounds N --nice=-10`.
+ * Measures how fast replicas start on one host with containerd. The clock starts with `tsswarm
+ * service create --replicas 20`, and stops when the managers see all replicas running. The image is
+ * preloaded, so pull time is excluded. The benchmark creates its own simulated host and needs root
+ * on Linux. Options: `--replicas N --rounds N --nice=-10`.
  */
 import { parseArgs } from 'node:util'
 import { callApi } from '../deploy/quickstart/api.ts'

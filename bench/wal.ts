@@ -15,7 +15,7 @@ const BATCH_BYTES = [256, 1024, 4096, 16_384, 65_536] as const
 const ROUND_MS = 1500
 const RAW_FILE_BYTES = 16 * 1024 * 1024
 
-/** Measures how fast batches are written to the log, and prints one line for each batch size. */
+/** Measures write-ahead log throughput, and prints one line for each batch size. */
 export function run(): Promise<void> {
   const { BENCH_DIRECTORY: parent = tmpdir() } = process.env
   const root = mkdtempSync(join(parent, 'tsswarm-bench-'))
@@ -44,8 +44,8 @@ function lineOf(disk: NodeDisk, bytes: number): string {
 }
 
 /**
- * Returns a function that appends one batch with one entry. The next segment file is prepared in
- * advance, as the consensus thread does.
+ * Returns a function that appends one entry to the write-ahead log and syncs it. Like the real Raft
+ * thread, it also prepares the next segment file in advance.
  */
 function newAppend(wal: Wal, bytes: number): () => void {
   const data = new Uint8Array(bytes).fill(7)

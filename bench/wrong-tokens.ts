@@ -1,7 +1,9 @@
 /**
  * Measures how a flood of 1,000 invalid tokens per second affects a caller with a valid token
- * (docs/access.md). It starts one manager and alternates between three cases: no flood, invalid
- * tokens on open connections, and a new TLS connection for each invalid token.
+ * (docs/access.md). It starts one manager and alternates between three cases:
+ * - no flood
+ * - invalid tokens sent over connections that stay open
+ * - a new TLS connection for each invalid token
  */
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'

@@ -60,9 +60,9 @@ find_processes() {
   done
 }
 
-# Stops each containerd whose keeper has exited. The keeper is the helper process that owns a
-# containerd, and it holds a lock file while it runs. A containerd with a live keeper is left
-# running, because it may belong to a quickstart cluster.
+# Stops orphaned containerd processes. Each containerd is owned by a keeper (tsswarm's helper
+# process), which holds a lock file while it runs. If the keeper is still alive, its containerd is
+# left running, because it may belong to a quickstart cluster.
 end_containerd() {
   for folder in /run/tsswarm/*/; do
     [ -e "$folder/containerd.json" ] || continue
@@ -89,8 +89,9 @@ end_processes() {
   done
 }
 
-# Calls the given function once for each network configuration file. These files tell the host's
-# network managers to ignore the containers' interfaces (docs/networking.md).
+# Calls the given function once for each network configuration file that tsswarm installs. These
+# files tell systemd-networkd and NetworkManager to ignore the containers' interfaces
+# (docs/networking.md).
 each_host_file() {
   "$1" tsswarm-networkd.network /etc/systemd/network/10-tsswarm.network /etc/systemd
   "$1" tsswarm-link.link /etc/systemd/network/10-tsswarm.link /etc/systemd
@@ -172,7 +173,8 @@ version=$("$here/bin/node" -p 'require(process.argv[1]).version' "$here/package.
 
 getent group tsswarm >/dev/null || groupadd --system tsswarm
 
-# The installed version stays until the last step, so that it still works if the installation fails.
+# Keep the previously installed version until the last step, so that it still works if this
+# installation fails.
 target=$prefix/$version
 if [ "$here" != "$target" ]; then
   mkdir -p "$prefix"

@@ -34,7 +34,7 @@ test.each([
   ['with musl', 0, 'this system has musl instead of glibc (Alpine Linux)'],
   ['with another processor', 2, 'is no release for this processor (riscv64)'],
 ])('install.sh refuses a system %s by name', (_what, lsStatus, reason) => {
-  // The script calls `ls` to find out whether the host has musl's loader.
+  // Fake `ls`, which install.sh runs to check whether musl's dynamic loader exists.
   program('programs/ls', `exit ${lsStatus}`)
   const env = { PATH: `${join(folder, 'programs')}:${process.env['PATH']}` }
 

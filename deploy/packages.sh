@@ -49,8 +49,8 @@ missing=${missing# }
 # The variable is left unquoted below, so that each package name becomes a separate argument.
 by_hand="apt-get install --no-install-recommends $missing"
 
-# Prints another distribution's names for the missing Debian packages. Each `DEBIAN=OTHER` argument
-# translates one name, and all other names are left unchanged.
+# Prints the names that another distribution uses for the missing packages. Each argument has the
+# form `DEBIAN=OTHER` and translates one Debian package name. All other names are printed unchanged.
 translate() {
   names=
   for name in $missing; do

@@ -1,7 +1,7 @@
 /**
- * Assertions, which stay enabled in production. A failed assertion is a bug, never a user error. In
- * Raft, the log and the store, it stops the node. In the leader's control loops, it only causes the
- * affected object to be skipped.
+ * Assertions, which stay enabled in production. A failed assertion is a bug, never a user error. A
+ * failure in Raft, the log or the store stops the node. If an assertion fails in one of the
+ * leader's control loops, the loop only skips the affected object.
  */
 
 export class AssertionError extends Error {

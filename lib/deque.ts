@@ -1,6 +1,7 @@
 /**
- * A bounded double-ended queue backed by a ring buffer. It rejects values when full, and the caller
- * decides whether to drop them, wait or fail. Adding and removing values takes constant time.
+ * A bounded double-ended queue backed by a ring buffer. A full queue rejects new values, and the
+ * caller decides whether to drop them, wait or fail. Adding and removing values takes constant
+ * time.
  */
 import { assert, defined } from './assert.ts'
 

@@ -1,6 +1,6 @@
 /**
  * IdTable is a hash table keyed by ID, built for inserting hundreds of thousands of values at once.
- * A Map is slow at this: whenever it grows, it rereads every key string, which causes many cache
+ * A Map is slow at this. Whenever it grows, it rereads every key string, which causes many cache
  * misses.
  *
  * This table uses open addressing with linear probing. It stores only the values and a numeric
@@ -8,8 +8,8 @@
  */
 const CAPACITY_MIN = 16
 /**
- * The bounds on the ratio of slots to stored values. `PLACES_MIN` keeps probe sequences short, and
- * `PLACES_MAX` limits memory usage.
+ * The minimum and maximum number of slots per stored value. The minimum keeps probe sequences
+ * short, and the maximum limits memory usage.
  */
 const PLACES_MIN = 2
 const PLACES_MAX = 16
@@ -66,9 +66,9 @@ export class IdTable<V> {
     for (let at = (gap + 1) & last; ; at = (at + 1) & last) {
       const hash = hashes[at] ?? FREE
       if (hash === FREE) break
-      // The deletion left a free slot (the gap), and later values are moved back to fill it. Skip a
-      // value if its home slot is after the gap. Lookups probe forward from the home slot, so they
-      // would not find the value in the gap.
+      // Later values are moved back to fill the gap that the deletion left. A value must stay if
+      // its home slot (where lookups for it start) is after the gap. Lookups only probe forward, so
+      // they would no longer find it.
       if (((at - hash) & last) < ((at - gap) & last)) continue
       hashes[gap] = hash
       this.#values[gap] = this.#values[at]

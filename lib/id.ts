@@ -9,8 +9,9 @@ export const ID_LENGTH = 25
 /** Returns a new id of 25 lower-case letters and digits. */
 export function newId(random: Random): string {
   const bytes = random.bytes(17)
-  // Read the 17 random bytes as three ordinary numbers of up to six bytes, since six bytes fit in a
-  // safe integer. Combining three numbers into a BigInt is faster than adding each byte to it.
+  // Split the 17 random bytes into three numbers, then combine those into a BigInt. This is faster
+  // than building the BigInt byte by byte. Each number holds at most six bytes, so it is a safe
+  // integer.
   const [high, middle, low] = [
     numberOf(bytes, 0, 5),
     numberOf(bytes, 5, 11),

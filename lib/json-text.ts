@@ -48,8 +48,8 @@ function findFault(text: string): Fault {
 }
 
 /**
- * Checks `token` against `next`, which describes the tokens allowed at this point in the JSON text.
- * Returns the new value of `next`, or undefined if the token is not allowed.
+ * Advances the JSON parser by one token. `next` says which tokens are allowed here. Returns which
+ * tokens are allowed after `token`, or undefined if `token` itself is not allowed.
  */
 function follow(token: string, next: Next, open: string[]): Next | undefined {
   const isEnd = token === '}' || token === ']'

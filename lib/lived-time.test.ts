@@ -1,6 +1,6 @@
 /**
- * Tests LivedTime, a clock that excludes the time that the process spends suspended. A gap between
- * two readings counts as one second at most.
+ * Tests LivedTime, a clock that excludes the time that the process spends suspended. The clock
+ * advances by at most one second between two readings.
  */
 import { expect, test } from 'vitest'
 import { LivedTime } from './lived-time.ts'

@@ -81,9 +81,9 @@ function mergeMaps(
 type PlainObject = Readonly<Record<string, unknown>>
 
 /**
- * Merges two versions of an object member by member. `base` is their common ancestor. It is
- * undefined if both sides added the object independently. A member that only one side has is then
- * kept, and is not a conflict.
+ * Merges two versions of an object member by member. `base` is their common ancestor, or undefined
+ * if both sides created the object independently. Without a `base`, a member that exists on only
+ * one side is kept and is not a conflict.
  */
 function mergeRecords(
   {

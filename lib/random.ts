@@ -1,9 +1,10 @@
 /**
- * The Random interface, and a seeded generator for the simulator. Random numbers are used for IDs,
- * tokens and jitter. In production they come from the kernel's secure generator
- * (`node/io/random.ts`). The seeded generator is xoshiro128**, and its seed is expanded with
- * splitmix32. `split(name)` returns an independent generator, so that extra draws in one part of a
- * simulation do not change the numbers in other parts.
+ * The Random interface provides random numbers for IDs, tokens and jitter. In production, they come
+ * from the kernel's secure generator (`node/io/random.ts`).
+ *
+ * This file also has a seeded generator for the simulator. It uses xoshiro128**, with the seed
+ * expanded by splitmix32. Each part of a simulation gets its own generator from `split(name)`.
+ * Drawing more numbers in one part therefore does not change the numbers in the others.
  */
 
 export interface Random {
@@ -13,7 +14,10 @@ export interface Random {
 }
 
 export interface SeededRandom extends Random {
-  /** Returns an independent generator for the named part of the simulation. */
+  /**
+   * Returns a new, independent generator. `name` identifies the part of the simulation that will
+   * use it.
+   */
   split(name: string): SeededRandom
   /** Returns a random number in [0, 1). */
   fraction(): number

@@ -54,8 +54,8 @@ export function parseTemplate(source: string): readonly TemplateNode[] {
 type Parsed = {
   readonly nodes: readonly TemplateNode[]
   /**
-   * The `{{end}}` or `{{else}}` where parsing stopped. Undefined if it reached the end of the
-   * template.
+   * The `{{end}}` or `{{else}}` at which the parser stopped. Undefined if the parser reached the
+   * end of the template.
    */
   readonly end: Action | undefined
 }

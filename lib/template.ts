@@ -1,12 +1,12 @@
 /**
- * Evaluates Go text/template templates over plain values. It provides Docker's functions (`json`,
- * `split`, `join`, `title`, `lower`, `upper`, `pad`, `truncate`, `println`) and Go's own (`eq`,
- * `len`, `index`, `printf`, …). Values are printed as in Go: `true`, `[a b]`, `map[k:v]`, and `<no
- * value>` for missing ones. `template-parser.ts` describes the syntax.
+ * Evaluates templates in Go's text/template syntax (see `template-parser.ts`). It provides Docker's
+ * functions (`json`, `split`, `join`, `title`, `lower`, `upper`, `pad`, `truncate`, `println`) and
+ * Go's own (`eq`, `len`, `index`, `printf`, …). Values are printed as in Go: `true`, `[a b]`,
+ * `map[k:v]`, and `<no value>` for missing ones.
  *
- * Services contain user-supplied templates, so each evaluation has a budget. Every step, and every
- * value that is read or created, is charged against it up front. Errors give a position but never
- * quote the template, because it may contain a secret.
+ * Templates in service specs come from users, so each evaluation has a budget that limits its time
+ * and memory. The cost of each step and each value is deducted before the work is done. Errors give
+ * a position but never quote the template, because it may contain a secret.
  */
 import { SwarmError } from './errors.ts'
 import {
@@ -30,8 +30,8 @@ export type TemplateValue =
   | TemplateObject
   | ReadonlyMap<string, string>
 /**
- * An object with a fixed set of fields. In strict mode, a template that uses an unknown field is
- * refused. Maps, such as labels, allow any key.
+ * An object with a fixed set of fields. In strict mode, using an unknown field is an error. In
+ * contrast, a template may look up any key in a map, such as a map of labels.
  */
 export type TemplateObject = { readonly [name: string]: TemplateValue }
 export type Method = (...args: readonly TemplateValue[]) => TemplateValue
@@ -44,8 +44,8 @@ export type Template = (value: TemplateValue) => string
  */
 const WIDTH_MAX = 1_000
 /**
- * How many characters of the evaluation budget each list item uses up, in addition to its text.
- * This accounts for the item's memory overhead.
+ * The memory overhead of one list item, expressed in characters. It counts toward the limit on an
+ * evaluation's work, in addition to the item's text.
  */
 const ITEM_COST = 10
 
@@ -62,9 +62,9 @@ type Scope = {
 
 type Functions = Readonly<Record<string, Builtin>>
 /**
- * A function that templates can call. `work` is the budget that limits the evaluation's time and
- * memory. If the result can be larger than the arguments, the function must charge `work` before it
- * builds the result.
+ * A function that templates can call. `work` tracks how much more time and memory the evaluation
+ * may use. If the result can be larger than the arguments, the function must deduct its size from
+ * `work` before building it.
  */
 type Builtin = (args: readonly TemplateValue[], work: Work) => TemplateValue
 
@@ -75,8 +75,8 @@ export type TemplateOptions = {
    */
   readonly isStrict: boolean
   /**
-   * The budget for one evaluation, in steps and characters. It must be set for user-supplied
-   * templates.
+   * Limits the work of one evaluation, counted in steps executed and characters processed. Always
+   * set it for user-supplied templates.
    */
   readonly workMax?: number
   /** A budget that several templates share. The cost of each evaluation is subtracted from it. */
@@ -109,8 +109,8 @@ export function compileTemplate(
   }
   checkFunctions(source, nodes, functions)
   return (value) => {
-    // The budget limits the time and memory of one evaluation. Add the template's length to it, so
-    // that the template can always print its own text once.
+    // The budget limits the time and memory of one evaluation. It is increased by the template's
+    // length, so that even a long template can print its literal text once.
     const work = new Work(source.length + Math.min(workMax, account?.left ?? workMax))
     const variables = new Map([['$', value]])
     try {
@@ -330,8 +330,8 @@ const FUNCTIONS: Functions = {
 }
 
 /**
- * The functions whose results are not charged against the evaluation budget. They create no large
- * data: each returns an argument, a part of an argument, or a small value.
+ * The functions whose results do not count toward an evaluation's time and memory limit. They
+ * allocate almost nothing: each returns an argument, part of an argument, or a small value.
  */
 const SELECTING: ReadonlySet<string> = new Set(['and', 'index', 'len', 'not', 'or'])
 

@@ -21,22 +21,20 @@ const HOPS_MAX = 2
 
 type Command = Extract<ManagerInput, { readonly kind: 'command' }>
 
-/** This manager's view of the Raft group's members and leader. */
+/** This manager's knowledge of the other managers and the current leader. */
 export type Reach = {
   readonly raftId: number
   readonly members: readonly Member[]
   /** The current leader. Undefined if this manager is the leader or no leader is known. */
   readonly leader: Member | undefined
-  /**
-   * The components of this manager that run only while it is the leader. Undefined on a follower.
-   */
+  /** This manager's leader-only components. Undefined on a follower. */
   readonly leadership: Leadership | undefined
   readonly view: View
 }
 
 /**
- * The actions that the dispatcher requests from the manager, such as storing data or sending a
- * message to an agent.
+ * The actions that the manager must perform for its agent sessions, such as writing to the store or
+ * sending a message to an agent.
  */
 export type AgentEffect =
   | Extract<DispatcherOutput, { readonly kind: 'write' | 'read-index' }>
@@ -50,8 +48,8 @@ type CommandAnswer = Extract<ManagerOutput, { readonly kind: 'command-answer' }>
 export class AgentCalls {
   readonly #dispatcher: Dispatcher
   /**
-   * The commands for agents whose delivery is still pending, by ID. If a command is forwarded, the
-   * request to the next manager uses the same ID.
+   * The commands that have not yet been delivered to their agents, by ID. When a command is
+   * forwarded to another manager, the forwarded request uses the same ID.
    */
   #commands = new Map<number, Command>()
   #lastCommand = 0
@@ -92,8 +90,8 @@ export class AgentCalls {
   }
 
   /**
-   * Passes the leader's reply to the dispatcher, which had relayed a batch of heartbeats. If the
-   * reply is from a different Raft term, the dispatcher is told that there was no reply.
+   * Handles the leader's reply to a batch of agent heartbeats that this manager forwarded. A reply
+   * from a different Raft term is treated as no reply.
    */
   relayDone(id: number, reply: RelayReply | undefined, term: number): void {
     const isCurrent = reply !== undefined && reply.term === term
@@ -121,8 +119,8 @@ export class AgentCalls {
   }
 
   /**
-   * Gives the dispatcher the result of its Raft ReadIndex request. `outcome` is this manager's last
-   * applied log index, or the error if the read was refused.
+   * Passes the result of a Raft ReadIndex request to the dispatcher, which made the request.
+   * `outcome` is this manager's last applied log index, or the error if the read was refused.
    */
   readDone(id: number, outcome: number | SwarmError): void {
     const index = outcome instanceof SwarmError ? undefined : outcome
@@ -130,8 +128,8 @@ export class AgentCalls {
   }
 
   /**
-   * Records whether a command reached its agent, and returns the reply for the manager that sent
-   * it. Returns undefined if the command ID is unknown.
+   * Finishes a command after the attempt to deliver it to an agent. Returns the reply for the
+   * manager that sent the command, or undefined if the command ID is unknown.
    */
   commandDone(id: number, isDelivered: boolean): CommandAnswer | undefined {
     const command = this.#commands.get(id)

@@ -41,7 +41,7 @@ export interface ImageBuild {
 export type BuildImage = {
   readonly id: string
   /**
-   * The name of the image's record in the image store. For an untagged image, the record name
+   * The name under which the image store keeps the image. If the image has no tag, this name
    * contains a digest.
    */
   readonly name: string
@@ -65,7 +65,7 @@ export type BuildStep = {
 /** The source of the files that a step adds to the image. */
 export type StepFiles =
   | { readonly kind: 'none' }
-  /** The files written by a container that has exited. */
+  /** The build step adds the files that a container wrote before it exited. */
   | {
       readonly kind: 'container'
       readonly id: string

@@ -45,9 +45,9 @@ export type ImagePartRequest = {
    */
   readonly isRefused: boolean
   /**
-   * Whether the serving node is expected to have the image already. This matters if the image is
-   * missing there. If true, the node refuses the request immediately. If false, it waits briefly,
-   * because it may be about to pull the image.
+   * Whether the node that receives this request is expected to have the image already. If so, and
+   * the image is missing, the node refuses the request immediately. Otherwise the node waits
+   * briefly for a missing image, because it may be about to pull it.
    */
   readonly isHolder?: boolean
 }
@@ -70,7 +70,8 @@ export type ImagePartEvent =
 /** Offers the images of this node to other nodes. */
 export interface ImageSharing {
   /**
-   * Sets the peer nodes to read images from. `peers` is undefined if this node is not in a swarm.
+   * Sets the other nodes from which this node can download images. `peers` is undefined if this
+   * node is not in a swarm.
    */
   connect(peers: ImagePeers | undefined): void
   /**
@@ -86,9 +87,9 @@ export interface ImageSharing {
   /** Returns the images that were built or loaded on this node, most recently tagged first. */
   listLoaded(): Promise<readonly LoadedImage[]>
   /**
-   * Registers `onChange`, which is called whenever the list of locally built or loaded images may
-   * have changed. A build or load does not finish until the callback resolves. The managers
-   * therefore know about the image before the client can create a service with it.
+   * Calls `onChange` whenever the list of locally built or loaded images may have changed. A build
+   * or load waits for the callback before it finishes. This lets the agent report the image to the
+   * managers before the client creates a service that uses it.
    */
   watchLoaded(onChange: () => Promise<void>): void
 }

@@ -23,20 +23,21 @@ export const LOG_TAIL_BYTES = 4
 
 const STDERR_FLAG = 1
 /**
- * This flag marks a record that holds a partial line, which continues in the stream's next record.
+ * This flag marks a record that holds a partial line. The line continues in the next record of the
+ * same stream (stdout or stderr).
  */
 const PARTIAL_FLAG = 2
 /**
- * This flag marks a record that holds a raw chunk of output. Without it, the record holds a single
- * line, the format that older tsswarm versions used.
+ * This flag marks a record that holds a raw chunk of output. A record without this flag was written
+ * by an older tsswarm version, and holds a single line.
  */
 const PIECE_FLAG = 4
 
 export type LogPiece = {
   readonly stream: 'stdout' | 'stderr'
   /**
-   * When the output was read, in wall-clock milliseconds. `timestampNs` holds the remaining
-   * nanoseconds.
+   * When the output was read, in wall-clock milliseconds. `timestampNs` holds the sub-millisecond
+   * part, in nanoseconds.
    */
   readonly timestampMs: number
   readonly timestampNs: number

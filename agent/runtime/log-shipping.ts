@@ -14,6 +14,6 @@ export interface LogShipping {
   begin(task: Task, origin: LogOrigin): void
   /** Reports that the container has ended and that all of its output is in the log files. */
   end(taskId: string): void
-  /** Operator warnings about unreachable log servers and dropped lines. */
+  /** Warnings for the operator about unreachable log servers and dropped log lines. */
   readonly warnings: readonly string[]
 }

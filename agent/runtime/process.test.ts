@@ -1,7 +1,8 @@
 /**
- * Tests the runtime that runs tasks as plain processes: which tasks it refuses, which requests it
- * sends to the keeper (the helper process that starts the processes), and what it reports. The
- * keeper is simulated. `node/keeper/process-table.test.ts` and the e2e tests use real processes.
+ * Tests the runtime that runs tasks as plain processes. The tests cover the tasks it refuses, the
+ * states it reports, and its requests to the keeper (the helper process that starts the tasks). The
+ * keeper is simulated here. `node/keeper/process-table.test.ts` and the e2e tests use real
+ * processes.
  */
 import { beforeEach, expect, test } from 'vitest'
 import { silentLog } from '../../lib/log.ts'

@@ -66,9 +66,15 @@ export interface ProcessKeeper {
   endProbe(taskId: string): Promise<void>
   /** Returns the status of every process that still has a record, including exited ones. */
   listProcesses(): Promise<readonly ProcessStatus[]>
-  /** Calls the listener for each process that exits while the keeper is connected. */
+  /**
+   * Calls the listener when a process exits. Exits are reported only while the daemon is connected
+   * to the keeper (the helper process that runs the tasks).
+   */
   onProcessExit(listener: (process: ProcessStatus) => void): void
-  /** Calls the listener after each new connection to the keeper. */
+  /**
+   * Calls the listener each time the daemon connects to the keeper (the helper process that runs
+   * the tasks).
+   */
   onConnect(listener: () => void): void
 }
 
@@ -119,8 +125,8 @@ export type ProcessRuntimeOptions = {
 }
 
 /**
- * Creates the runtime that runs tasks as plain processes. Resolves once the keeper, a helper
- * process, has reported the processes that a previous daemon started.
+ * Creates the runtime that runs tasks as plain processes. A helper process, the keeper, keeps them
+ * running across daemon restarts. Resolves once the keeper has listed the existing processes.
  */
 export async function openProcessRuntime(options: ProcessRuntimeOptions): Promise<Runtime> {
   const runtime = new ProcessRuntime(options)
@@ -208,9 +214,9 @@ class ProcessRuntime implements Runtime {
     const spec = containerOf(task, HOST)
     const [kind, ...words] = probe.test
     const giveUp = (): void => {
-      // Ignore errors from canceling the health check. An error means that the connection to the
-      // keeper (the helper process that runs the check) is lost. The keeper still kills the check
-      // when it times out.
+      // Canceling fails only if the connection to the keeper (the helper process that runs the
+      // check) is lost. The error can be ignored, because the keeper still kills the check when it
+      // times out.
       keeper.endProbe(task.id).catch(() => undefined)
     }
     if (signal.aborted) return { kind: 'late', output: '' }
@@ -282,8 +288,8 @@ class ProcessRuntime implements Runtime {
         if (process.state === 'exited') this.#noteExit(process)
       }
     } catch (error) {
-      // Only log a warning. If the lookup failed because the connection to the keeper (the helper
-      // process) was lost, it is repeated after reconnecting.
+      // A warning is enough. If the connection to the keeper (the helper process) was lost, the
+      // daemon lists the processes again when it reconnects.
       this.#options.log.warn({ error }, 'processes could not be looked up')
     }
   }
@@ -462,8 +468,8 @@ function toContainer(process: ProcessStatus): Container {
 }
 
 /**
- * Returns the label that the keeper stores for a process. It holds the process's published ports,
- * so that a restarted daemon can recover them.
+ * Encodes a process's published ports as a label. The keeper (the helper process that runs the
+ * tasks) stores the label, so that a restarted daemon can recover the ports.
  */
 function formatLabel(hostPorts: readonly PortConfig[]): string {
   return Buffer.from(encodeTaskStatus({ ...emptyTaskStatus, hostPorts })).toString('base64')

@@ -1,8 +1,8 @@
 /**
  * `Runtime` is the agent's interface to a container runtime. `containerd/` and `process.ts`
- * implement it, and the simulator has its own implementation. Most calls act on one task. They can
- * be retried after a failure or a daemon restart, because the runtime finds completed work by task
- * ID. The state machine in `agent/task.ts` decides which call comes next.
+ * implement it, and the simulator has its own implementation. Most calls act on one task. They are
+ * safe to retry after a failure or a daemon restart, because the runtime uses the task ID to find
+ * work that is already done. The state machine in `agent/task.ts` decides which call comes next.
  */
 
 import type {
@@ -195,14 +195,11 @@ export interface Diagnosis {
     networkId: string,
   ): Promise<readonly HeldNetwork[]>
   /**
-   * Checks again whether the host supports the features that it lacked before. A required program
-   * may have been installed in the meantime. `Runtime.describe` returns the new result.
+   * Tests the host again for the features that it was missing, because a required program may have
+   * been installed since. `Runtime.describe` then returns the new result.
    */
   testFeatures(): Promise<void>
-  /**
-   * Returns the firewall rules on this host that other programs installed and that drop swarm
-   * traffic.
-   */
+  /** Returns other programs' firewall rules that block swarm traffic on this host. */
   listBarriers(): Promise<readonly Barrier[]>
   /**
    * Creates a temporary network for a connection test, and connects this node to it. Only one test
@@ -235,8 +232,8 @@ export type ToldNetworks = {
    */
   readonly nameServers: ReadonlyMap<string, readonly string[]>
   /**
-   * The options for each task's network interfaces, as set by its service. The keys are the task ID
-   * and then the network. Interfaces without options have no entry.
+   * The options that services set for their tasks' network interfaces, keyed by task ID and then by
+   * network. Interfaces without options have no entry.
    */
   readonly linkOptions?: ReadonlyMap<string, ReadonlyMap<string, LinkOptions>>
 }
@@ -413,8 +410,8 @@ export interface Session {
   /** Kills the process and all of its descendants. */
   kill(): Promise<void>
   /**
-   * Releases this session's resources. It must be called after the process exits. Background
-   * processes keep running.
+   * Releases this session's resources. Call it after the process exits. Any background processes
+   * that it started keep running.
    */
   close(): Promise<void>
 }

@@ -1,9 +1,10 @@
 /**
- * Creates the container settings of a task from its service's spec. Templates are expanded
- * (`proto/task-template.ts`). If the scheduler has assigned generic resources, such as GPUs, to the
- * task, they are added as environment variables `DOCKER_RESOURCE_KIND=value`, as in Docker. The
- * value is the number of units, or a list of their names separated by commas. These variables
- * override the service's own.
+ * Builds a task's container settings from its service's spec, and expands the templates in them
+ * (`proto/task-template.ts`).
+ *
+ * As in Docker, each kind of generic resource assigned to the task, such as GPUs, becomes an
+ * environment variable `DOCKER_RESOURCE_KIND`. Its value is either the number of units or their
+ * comma-separated names. These variables override those that the service sets.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import type { Task } from '../../proto/gen/objects.ts'
@@ -38,8 +39,8 @@ export function containerOf(task: Task, host: ContainerHost): ContainerSpec {
 /**
  * Adapts the source of a bind mount to this host:
  * - Docker's API socket is replaced with this daemon's API socket.
- * - If the service belongs to a stack, a missing source folder will be created. Users of stack
- *   files expect this, although Docker's client does not request it.
+ * - For a service in a stack, a missing source folder is created. Users expect this from Compose
+ *   files, even though the Docker CLI does not ask for it.
  */
 function withHostSource(mount: Mount, task: Task, { apiSocket }: ContainerHost): Mount {
   if (mount.type !== 'bind') return mount

@@ -40,8 +40,8 @@ export async function startEtcd(folder: string, members: number): Promise<Etcd |
         ...['--initial-advertise-peer-urls', `http://127.0.0.1:${peer}`],
         ...['--initial-cluster', cluster, '--initial-cluster-state', 'new'],
       ],
-      // Start each etcd member in its own process session (setsid), like each tsswarm daemon. Linux
-      // divides CPU time equally among sessions, so both systems get the same share.
+      // Start each etcd member in its own session (setsid), as is done for the tsswarm daemons.
+      // Linux divides CPU time equally among sessions, so etcd and tsswarm get the same share.
       { detached: true, stdio: ['ignore', output, output] },
     )
     closeSync(output)

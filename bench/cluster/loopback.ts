@@ -1,9 +1,8 @@
 /**
- * Runs managers as daemons on loopback with the `process` runtime, for consensus and API
- * benchmarks. They use neither containerd nor namespaces, and keep all files in one temporary
- * folder. The quickstart code (`deploy/quickstart/cluster.ts`) starts and stops the daemons. They
- * use different ports and flags, so several benchmark clusters can run alongside a quickstart
- * cluster.
+ * Runs managers as daemons on loopback, for consensus and API benchmarks. They use the `process`
+ * runtime, so they need neither containerd nor namespaces. The quickstart code
+ * (`deploy/quickstart/cluster.ts`) starts and stops the daemons. Each cluster has its own ports and
+ * temporary folder, so several can run at once, even next to a quickstart cluster.
  */
 import { mkdirSync, mkdtempSync, realpathSync } from 'node:fs'
 import { createServer } from 'node:net'
@@ -49,8 +48,8 @@ export async function startLoopback(
   const hosts: Host[] = []
   for (let number = 1; number <= managers; number++)
     hosts.push(await newLoopbackHost(folder, number, flags))
-  // `net` is a placeholder that only satisfies the type. It describes a cluster's network
-  // namespaces, and loopback clusters have none.
+  // `net` normally describes a cluster's network namespaces. A loopback cluster has none, so this
+  // value is only a placeholder.
   const place = { folder, net: { prefix: 'tsb', number: 0 } }
   const state: State = { kind: 'processes', place, managers, environment, hosts }
   try {

@@ -34,9 +34,11 @@ export function residentMb(pid: number): number {
 export type SliceSpan = { readonly fromMs: number; readonly toMs: number }
 
 /**
- * Returns the elapsed time and CPU time of each slice (an uninterrupted stretch of main-thread
- * work) in the given period. `workMs` is the CPU time minus any time that the CPU itself was
- * stalled, for example by a hypervisor.
+ * Returns how long the process's main thread was blocked, with one sample per slice (an
+ * uninterrupted stretch of work) in the given period:
+ * - `passedMs`: the elapsed time
+ * - `cpuMs`: the CPU time
+ * - `workMs`: the CPU time minus any time that the CPU was stalled, for example by a hypervisor
  */
 export function readSlices(
   folder: string,

@@ -13,7 +13,10 @@ export type AgentsOptions = {
   readonly agents: number
   readonly processes: number
   readonly roundMs: number
-  /** The timeout for all agents to join and establish a session. */
+  /**
+   * How long to wait until all agents have joined the cluster and opened a session, in
+   * milliseconds.
+   */
   readonly waitMs: number
   /** The nice value for the processes that simulate agents (see `priority.ts`). */
   readonly nice: number

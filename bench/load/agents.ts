@@ -42,23 +42,23 @@ export type AgentsReport = {
  */
 const JOINS_MAX = 2
 /**
- * The maximum number of join attempts. It is high because many processes compete for the managers'
- * connections, so an agent may be refused for a long time.
+ * The maximum number of join attempts. It is high because managers accept only a few joins at a
+ * time, so an agent may be refused for a long time.
  */
 const TRIES_MAX = 3_000
 const RETRY_MS = 200
 const REPORT_MS = 50
 /**
- * The length of the error message prefix used to group ended sessions. The rest of the message
- * differs from node to node.
+ * The report groups lost sessions by error message, comparing only this many leading characters.
+ * The rest of the message differs from node to node.
  */
 const REASON_LENGTH = 48
 
 const order: AgentsOrder = JSON.parse(process.argv[2] ?? '')
 const signer = newSigner()
 /**
- * The agents do not save their state. No agent restarts, and in a real cluster each agent would
- * have its own disk, which is not measured here.
+ * The agents do not save their state, because none of them restarts during the benchmark. Saving
+ * would also distort the results: these agents share one disk, but real agents do not.
  */
 const noFile: StateFile = { path: '', load: () => undefined, save: () => undefined }
 const shells: AgentShell[] = []

@@ -8,8 +8,10 @@ import { promisify } from 'node:util'
 
 export type LoadOrder = {
   /**
-   * The objects to create: 1 KB configs in tsswarm, keys with 1 KB values in etcd, or services
-   * without tasks in tsswarm or a Docker Engine.
+   * The kind of objects to create:
+   * - `tsswarm`: configs of 1 KB
+   * - `etcd`: keys with values of 1 KB
+   * - `services`: services without tasks, in tsswarm or a Docker Engine
    */
   readonly kind: 'tsswarm' | 'etcd' | 'services'
   /** The server's socket path or loopback port. */

@@ -1,10 +1,10 @@
 /**
  * Measures how long a daemon's main thread is blocked. The daemon preloads this module
- * (`NODE_OPTIONS=--import`), which sets a 1 ms timer. The interval between two ticks is called a
- * slice. A slice is long if the thread was busy, or if another process was using the core. The
- * thread's CPU time tells these two cases apart.
+ * (`NODE_OPTIONS=--import`), which starts a 1 ms timer. The interval between two ticks is called a
+ * slice. A long slice means that either the thread was busy, or another process was using the core.
+ * The thread's CPU time tells these two cases apart.
  *
- * The slices are written as JSON lines to a file in the folder TSSWARM_BENCH_SLICES.
+ * The slices are written as JSON lines to a file in the folder that TSSWARM_BENCH_SLICES names.
  */
 import { appendFileSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -21,8 +21,8 @@ export type SliceLine = {
 }
 
 /**
- * A stretch of work that blocked the main thread, with its elapsed time and CPU time in
- * milliseconds. Long slices also record which CPU they ended on.
+ * One period in which the main thread was blocked: its elapsed time and CPU time, in milliseconds.
+ * For a long period, `processor` is the CPU that the thread was on at the end.
  */
 export type Slice = readonly [passedMs: number, cpuMs: number, processor?: number]
 
@@ -33,8 +33,8 @@ const LONG_MS = 10
 const folder = process.env['TSSWARM_BENCH_SLICES']
 const isDaemon = /\/node\/main\.[jt]s$/.test(process.argv[1] ?? '')
 if (isMainThread && isDaemon && folder !== undefined) {
-  // The daemon's helper process, the keeper, must not inherit the option that preloads this file,
-  // because the keeper cannot load TypeScript.
+  // Do not pass the option that preloads this file on to child processes. The keeper, the daemon's
+  // helper process, cannot load TypeScript.
   delete process.env['NODE_OPTIONS']
   watch(join(folder, `${process.pid}.slices`))
 }

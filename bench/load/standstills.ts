@@ -8,7 +8,7 @@
  */
 import { appendFileSync } from 'node:fs'
 
-/** A period in which a whole processor was stalled, as wall-clock times in milliseconds. */
+/** A period in which one CPU was stalled. The start and end are in wall-clock milliseconds. */
 export type Standstill = { readonly fromMs: number; readonly toMs: number }
 
 const EVERY_MS = 1

@@ -1,8 +1,10 @@
 /**
- * Sets up four network paths from one host to a server on another host: the service's virtual IP,
- * the task's own address, a plain VXLAN link, and a published port. The plain VXLAN link has no
- * bridge and no firewall rules, and serves as the baseline. A client outside the cluster reaches
- * the published port through the first host's ingress network.
+ * Sets up four network paths to a server on another host:
+ * - through the service's virtual IP
+ * - through the task's own address
+ * - through a plain VXLAN link without a bridge or firewall rules, as the baseline
+ * - through a published port. This client is outside the cluster, and connects through the ingress
+ *   network on a host that does not run the server.
  */
 import { execFileSync } from 'node:child_process'
 import { type Net, netnsOf } from '../../deploy/quickstart/hosts.ts'

@@ -1,7 +1,7 @@
 /**
- * Measures how fast a host with many tasks updates its load balancing. In each change, a task on
- * another host stops accepting connections. The measurement ends when the kernel of the measured
- * host no longer routes connections to that task.
+ * Measures how fast a host with many tasks updates its load balancer. The benchmark repeatedly
+ * takes a task on another host out of service. It then measures the time until the first host's
+ * kernel stops routing connections to that task.
  */
 
 import { segmentName } from '../../agent/network/names.ts'
@@ -22,8 +22,8 @@ import {
 const NETWORKS = 10
 const TASKS = 20
 /**
- * The number of backend tasks per network on the second host. They form one service, which the
- * tasks on the measured host can call.
+ * The number of backend tasks that run on the second host, per network. On each network, they form
+ * one service that the first host's tasks can call.
  */
 const BACKENDS = 5
 
@@ -44,8 +44,8 @@ export async function timeChanges(
     const at = change % NETWORKS
     const plan = plans[at]
     if (plan === undefined) break
-    // Each change takes one task out of load balancing. It also puts back the task that the
-    // previous change to this network took out.
+    // Each change removes one task from load balancing, and restores the task that was last removed
+    // on the same network.
     const stopped = plan.backends[Math.floor(change / NETWORKS) % BACKENDS]
     const serving = plan.backends.filter((backend) => backend !== stopped)
     tables = tables.with(at, newNetworkTable(plan, serving))

@@ -17,7 +17,7 @@ import { node, task } from '../../test/build.ts'
 
 export type World = {
   readonly nodes: readonly Node[]
-  /** New tasks, a hundred for each service, on random nodes. */
+  /** Newly created tasks, placed on random nodes. Each service has 100 tasks. */
   readonly tasks: readonly Task[]
   /** An update for each task that sets its state to running, in random order. */
   readonly updates: readonly Task[]

@@ -33,7 +33,7 @@ import {
 const ROOT = join(import.meta.dirname, '..', '..')
 export const TSSWARM: string = join(ROOT, 'cli', 'tsswarm')
 export const IMAGE = 'hello:1'
-/** The port that each replica publishes on its own host. */
+/** The port that each replica of the quickstart's service publishes on the host where it runs. */
 export const PORT = 8080
 const STATE_FILE = 'hosts.json'
 const START_MS = 60_000
@@ -81,9 +81,9 @@ function findPlace(folder: string | undefined): QuickstartPlace {
       net: { prefix: 'tsq', number: 77 },
     }
   const hash = hashOf(folder)
-  // Each cluster needs its own network number, which selects the subnet of its hosts. A cluster in
-  // a custom folder derives the number from the folder's hash. It starts at 257, because the
-  // end-to-end tests use the numbers below 256.
+  // `number` selects the subnet of the cluster's hosts, so each cluster needs a different one. For
+  // a cluster in a custom folder, it is derived from the folder's hash. It is at least 257, because
+  // the end-to-end tests use the numbers below 256.
   return {
     folder,
     net: { prefix: `tsq${hash.slice(-4)}`, number: 257 + 2 * (hashNumber(folder) % 127) },
@@ -258,9 +258,9 @@ export function removeAll(place: QuickstartPlace): void {
 }
 
 /**
- * Returns the information needed to find a simulated host's leftovers on this machine. `folders`
- * are the host's state directory and its run directory. `hash` appears in the names of its cgroups
- * and network links.
+ * Returns the values that identify what a simulated host leaves behind on this machine. `folders`
+ * are the host's state directory and run directory. `hash` appears in the names of its cgroups and
+ * network links.
  */
 function traces(host: Host): { readonly hash: string; readonly folders: readonly string[] } {
   const hash = hashOf(host.stateDirectory)

@@ -1,8 +1,7 @@
 /**
- * Creates and checks the quickstart's service, which has three replicas. If the quickstart runs as
- * root on Linux, the service is a small web server, normally on port 8080 of three simulated hosts.
- * Otherwise, tasks are plain processes, and the service is a command that writes a greeting to its
- * log.
+ * Creates and checks the quickstart's service, which has three replicas. As root on Linux, each
+ * replica is a small web server, normally on port 8080 of its own simulated host. Otherwise, each
+ * replica is a plain process that writes a greeting to its log.
  */
 import { type Host, IMAGE, mustTsswarm, PORT, type State, tsswarm, waitFor } from './cluster.ts'
 
@@ -24,9 +23,9 @@ export async function createHello(state: State): Promise<void> {
   if (first === undefined) return
   const create = ['service', 'create', '--name', 'hello', '--replicas', String(REPLICAS), '-q']
   if (state.kind === 'containers') {
-    // Publish port 8080 only if there is a host for each replica, because two replicas on one host
-    // cannot share the port. With fewer hosts, each replica publishes a free port instead, so that
-    // none stays pending forever.
+    // Two replicas on one host cannot both publish port 8080. So use that port only if each replica
+    // can have its own host. Otherwise each replica publishes any free port, so that none stays
+    // pending forever.
     const published = state.hosts.length >= REPLICAS ? `,published=${PORT}` : ''
     const publish = ['--publish', `mode=host,target=80${published}`]
     await mustTsswarm(first, ...create, ...publish, '--update-monitor', '1s', IMAGE)

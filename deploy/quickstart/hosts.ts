@@ -16,8 +16,8 @@ export type Net = {
    */
   readonly prefix: string
   /**
-   * Selects the hosts' /24 subnet, from 1 (198.18.1.0) to 511 (198.19.255.0). The link to the real
-   * machine uses the next lower subnet.
+   * Selects the /24 subnet of the simulated hosts, from 1 (198.18.1.0) to 511 (198.19.255.0). The
+   * subnet just below it is used for the link between the simulated hosts and the real machine.
    */
   readonly number: number
 }
@@ -88,8 +88,8 @@ function bridgeOf(net: Net): string {
 }
 
 /**
- * Returns the first three octets of a subnet in the range that RFC 2544 reserves for benchmarks, so
- * that it cannot conflict with a real network.
+ * Returns the first three octets of a subnet. The subnet is in the range that RFC 2544 reserves for
+ * benchmarks, so it cannot conflict with a real network.
  */
 function subnetOf(number: number): string {
   return `198.${18 + Math.floor(number / 256)}.${number % 256}`

@@ -14,7 +14,10 @@ const BUDGET = 24_000_000
 /** The maximum size of a file in bytes. A larger file is refused before it is parsed. */
 export const FILE_BYTES_MAX: number = 2 * 1024 * 1024
 
-/** How many characters of the project's size budget one YAML value uses up. */
+/**
+ * The cost of one YAML value. It is charged against the project's size limit, which is measured in
+ * characters.
+ */
 const NODE_COST = 40
 
 export class Budget {

@@ -7,7 +7,7 @@ import { findCycle } from './dependency-cycle.ts'
 import type { Json, JsonObject, Path } from './node.ts'
 
 export type Checked = {
-  /** The project's canonical model, without the services whose profile is inactive. */
+  /** The Compose project in normalized form. Services whose profile is inactive are left out. */
   readonly model: JsonObject
   /** Names of services whose profile is not active. */
   readonly disabled: ReadonlySet<string>
@@ -139,9 +139,9 @@ const LIMITS: readonly (readonly [string, ...string[]])[] = [
 ]
 
 /**
- * Checks that a limit that can be set in two places has the same value in both. An example is
- * `pids_limit` and `deploy.resources.limits.pids`. As in Docker Compose, setting only `pids_limit`
- * is also an error if the section `deploy.resources.limits` exists.
+ * Some limits can be set in two places, such as `pids_limit` and `deploy.resources.limits.pids`.
+ * Checks that both places have the same value. If the section `deploy.resources.limits` exists but
+ * lacks `pids`, that also counts as a mismatch, as in Docker Compose.
  */
 function checkLimits(name: string, service: Json, { refuse }: Checked): void {
   for (const [key, section = '', limit = ''] of LIMITS) {

@@ -26,8 +26,8 @@ export type Extending = {
 }
 
 /**
- * A Compose file that contains base services for `extends`. `done` caches the services whose own
- * `extends` is already resolved.
+ * A Compose file with services that other services extend. `done` caches each of its services after
+ * that service's own `extends` has been resolved.
  */
 type Source = {
   readonly path: string

@@ -1,7 +1,7 @@
 /**
- * Prints a Compose project after merging and variable interpolation. JSON output contains the plain
- * values. YAML output is a valid Compose file, so dollar signs are doubled and empty commands are
- * omitted.
+ * Prints a Compose project after merging and variable interpolation. JSON output contains the
+ * values unchanged. YAML output must be usable as a Compose file again, so `$` is escaped as `$$`
+ * and empty commands are omitted.
  */
 import type { Json, JsonObject } from '../json.ts'
 import { formatYaml } from './parse-yaml.ts'

@@ -1,7 +1,7 @@
 /**
- * Interpolates variables in all values of a Compose file, but not in keys. Interpolation produces
- * text, so the result is converted if the Compose Specification requires a number or a boolean. For
- * example, a variable set to `true` works like a literal `true` in the file.
+ * Substitutes variables in all values of a Compose file, but not in keys. Substitution always
+ * produces a string. If the Compose Specification requires a number or a boolean, the string is
+ * converted. For example, a variable set to `true` works like a literal `true` in the file.
  */
 import { SwarmError } from '../errors.ts'
 import { type Node, newValue, type Path, refuseNode, type ValueNode } from './node.ts'

@@ -45,9 +45,9 @@ export function loadFiles(files: Files, loading: Loading): MapNode {
   for (const path of files.paths) project = addFile(project, path, files, loading)
   const complete = addDefaults(project, loading.budget)
   validateObjects(complete)
-  // A self-contained Compose file must not use relative paths. Each file was already checked, but
-  // its mounts may still have been in short form. Only the long form shows whether a mount's source
-  // is a relative path, so check again.
+  // Check again that the Compose file uses no relative paths. The first check could not inspect
+  // mounts written in short form. They have now been expanded to long form, which shows whether a
+  // source is a relative path.
   if (loading.isSelfContained) checkSelfContained(complete)
   const absolute = resolvePaths(complete, { folder: files.folder, home: loading.home })
   return expectMap(resolveEnvironment(absolute, files.environment))
@@ -92,8 +92,9 @@ function loadServices(path: string, environment: Environment, loading: Loading):
 }
 
 /**
- * Expands a Compose project's short forms and then removes duplicate entries, which can only be
- * detected in long form. The `version` key is dropped, because Docker ignores it.
+ * Expands a Compose project's short forms, then removes duplicate entries. The order matters,
+ * because duplicates can be detected only in long form. The `version` key is dropped, because
+ * Docker ignores it.
  */
 function toCanonical(project: Node, budget: Budget): Node {
   const long = removeRepeated(toLongForms(project, budget))

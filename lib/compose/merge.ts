@@ -54,8 +54,8 @@ const MERGERS = newPathTable<Merger>({
 
 /**
  * Merges a value from a later Compose file into the value from the earlier files. If the later
- * value has the YAML tag `!reset` or `!override`, it replaces the earlier value. It keeps its tag,
- * which also applies to subsequent merges.
+ * value has the YAML tag `!reset` or `!override`, it replaces the earlier value. The result keeps
+ * the tag, because it must also apply in subsequent merges.
  */
 export function mergeNodes(earlier: Node | undefined, later: Node, path: Path = []): Node {
   if (earlier === undefined || later.mark !== undefined) return later

@@ -26,7 +26,10 @@ export type ValueNode = Common & {
   readonly kind: 'value'
   /** The value. `undefined` stands for YAML's `null`. */
   readonly value: string | number | boolean | undefined
-  /** The value as text, as Go would print it. Large numbers keep all of their digits. */
+  /**
+   * The value as a string, formatted as Docker Compose's Go code would format it. Large numbers
+   * keep all of their digits.
+   */
   readonly text: string
   /** Whether the number was written in floating-point notation, such as `1.0`. */
   readonly isFraction?: boolean

@@ -121,8 +121,8 @@ function readList(source: YAMLSeq, place: Place, reading: Reading): Sized {
   for (const item of source.items) {
     const found = read(item, place, reading)
     size = addSize(size, found.size, place)
-    // Drop a list item that has the tag `!reset`. List items have no keys, so the tag cannot
-    // identify an item to remove from an earlier file.
+    // Drop a list item that is tagged `!reset`. In a map, this tag removes the same key from an
+    // earlier file. A list item has no key, so there is nothing else to remove.
     if (found.node.mark !== 'reset') items.push(found.node)
   }
   return { node: { kind: 'list', items, place }, size }

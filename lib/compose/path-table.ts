@@ -1,6 +1,6 @@
 /**
- * Finds the rule that applies to a path in a Compose file. Each rule has a pattern such as
- * `services.*.ports`, where `*` matches any key or list index.
+ * A lookup table from paths in a Compose file to rules. Each rule is registered under a pattern
+ * such as `services.*.ports`, where `*` matches any key or list index.
  */
 import type { Path } from './node.ts'
 

@@ -141,9 +141,9 @@ type Located = {
 }
 
 /**
- * Finds the project's Compose files, folder and variables. If the caller lists no files, they can
- * be named by a variable from the environment or from `.env`. The project's `.env` is read from the
- * folder of the Compose files.
+ * Finds the project's Compose files, folder and variables. If the caller lists no files, a variable
+ * in the environment or in `.env` can name them. Once the files are known, `.env` is read from
+ * their folder.
  */
 function locateProject(request: ProjectRequest, loading: Loading): Located {
   const toPath = (path: string): string =>

@@ -18,7 +18,7 @@ export type FileReader = (path: string) => Uint8Array | undefined
 export type Loading = {
   readonly read: FileReader
   readonly budget: Budget
-  /** Warnings for the user about values that are probably missing, such as unset variables. */
+  /** Warnings about values that the user probably forgot to provide, such as unset variables. */
   readonly notices: Set<string>
   /** In messages, paths are shown relative to this folder. */
   readonly shownFrom: string
@@ -32,8 +32,9 @@ export type Loading = {
 }
 
 /**
- * How many characters of the project's size budget each file load uses up, in addition to the
- * file's length. Without this charge, tiny files could include each other a huge number of times.
+ * The fixed cost of loading a file, in characters. It counts toward the project's size limit, in
+ * addition to the file's length. Without it, tiny files could include each other a huge number of
+ * times.
  */
 const LOAD_COST = 5000
 

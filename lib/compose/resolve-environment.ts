@@ -7,9 +7,9 @@ import { findNode, findText, itemsOf, type Node, newValue, withEntry } from './n
 export type Environment = ReadonlyMap<string, string>
 
 /**
- * If a secret or config comes from an environment variable, the variable's value is stored under
- * this key. The value is never printed. Docker Compose uses the same key, so it is also allowed in
- * a Compose file.
+ * The key that holds the value of a secret or config that comes from an environment variable. The
+ * value is never printed. A Compose file may also set this key directly, because Docker Compose
+ * uses the same key.
  */
 export const VALUE_KEY = 'x-#value'
 

@@ -83,8 +83,8 @@ function resolveMount(node: Node, folders: Folders, path: Path): Node {
 }
 
 /**
- * Makes the `device` option of a volume absolute if it is a host folder, which is the case for the
- * local driver with `o: bind`.
+ * With the `local` driver and `o: bind`, a volume's `device` option names a host folder. Makes that
+ * path absolute.
  */
 function resolveDevice(node: Node, folders: Folders): Node {
   const settings = findNode(node, 'driver_opts')

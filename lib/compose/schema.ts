@@ -1,6 +1,7 @@
 /**
- * The Compose Specification's schema: each key's type and how it is printed in the canonical model.
- * Keys are printed in the order listed here.
+ * The schema of the Compose Specification. It defines the type of each key, and how the key is
+ * printed in the normalized project (as by `docker compose config`). Keys are printed in the order
+ * listed here.
  */
 import {
   always,

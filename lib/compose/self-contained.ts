@@ -34,10 +34,7 @@ const CHECKS = newPathTable<Check>({
     isText(findNode(options, 'o'), 'bind') ? checkPath(findNode(options, 'device')) : undefined,
 })
 
-/**
- * The number of path segments in the longest pattern of `CHECKS`. Deeper values need not be
- * visited.
- */
+/** How deep to search the Compose file. No pattern in `CHECKS` has more path segments than this. */
 const DEPTH_MAX = 4
 
 /**

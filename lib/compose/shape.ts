@@ -67,7 +67,9 @@ type TextRules = {
   readonly pattern?: RegExp
 }
 
-/** Returns the schema of a string. An empty string is omitted from the printed model. */
+/**
+ * Returns the schema of a string. An empty string is omitted when the Compose project is printed.
+ */
 export function text({ types = ['string'], oneOf, pattern }: TextRules = {}): Shape {
   return {
     check: (node, path) => {
@@ -85,8 +87,8 @@ export function text({ types = ['string'], oneOf, pattern }: TextRules = {}): Sh
 type FlagRules = {
   readonly types?: readonly ValueType[]
   /**
-   * The default value of a boolean key. The key is omitted from the printed model if it has this
-   * value. If `silent` is undefined, both `true` and `false` are printed.
+   * The key's default value. A key with this value is omitted when the Compose project is printed.
+   * If `silent` is undefined, both `true` and `false` are printed.
    */
   readonly silent?: boolean
 }
@@ -113,8 +115,8 @@ type NumberRules = {
   /** Whether the value 0 appears in the printed model. By default it is omitted. */
   readonly keepsZero?: boolean
   /**
-   * Whether the number is rounded to the precision of a 32-bit float, because Docker Compose stores
-   * it as one.
+   * Whether to round the number to 32-bit float precision. This is for keys that Docker Compose
+   * stores as a 32-bit float.
    */
   readonly isShort?: boolean
 }
@@ -165,8 +167,8 @@ function shorten(value: number): number {
 }
 
 /**
- * Returns the schema of a memory or disk size, which is printed as a byte count in a string. -1 can
- * mean "no limit".
+ * Returns the schema of a memory or disk size. The size is printed as a string that holds the
+ * number of bytes. Some keys accept -1 for "no limit".
  */
 export function size(rules: Pick<NumberRules, 'types' | 'min'> = {}): Shape {
   return {
@@ -257,8 +259,9 @@ export function either(shapes: Partial<Readonly<Record<Node['kind'], Shape>>>): 
 }
 
 /**
- * Returns a schema like `shape` that also accepts an empty value. An empty value is normally
- * omitted from the printed model. In maps that keep empty entries, it is printed as `null`.
+ * Returns a schema like `shape` that also accepts an empty value. When the Compose project is
+ * printed, an empty value is normally omitted. Some maps keep such entries and print them as
+ * `null`.
  */
 export function optional(shape: Shape): Shape {
   return {

@@ -5,8 +5,8 @@ import { type Node, newMap, newValue, type Path, refuseNode, type ValueNode } fr
 
 const PORT_MAX = 65_535
 /**
- * How many tree nodes each port uses up in the project's size budget. A port in long form has one
- * node for its map and up to five for its values.
+ * How many YAML values each port counts as toward the project's size limit. A port in long form is
+ * one map with up to five values.
  */
 const NODES_OF_PORT = 6
 const PROTOCOLS = new Set(['tcp', 'udp', 'sctp'])
@@ -86,9 +86,9 @@ function parseRange(text: string): Range | undefined {
 }
 
 /**
- * Returns the host port for the container port at `index` in its range. If there is only one
- * container port but a range of host ports, it returns the whole range. A port from that range is
- * chosen later.
+ * Returns the host port for the container port at position `index` of a port range. If a single
+ * container port is mapped to a range of host ports, the whole range is returned. One port is
+ * picked from it later.
  */
 function formatPublished(published: Range | undefined, index: number, count: number): string {
   if (published === undefined) return ''

@@ -77,8 +77,8 @@ function findEnd(template: string, open: number, substitution: Substitution): nu
     else if (character === '}') depth -= 1
     if (depth === 0) return at
   }
-  // No matching closing brace was found. A default value may contain unbalanced braces, so assume
-  // that the variable ends at the last closing brace in the text.
+  // The braces are unbalanced, which is allowed inside a default value. Assume that the variable
+  // ends at the last closing brace in the text.
   const last = template.lastIndexOf('}')
   if (last < open) throw refuseTemplate(template, substitution)
   return last

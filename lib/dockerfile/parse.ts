@@ -1,8 +1,8 @@
 /**
- * Parses a Dockerfile into instructions, following the rules of Docker's own parser for line
- * continuations, comments, the escape directive, flags, byte-order marks and here-documents.
- * `words.ts` expands variables in the arguments, and `settings.ts` applies the instructions that
- * change an image's configuration.
+ * Parses a Dockerfile into instructions. Like Docker's own parser, it handles line continuations,
+ * comments, the escape directive, flags, byte-order marks and here-documents. `words.ts` expands
+ * variables in the arguments. `settings.ts` applies the instructions that change an image's
+ * configuration.
  */
 import { SwarmError } from '../errors.ts'
 

@@ -18,8 +18,8 @@ export function exportProject(stack: string, objects: Json): string {
 
 /**
  * Returns a message for each object that the exported Compose file does not describe completely.
- * `changes` is the plan for deploying the exported file. A complete file would change nothing, so
- * each change reveals a missing setting.
+ * `changes` lists what deploying the exported file would change. Deploying a complete file would
+ * change nothing, so each change reveals a missing setting.
  */
 export function listOmissions(changes: readonly Json[]): readonly string[] {
   return changes

@@ -105,9 +105,9 @@ export function exportService(spec: Json, names: Names, volumes: VolumeSections)
 }
 
 /**
- * Returns the image name as written in the original Compose file, without the digest that the
- * deployment added. A digest overrides the tag, so with it, editing the tag in the exported file
- * would have no effect.
+ * Returns the image name as written in the original Compose file, without the digest that was added
+ * at deployment. A digest takes precedence over the tag. If the exported file kept the digest,
+ * editing the tag would have no effect.
  */
 function exportImage(spec: Json): string {
   const image = textAt(spec, ...CONTAINER, 'Image')

@@ -21,7 +21,10 @@ export type Build = {
   readonly inline: string | undefined
   /** The query parameters for `POST /build`. */
   readonly query: readonly (readonly [string, string])[]
-  /** The image names that include a registry host. The image is pushed under each of them. */
+  /**
+   * The names under which the image is pushed. These are all of its names that include a registry
+   * host.
+   */
   readonly pushed: readonly string[]
   /** Whether the image is built even if its files and settings have not changed. */
   readonly isAlways: boolean

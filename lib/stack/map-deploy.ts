@@ -20,8 +20,8 @@ const RESOURCES = ['TaskTemplate', 'Resources']
 const PLACEMENT = ['TaskTemplate', 'Placement']
 
 /**
- * Whether the service is implicitly a job: the Compose file gives it no mode, and another service
- * waits for it to complete.
+ * Whether to treat the service as a job even though it is not declared as one. This is the case if
+ * it has no `deploy.mode` and another service waits for it to complete.
  */
 export function isJobByUse({ awaited, service, name }: ServiceContext): boolean {
   return at(service, 'deploy', 'mode') === undefined && awaited.has(name)
@@ -90,8 +90,8 @@ export function mapDeploy(deploy: Json, context: ServiceContext): readonly Setti
 function mapUpdate(config: Json): Json {
   if (config === undefined) return undefined
   return compact({
-    // The default parallelism is 1, as in Docker's clients. In the API, a missing parallelism means
-    // "all at once".
+    // Set the default of 1 explicitly, as Docker's clients do. The API would treat a missing
+    // parallelism as "all at once".
     Parallelism: at(config, 'parallelism') ?? 1,
     Delay: nanoseconds(at(config, 'delay')),
     FailureAction: at(config, 'failure_action'),

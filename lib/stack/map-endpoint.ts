@@ -28,8 +28,8 @@ const INTERFACE_NAME = 'com.docker.network.endpoint.ifname'
  */
 export const mapNetworkMode: Rule = (value, context) => {
   if (value === 'host') return [[NETWORKS, [{ Target: 'host' }]]]
-  // `bridge` mode needs no setting. A task without networks can reach external networks anyway,
-  // like a container on Docker's bridge.
+  // `network_mode: bridge` adds nothing to the spec. Even a task with no networks can make outbound
+  // connections, like a container on Docker's bridge.
   if (value === 'bridge') return []
   const reason = `"${value}" is not supported: use host, or put the services on a network`
   throw refuse(context, ['network_mode'], reason)

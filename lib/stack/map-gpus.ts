@@ -16,8 +16,8 @@ export const mapGpus: Rule = (value, context) => {
 }
 
 /**
- * Returns the devices for one GPU request in a Compose file. If the request gives only a count N,
- * the service gets the node's first N GPUs, as in Docker.
+ * Returns the devices for one GPU request in a Compose file. If the request specifies only `count:
+ * N`, the service gets the node's first N GPUs, as in Docker.
  */
 export function listGpus(
   request: Json,

@@ -28,8 +28,9 @@ export const mapOwnKeys: Rule = (value, context) => {
 }
 
 /**
- * Returns an affinity to the named service. The name is looked up in the Compose file first. If it
- * is not found there, it is treated as a cluster-wide service name.
+ * Returns an affinity or anti-affinity rule for the service `name`. If the Compose file defines
+ * that service, the stack prefix is added. Otherwise the name refers to a service elsewhere in the
+ * cluster.
  */
 function toAffinity(name: string, isAnti: boolean, { project, stack }: ServiceContext): Json {
   const isOwn = at(project.model, 'services', name) !== undefined

@@ -57,8 +57,8 @@ const toNumber =
   (value) => [[path, Number(value)]]
 
 /**
- * A rule for keys that are silently ignored, because users do not expect them to have any effect on
- * a cluster.
+ * A conversion rule that ignores a Compose key without telling the user. It is for keys that nobody
+ * expects to affect a cluster.
  */
 const nothing: Rule = () => []
 
@@ -76,8 +76,8 @@ const notSupported =
   }
 
 /**
- * Returns a rule for a Compose key that supports only its default values. The rule accepts those
- * values without changing the spec, and refuses all others.
+ * Returns the conversion rule for a Compose key that may only be set to a default value. The rule
+ * ignores the default values listed in `values`, and throws for any other value.
  */
 const onlyDefault =
   (key: string, values: readonly string[], reason: string): Rule =>
@@ -207,7 +207,10 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   'x-tsswarm': mapOwnKeys,
 }
 
-/** The spec's lists that collect entries from several Compose keys. */
+/**
+ * The list fields of the spec that several Compose keys add entries to. Their entries are
+ * concatenated.
+ */
 const JOINED = ['Mounts', 'Devices']
 
 export function mapService(context: ServiceContext): Json {
@@ -231,8 +234,8 @@ export function mapService(context: ServiceContext): Json {
     const parts = settings.filter(([path]) => path.at(-1) === list)
     return [[...CONTAINER, list], unlessEmpty(parts.flatMap(([, value]) => listAt(value)))]
   })
-  // A service without a mode runs as a job if another service waits for it to complete. By default,
-  // such a job is not restarted, even if it fails. The Compose key `restart` overrides this.
+  // A service that has no `deploy.mode` runs as a job if another service waits for it to complete.
+  // Such a job is not restarted after a failure, unless the Compose file sets `restart`.
   const restart = isJobByUse(context) ? { RestartPolicy: { Condition: 'none' } } : {}
   const start = {
     Name: fullName,
@@ -294,8 +297,8 @@ const DEPENDENCY_CONDITIONS: Readonly<Record<string, string>> = {
 }
 
 /**
- * Refuses `pre_start` hooks with `per_replica`. Hooks add nothing to the service's spec, because
- * `map-hooks.ts` turns them into separate jobs.
+ * Throws if a `pre_start` hook sets `per_replica`. This function returns no settings, because
+ * `map-hooks.ts` turns hooks into separate jobs.
  */
 function checkHooks(value: Json, context: ServiceContext): readonly Setting[] {
   const index = listAt(value).findIndex((hook) => at(hook, 'per_replica') === true)

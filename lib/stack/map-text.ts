@@ -1,6 +1,6 @@
 /**
- * Converts the text of a single Compose file to a deployment request, without access to other files
- * or to variables. Such a text comes from `stack export`, or from a client that cannot parse
+ * Converts the text of a single Compose file to a deployment request. The text cannot use other
+ * files or environment variables. It comes from `stack export`, or from a client that cannot parse
  * Compose files itself.
  */
 import { Budget } from '../compose/budget.ts'
@@ -11,10 +11,16 @@ import { mapProject } from './map-project.ts'
 import { formatNotes, type Notes } from './mapping.ts'
 
 export type MappedText = {
-  /** The networks, secrets, configs and services, in the API's deployment format. */
+  /**
+   * The networks, secrets, configs and services, in the format of the API's request to deploy a
+   * stack.
+   */
   readonly objects: JsonObject
   readonly notices: readonly string[]
-  /** Annotates a manager's error about a service with that service's line in the Compose text. */
+  /**
+   * Takes an error that a manager returned for a service, and adds the line number of that service
+   * in the Compose file.
+   */
   readonly locate: (error: unknown) => unknown
 }
 

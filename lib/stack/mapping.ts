@@ -12,8 +12,8 @@ import { at, type Json, type JsonObject, setAt } from '../json.ts'
 export type Setting = readonly [path: readonly string[], value: Json]
 
 /**
- * Notes to the user about keys that have no effect, each with the Compose file locations that it
- * applies to.
+ * Notes that tell the user which Compose keys have no effect. Maps each note to the places in the
+ * Compose file that it applies to.
  */
 export type Notes = Map<string, Set<string>>
 

@@ -55,9 +55,9 @@ export class AddressSpace {
   }
 
   /**
-   * Makes the search for a free address start after the highest address in use. A new leader does
-   * not know which lower addresses were freed recently, and this keeps it from reusing them right
-   * away.
+   * Makes the next search for a free address start after the highest address in use. A new leader
+   * does not know which lower addresses were freed recently. Skipping all of them avoids reusing
+   * one right away.
    */
   skipTaken(): void {
     for (const place of this.#taken.keys()) this.#lastGiven = Math.max(this.#lastGiven, place)
@@ -89,7 +89,7 @@ export class AddressSpace {
 
   /**
    * Returns the first free address in `wanted`, or undefined if all are taken. On a dual-stack
-   * network, the result also includes the corresponding IPv6 address.
+   * network, the result also includes the IPv6 address at the same offset in its subnet.
    */
   findFreeOf(wanted: readonly string[]): readonly string[] | undefined {
     for (const address of wanted) {

@@ -355,8 +355,8 @@ test('standalone containers have an address on attachable networks while they wa
 
   put(describe(want('a', 'shop'), want('b', 'front', '10.0.1.9'), want('c', 'back')))
   expect(given()).toEqual(['a 10.0.1.2/24', 'b 10.0.1.9/24'])
-  // Container `a` must keep its address, although it now refers to the same network by id instead
-  // of by name.
+  // Container `a` now refers to the same network by ID instead of by name. It must keep its
+  // address.
   put(describe(want('a', 'front'), want('d', 'front', '10.0.1.9')))
   expect(given()).toEqual(['a 10.0.1.2/24', 'd 10.0.1.9/24'])
   put(describe())

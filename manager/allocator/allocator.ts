@@ -134,8 +134,8 @@ function allocateNetworks({ round: { view, random, now }, isAll }: Work): readon
   for (const network of networks) {
     if (isAllocated(network)) continue
     const others = networks.filter(({ id }) => id !== network.id)
-    // When one run allocates several networks, each must avoid the subnets and VXLAN IDs just
-    // assigned to the earlier ones.
+    // Include the networks that this loop has just allocated, so that their subnets and VXLAN IDs
+    // are not assigned again.
     const taken = others.map(
       (other) => changes.find(({ object }) => object.id === other.id)?.object ?? other,
     )

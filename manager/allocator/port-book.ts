@@ -1,7 +1,7 @@
 /**
- * PortBook records which service publishes which port on the ingress network. If the user has not
- * chosen the published port, PortBook assigns one from 30000 upwards, as Docker Swarm does. The
- * service keeps that port as long as it publishes the same target port.
+ * PortBook records which service publishes which port on the ingress network. If the user specifies
+ * only the target port, PortBook assigns a published port from 30000 upward, as Docker Swarm does.
+ * The service keeps the assigned port as long as the target port stays the same.
  */
 import type { Service } from '../../proto/gen/objects.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'

@@ -38,8 +38,8 @@ export type Surroundings = {
   readonly nodes: Iterable<Node>
   readonly random: Random
   /**
-   * The current cluster time in milliseconds. The leader writes this time into the log entries, and
-   * it never decreases.
+   * The current cluster time in milliseconds. Cluster time is the timestamp that the leader writes
+   * into each Raft log entry. It never decreases.
    */
   readonly now: number
 }
@@ -82,9 +82,9 @@ export function allocateNetwork(network: Network, around: Surroundings): Network
 }
 
 /**
- * Returns the key generation for a new encrypted network, and the time when that generation began.
- * All encrypted networks rotate their keys together. So if one already exists, the new network
- * copies both values from it.
+ * Returns the key generation (a counter of key rotations) for a new encrypted network, and when
+ * that generation began. All encrypted networks rotate their keys together. If another encrypted
+ * network exists, both values are therefore copied from it.
  */
 function joinKeys({ networks, now }: Surroundings): Pick<Network, 'keyGeneration' | 'keySinceMs'> {
   const other = networks.find(({ keyGeneration }) => keyGeneration > 0)
@@ -109,9 +109,9 @@ function listPools(cluster: Cluster | undefined): readonly string[] {
 }
 
 /**
- * Returns the next subnet in the address pools that overlaps no other network. It also avoids the
- * routes in the nodes' routing tables, because tasks could not reach destinations that overlap
- * their own subnet.
+ * Returns the next subnet in the address pools that overlaps no other network. It also avoids
+ * subnets that the nodes have routes to. Otherwise tasks could not reach those destinations,
+ * because the addresses would look local.
  *
  * A wide route such as 10.0.0.0/8 can cover all free subnets. In that case, routes are ignored,
  * widest first, until a subnet is found.
@@ -155,8 +155,8 @@ function findFreeSubnet(
 }
 
 /**
- * Returns a random unique local IPv6 subnet (RFC 4193). It contains 40 random bits, followed by the
- * last 16 bits of the network's VXLAN id.
+ * Returns a random IPv6 subnet from the unique local range (RFC 4193). Its prefix is `fd`, then 40
+ * random bits, then the low 16 bits of the network's VXLAN ID.
  */
 function drawIpv6Subnet(vni: number, random: Random): Subnet {
   const id = random.bytes(5).reduce((value, byte) => (value << 8n) | BigInt(byte), 0xfdn)
@@ -172,8 +172,8 @@ function fillIn(subnet: Subnet, config: IpamConfig = emptyIpamConfig): IpamConfi
 }
 
 /**
- * Returns the largest MTU for this network that all ready nodes support. Even if all nodes use
- * jumbo frames, the network's packets must still fit on an underlying link with an MTU of 1,500.
+ * Returns the largest MTU for this network that all ready nodes support. The result never assumes
+ * an underlying link MTU above 1,500, even if all nodes use jumbo frames.
  */
 function findMtu(network: Network, nodes: Iterable<Node>): number {
   const isSecret = isEncrypted(network)

@@ -94,9 +94,11 @@ export interface Backend {
    */
   listContainers(): readonly Task[]
   /**
-   * Returns a local container's IP address on its link to the host. Also returns the host paths of
-   * its /etc/hosts, /etc/hostname and /etc/resolv.conf. Returns undefined if tasks run as plain
-   * processes.
+   * Returns the network details of a container on this node:
+   * - its IP address on the link that connects it to the host
+   * - the host paths of its /etc/hosts, /etc/hostname and /etc/resolv.conf
+   *
+   * Returns undefined if tasks run as plain processes.
    */
   findPlace(containerId: string): ContainerPlace | undefined
   /** Returns the swarm networks used by tasks on this node. Works even without a leader. */
@@ -120,8 +122,8 @@ export interface Backend {
   forecastTasks(view: View, serviceIds: ReadonlySet<string>): View
   /**
    * Returns the CPU and memory usage history of nodes and services, as collected by this manager.
-   * `nowMs` is the current time on the clock that timestamps the samples. Throws `unavailable` if
-   * this node is not a manager.
+   * `nowMs` is the current time, from the same clock as the samples' timestamps. Throws
+   * `unavailable` if this node is not a manager.
    */
   usage(): { readonly history: UsageHistory; readonly nowMs: number }
   /** Returns this node's metrics in the Prometheus text format. */
@@ -168,9 +170,8 @@ export interface StandaloneContainers {
   wait(id: string, condition: StandaloneWait, signal: AbortSignal): Promise<StandaloneEnd>
   /**
    * Waits for the container's next start, so that an attaching client sees the output from the
-   * beginning. `runs` is the number of times that the container has started before. The caller must
-   * call `end` on the result. Until then, the container's files are kept, even if the container is
-   * removed.
+   * beginning. `runs` is how many times the container has started so far. The container's files are
+   * kept until the caller calls `end` on the result, even if the container is removed.
    */
   visit(id: string, runs: number, signal: AbortSignal): Promise<StandaloneVisit>
   /** Returns the networks that users have created on this node for standalone containers. */
@@ -212,8 +213,8 @@ export type WantedEndpoint = {
    */
   readonly links: readonly string[]
   /**
-   * True for a swarm-scoped network, false for a local one. Workers do not know the ID of every
-   * swarm network, so on a worker, `networkId` may hold the network's name.
+   * True for a swarm-scoped network, false for a local one. On a worker, `networkId` may hold the
+   * network's name instead, because workers do not know the IDs of all swarm networks.
    */
   readonly ofSwarm: boolean
 }
@@ -348,7 +349,7 @@ export type InitRequest = {
   readonly spec: ClusterSpec
   /**
    * The address pools from which subnets are allocated. An empty list selects the default pools.
-   * For the next two fields, `subnetSize` and `dataPathPort`, 0 selects the default.
+   * Likewise, 0 selects the default for `subnetSize` and `dataPathPort` below.
    */
   readonly addressPools: readonly string[]
   readonly subnetSize: number
@@ -373,8 +374,8 @@ export type JoinRequest = {
 export type LogsRequest = {
   readonly taskIds: readonly string[]
   /**
-   * The service whose logs are read. This includes tasks that the service starts while the request
-   * is open. If empty, only the logs of the tasks in `taskIds` are read.
+   * The service whose logs are read, including the logs of tasks that start after the request. If
+   * empty, only the logs of the tasks in `taskIds` are read.
    */
   readonly serviceId: string
   readonly follow: boolean

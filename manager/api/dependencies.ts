@@ -49,12 +49,12 @@ export function checkNoCycle(view: View, services: Iterable<Service>): void {
 }
 
 /**
- * Returns the changes that restart dependent services. A service is restarted if it has a
- * dependency with `restart` set, and the tasks of that dependency are being replaced. `before` and
- * `after` are the states before and after the user's changes.
+ * Returns the changes that restart dependent services. A service is restarted when the tasks of one
+ * of its dependencies are replaced, if that dependency has `restart` set. `before` and `after` are
+ * the cluster states before and after the user's changes.
  *
- * A service is skipped if its tasks are being replaced anyway. Jobs are skipped too, because a job
- * reruns only when the job itself changes.
+ * A service is skipped if its own tasks are being replaced anyway. Jobs are skipped too, because a
+ * job reruns only when the job itself changes.
  */
 export function restartDependents(before: View, after: View): readonly Put<'services'>[] {
   const users = [...after.services.list()].filter(
@@ -103,10 +103,9 @@ function restart(old: Service, service: Service): Service {
 }
 
 /**
- * Returns the changes that stop services from waiting for a dependency that no longer exists.
- * Otherwise their updates would wait forever. This applies only if the dependency had been
- * satisfied before it was removed. `before` and `after` are the states before and after the user's
- * changes.
+ * Returns the changes that stop services from waiting for a removed dependency. Otherwise their
+ * updates would wait forever. A service keeps waiting if the dependency was not yet satisfied when
+ * it was removed. `before` and `after` are the cluster states before and after the user's changes.
  */
 export function forgetRemoved(before: View, after: View): readonly Put<'services'>[] {
   return [...after.services.list()].filter(isWaiting).flatMap((service) => {

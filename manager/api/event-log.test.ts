@@ -14,8 +14,8 @@ import { Store } from '../store/store.ts'
 import { compareEventIds, type EventId, EventLog, type LoggedEvent } from './event-log.ts'
 
 /**
- * A simulated manager with just the cluster state and an event log. Calling `tell` passes pending
- * changes to the event log.
+ * A simulated manager that has only the cluster state and an event log. The event log sees changes
+ * to the state only when the test calls `tell`.
  */
 class Follower {
   readonly store: Store = new Store()
@@ -63,7 +63,10 @@ test('managers report the same events at the same ids, also after snapshots', ()
   const step = fc.record({
     wishes: fc.array(wish, { maxLength: 6, size: 'max' }),
     drains: fc.tuple(fc.boolean(), fc.boolean()),
-    /** Whether the second manager misses this log entry and receives a snapshot instead. */
+    /**
+     * If true, the second manager does not receive this log entry, and catches up from a snapshot
+     * instead.
+     */
     isMissed: fc.integer({ min: 0, max: 9 }).map((i) => i === 0),
   })
   const property = fc.property(fc.array(step, { maxLength: 25, size: 'max' }), (steps) => {
@@ -119,8 +122,8 @@ test('a reader that asks for older events gets a gap and all later events', () =
     const { gap, events } = follower.log.read(from, 10)
     expect([gap, events.length]).toEqual([missing, 4])
   }
-  // A client that missed events gets a gap report with an event ID. If it resumes from that ID, it
-  // must get the oldest event in memory, and no second gap report.
+  // A client that missed events is told the ID at which the gap ends. If it resumes from that ID,
+  // it must get the oldest event in memory, and must not be told about the gap again.
   expect(follower.log.read(follower.log.find(missing), 10).gap).toBeUndefined()
 })
 
@@ -160,8 +163,8 @@ test('a config that is created again with another name frees its old name', () =
   const follower = new Follower()
   const named = (id: string, name: string) => config({ id, spec: { annotations: { name } } })
   follower.change({ kind: 'create', table: 'configs', object: named('a', 'app') })
-  // Simulates a config whose name changes. This happens when one log entry removes a config and
-  // creates another with the same ID.
+  // Simulates a config that appears to be renamed. This happens when one Raft log entry removes a
+  // config and creates another with the same ID.
   follower.change({ kind: 'update', table: 'configs', object: named('a', 'page') })
   follower.change({ kind: 'create', table: 'configs', object: named('b', 'app') })
 

@@ -1,11 +1,10 @@
 /**
  * EventLog keeps the swarm's latest events in memory for clients of `GET /events`. All managers
- * derive the events from the same Raft log, so their events, IDs and order are identical. A client
+ * derive the events from the same Raft log, so they have the same events, IDs and order. A client
  * that loses its manager can therefore resume on another one.
  *
- * Old events are discarded. `#missing` is the ID of the last discarded event, and all later events
- * are in memory. There are no per-client queues, so a slow client misses events and is notified of
- * the gap.
+ * The oldest events are discarded to limit memory usage. There are no per-client queues, so a slow
+ * client may miss events. It is then told about the gap.
  */
 import { assert } from '../../lib/assert.ts'
 import { Deque } from '../../lib/deque.ts'
@@ -23,16 +22,17 @@ const EVENT_BYTES_MAX: number = 8 * 2 ** 20
 /** The measured memory overhead of one event, excluding its strings, in bytes. */
 const EVENT_BASE_BYTES = 450
 /**
- * The number of event IDs reserved for each change in a log entry. The first ID is for the event
- * about the changed object. If that object is a task, the remaining IDs are for the events of its
- * container.
+ * The number of event IDs reserved for each change in a Raft log entry. One change can cause
+ * several events. The first ID goes to the event about the changed object. If the object is a task,
+ * the other IDs go to events about its container.
  */
 const IDS_PER_CHANGE = 8
 
 /**
- * The ID of an event. It consists of the cluster's epoch, the index of the log entry, and the
- * position of the event within this entry. The epoch is a number that increases when a user
- * recreates the cluster.
+ * The ID of an event. It has three parts:
+ * - `epoch`: a number that increases when a user recreates the cluster
+ * - `index`: the index of the Raft log entry that caused the event
+ * - `position`: the event's position among the events of that entry
  */
 export type EventId = {
   readonly epoch: number
@@ -49,7 +49,7 @@ export type Read = {
    */
   readonly gap: EventId | undefined
   readonly events: readonly LoggedEvent[]
-  /** The sequence number for the client's next read. */
+  /** The sequence number at which the client's next read must start. */
   readonly next: number
 }
 
@@ -61,8 +61,9 @@ export class EventLog {
   readonly #events: Deque<Kept>
   #bytes = 0
   /**
-   * The sequence number of the oldest event in memory, counting from 0. A Raft snapshot skips an
-   * unknown number of events, and they all share one sequence number.
+   * The sequence number of the oldest event in memory, counting from 0. When this manager catches
+   * up from a Raft snapshot, it misses an unknown number of events. The whole gap uses up one
+   * sequence number.
    */
   #first = 0
   #missing: EventId = { epoch: 0, index: 0, position: 0 }
@@ -96,9 +97,10 @@ export class EventLog {
   }
 
   /**
-   * Returns the sequence number at which a client resumes reading, given the last event that it saw
-   * (`after`). Reading restarts at the oldest event in memory, so the client must skip events that
-   * it has already seen. Returns -1 if the client has missed an event that is no longer in memory.
+   * Returns the sequence number at which a reconnecting client must start reading. `after` is the
+   * last event that the client saw. Returns -1 if a later event is no longer in memory. Otherwise
+   * returns the number of the oldest event in memory, so the caller must skip the events up to
+   * `after`.
    */
   find(after: EventId): number {
     const isKnown = after.epoch >= this.#epoch && compareEventIds(after, this.#missing) >= 0
@@ -169,8 +171,9 @@ export class EventLog {
   }
 
   /**
-   * Discards all stored events when this manager receives a Raft snapshot. The events of the log
-   * entries covered by the snapshot are unknown, so clients are notified of a gap.
+   * Discards all stored events when this manager receives a Raft snapshot. The manager never sees
+   * the log entries that the snapshot replaces, so it cannot report their events. Clients are told
+   * about the gap.
    */
   #reset(view: View): void {
     const [cluster] = view.clusters.list()

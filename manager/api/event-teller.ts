@@ -98,7 +98,7 @@ export class EventTeller {
       case 'tokens':
       case 'roles':
       case 'apiCas':
-      // Stack changes emit no event, because the resulting service changes emit their own.
+      // A change to a stack emits no event. The changes to its services emit their own events.
       case 'stacks':
         return undefined
       default:
@@ -116,8 +116,8 @@ export class EventTeller {
   ): SwarmEvent | undefined {
     const key = keyOf(telling.type, step.is ?? step.was)
     const before = keyOf(telling.type, step.was)
-    // An object can appear to be renamed, if one log entry removes it and creates another with the
-    // same ID. The old name must then no longer map to this ID.
+    // If the object's name changed, remove the old name from the map. This can happen when one Raft
+    // log entry removes an object and creates another with the same ID.
     if (before !== key && this.#newest.get(before) === step.id) this.#newest.delete(before)
     const newest = this.#newest.get(key)
     if (step.is !== undefined) this.#newest.set(key, step.id)

@@ -41,13 +41,13 @@ export type Finding = {
    */
   readonly advice: string
   /**
-   * The ID of another node that may have caused this problem. If that node is unreachable, the
-   * problem is not reported separately. It is shown as a consequence of that node's outage.
+   * The ID of another node that may have caused this problem. If that node is unreachable, this
+   * problem is shown as a consequence of its outage rather than on its own.
    */
   readonly causeId?: string
 }
 
-/** A manager's endpoint that the examined node must be able to reach. */
+/** An address of a manager. The node being checked must be able to reach it. */
 export type Way = {
   /** The name for this address in user-facing messages, such as `the control port of h2`. */
   readonly name: string
@@ -55,9 +55,9 @@ export type Way = {
 }
 
 /**
- * The maximum clock skew between two nodes, in milliseconds. With more skew, log lines from
- * different nodes appear out of order, and a node whose clock is behind may reject new certificates
- * as not yet valid.
+ * The maximum acceptable clock skew between two nodes, in milliseconds. With more skew, log lines
+ * from different nodes appear out of order. A node whose clock is behind may also reject new
+ * certificates as not yet valid.
  */
 const CLOCK_MS_MAX = 1_000
 const FREE_BYTES_MIN: number = 1024 ** 3

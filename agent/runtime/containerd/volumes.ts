@@ -22,7 +22,7 @@ export type ContainerVolumesOptions = {
   readonly store: VolumeStore
   readonly subpaths: Subpaths
   readonly mountHost: MountHost
-  /** An empty scratch folder on this node, which is used while files are copied into volumes. */
+  /** An empty scratch folder on this node. Files are staged here on their way into a volume. */
   readonly room: string
 }
 
@@ -39,8 +39,8 @@ export class ContainerVolumes {
   }
 
   /**
-   * Creates everything on the host that the container's mounts need. The error messages are the
-   * same as Docker's. The volumes count as used by the task until `settle` is called.
+   * Creates everything on the host that the container's mounts need. Error messages match Docker's.
+   * The volumes are reserved for the task until the caller calls `settle`.
    */
   async prepare(
     taskId: string,
@@ -62,9 +62,9 @@ export class ContainerVolumes {
   }
 
   /**
-   * Releases the temporary reservation of a new container's volumes. Call this once containerd has
-   * a record of the container, which then lists the volumes, or when the preparation of the
-   * container has failed.
+   * Releases the reservation that protects a new container's volumes while the container is being
+   * prepared. Call this when the preparation fails, or once containerd has a record of the
+   * container. From then on, that record marks the volumes as in use.
    */
   settle(taskId: string): void {
     this.#options.store.settle(taskId)
@@ -77,9 +77,9 @@ export class ContainerVolumes {
   async open(taskId: string, mounts: readonly Mount[]): Promise<void> {
     const { store, subpaths } = this.#options
     const planned = planMounts(mounts, [])
-    // Recreate missing source folders of bind mounts. A standalone container may start after a
-    // reboot, which empties /run. Skip socket paths, because a folder at that path would keep
-    // another program from creating its socket.
+    // Recreate the source folders of bind mounts if they are missing. They can disappear before a
+    // standalone container starts, because a reboot empties /run. Skip socket paths, because a
+    // folder at such a path would keep another program from creating its socket.
     for (const mount of planned)
       if (mount.kind === 'bind' && mount.createSource && !mount.source.endsWith('.sock'))
         await prepareBindSource(mount)
@@ -207,9 +207,9 @@ export class ContainerVolumes {
 }
 
 /**
- * Identifies one mount of a container. `at` is the mount's index in the container's full list of
- * mounts. `part` applies only to a volume subpath, and is the mount's index in the list from
- * `listParts`.
+ * Identifies one mount of a container. `at` is the mount's index among all of the container's
+ * mounts. If the mount uses a volume subpath, `part` is its index among such mounts (see
+ * `listParts`).
  */
 type MountId = {
   readonly taskId: string

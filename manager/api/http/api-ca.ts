@@ -14,8 +14,8 @@ export async function getApiCa(issuer: Issuer): Promise<ApiCa> {
 }
 
 /**
- * Creates a CA for the API and tries to store it. Returns the stored CA, which may be a different
- * one if another manager stored its CA first.
+ * Creates a CA for the API and tries to store it. Returns the CA that is in the store afterward.
+ * That may be another manager's CA, if that manager stored one first.
  */
 export async function putApiCa(
   { backend, signer, wallMs }: Issuer,

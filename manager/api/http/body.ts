@@ -5,8 +5,8 @@
 import { SwarmError } from '../../../lib/errors.ts'
 
 /**
- * The maximum size of a request body, in bytes. Swarm objects are under 1 MiB, but base64 encoding
- * adds a third to secret and config data.
+ * The maximum size of a request body, in bytes. Swarm objects are under 1 MiB. The limit is higher
+ * because base64 encoding makes secret and config data a third larger.
  */
 export const BODY_BYTES_MAX = 4_194_304
 

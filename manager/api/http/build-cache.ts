@@ -11,7 +11,7 @@ export type CachedStep = {
   readonly image: NodeImage
   /** The total size of the files added by this build step, in bytes. */
   readonly sizeBytes: number
-  /** Whether a finished image also contains the files of this build step. */
+  /** Whether this build step's layer is also used by an image outside the build cache. */
   readonly isShared: boolean
 }
 

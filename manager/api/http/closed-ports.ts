@@ -37,9 +37,8 @@ export function newClosedPortsWriter(view: View): (service: Service) => JsonObje
 }
 
 /**
- * Returns a function that adds port errors to a task. If a published port of the task's service
- * failed to open on any node, the task's error message lists that port. Only running tasks without
- * another error are changed.
+ * Returns a function that adds an error message to a task if any node failed to open one of its
+ * service's published ports. The function changes only running tasks that have no other error.
  */
 export function newPortErrors(view: View): (task: Task) => Task {
   const closed = listClosedPorts(view)

@@ -14,8 +14,8 @@ import type { Backend } from '../backend.ts'
 import { untilState } from './await-state.ts'
 
 /**
- * How long to wait for a stopping task beyond its grace period. The margin covers the node's work
- * before and after it stops the container.
+ * How long to wait for a stopping task in addition to its stop grace period, in milliseconds. This
+ * allows for the node's work before and after it stops the container.
  */
 const MARGIN_MS = 60_000
 
@@ -40,8 +40,9 @@ function isOn(view: View, taskId: string, networkId: string): boolean {
 }
 
 /**
- * Returns whether all of these tasks are likely to end soon. A task ends soon if it was told to
- * stop or its service was removed, and its node is reachable.
+ * Returns whether all of these tasks are likely to end soon. That requires two things of each task:
+ * - It was told to stop, or its service was removed.
+ * - Its node is reachable.
  */
 function isLeftSoon(view: View, taskIds: readonly string[]): boolean {
   return taskIds.every((id) => {

@@ -17,8 +17,8 @@ const STATUS: Readonly<Record<Code, number>> = {
   'permission-denied': 403,
   'resource-exhausted': 503,
   'failed-precondition': 400,
-  // `aborted` means a version conflict: the object changed after the client read it. Docker Swarm
-  // also returns status 500 for this, and Docker clients recognise the error by its message.
+  // `aborted` means a version conflict: the object changed after the client read it. The status is
+  // 500 to match Docker Swarm. Docker clients recognize the error by its message.
   aborted: 500,
   'out-of-range': 400,
   unimplemented: 501,

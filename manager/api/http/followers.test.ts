@@ -1,7 +1,9 @@
 /**
- * Tests the server with many clients streaming events and logs, half of which never read. The other
- * clients must still get all data, other requests must be served, and the server's memory use for
- * the stalled clients must stay bounded.
+ * Tests the server while many clients stream events and logs, and half of them never read. The
+ * server must:
+ * - deliver all data to the clients that do read
+ * - keep serving other requests
+ * - use a bounded amount of memory for the stalled clients
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { get } from 'node:http'

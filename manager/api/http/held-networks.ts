@@ -1,7 +1,8 @@
 /**
  * Finds the differences between a node's network tables and the tables that the managers expect. A
- * network table lists the addresses of the tasks and services on one network. A change in transit
- * can look like a difference, so a difference counts only if two consecutive comparisons show it.
+ * network table lists the addresses of the tasks and services on one network. An update that has
+ * not reached the node yet also looks like a difference. A difference therefore counts only if two
+ * consecutive comparisons show it.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../../lib/errors.ts'
@@ -21,8 +22,8 @@ const SETTLED_MS = 600
 const ANSWER_MS = 4_000
 
 /**
- * Compares a node's network tables with the managers' version. Returns the node's networks, each
- * with its differences. An empty `networkId` means all networks.
+ * Compares a node's actual network state with the state that the managers expect. Returns the
+ * node's networks and the differences found in each. An empty `networkId` means all networks.
  */
 export async function readHeldNetworks(
   api: Api,

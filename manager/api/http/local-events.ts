@@ -84,8 +84,8 @@ export function isLocalWanted(filters: Filters, event: LocalEvent): boolean {
 }
 
 /**
- * Returns an event as JSON text. Version 1 of docker-compose needs the fields `status`, `id` and
- * `from`.
+ * Returns an event as JSON text. Container events also get the legacy fields `status`, `id` and
+ * `from`, because docker-compose version 1 needs them.
  */
 export function formatLocalEvent(event: LocalEvent): string {
   const { type, action, id, attributes, wallMs } = event

@@ -32,8 +32,8 @@ export function matchesPattern(pattern: string, name: string): boolean {
 }
 
 /**
- * `places` holds the positions in the pattern where matching can continue. For each position that
- * is a star, this adds the next position too, because a star can match the empty string.
+ * `places` holds the positions in the pattern where matching can continue. A star can match the
+ * empty string, so if one of the positions is a star, the position after it is added too.
  */
 function skipStars(parts: readonly Part[], places: Set<number>): Set<number> {
   // Iterating over a Set also visits elements added along the way, so this handles consecutive

@@ -1,6 +1,7 @@
 /**
- * Tests `docker network inspect --verbose` for tasks, services and nodes without an address. The
- * address must be an empty string, because the Docker client cannot parse any other placeholder.
+ * Tests `docker network inspect --verbose` for tasks, services and nodes that have no address. A
+ * missing address must be reported as an empty string, because the Docker client cannot parse any
+ * other placeholder.
  */
 import { isIP } from 'node:net'
 import { expect, test } from 'vitest'

@@ -14,8 +14,8 @@ import type { Api } from './route.ts'
 const ANSWER_MS = 1_000
 const STORED_MS = 1_000
 /**
- * The maximum number of nodes whose IP routes are fetched before a network is created. In a larger
- * cluster, the query is too expensive and is skipped.
+ * Before a network is created, the manager fetches the IP routes of all nodes. If there are more
+ * nodes than this, it skips that step, because it would be too expensive.
  */
 const NODES_MAX = 100
 

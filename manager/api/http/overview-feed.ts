@@ -45,14 +45,17 @@ const EXPLAIN_MS = 5_000
 const STALE_TASKS_MAX = 100_000
 
 /**
- * Tracks which rows of an overview table were sent to the client, and which of them may be
+ * Tracks which rows of a dashboard table were sent to the client, and which of them may be
  * outdated.
  */
 class SentRows {
   readonly stale: Set<string> = new Set()
   readonly #texts = new Map<string, string>()
 
-  /** Marks as outdated all rows sent so far, plus the rows of the given objects. */
+  /**
+   * Marks rows for recomputation: all rows that the client has received, and the rows of the given
+   * objects.
+   */
   markAll(objects: Iterable<{ readonly id: string }>): void {
     for (const id of this.#texts.keys()) this.stale.add(id)
     for (const { id } of objects) this.stale.add(id)
@@ -92,8 +95,8 @@ export class OverviewFeed {
   #explainedMs = 0
 
   /**
-   * `history` is the name of a service whose past tasks are sent too. If it is empty, no task
-   * history is sent.
+   * `history` names a service. The feed also includes that service's past tasks. If `history` is
+   * empty, the feed includes no task history.
    */
   constructor(history: string) {
     this.#history = history
@@ -135,8 +138,8 @@ export class OverviewFeed {
   }
 
   /**
-   * Marks rows as outdated when an object that they depend on changes, such as a service's row when
-   * a node goes down.
+   * Marks the rows that are indirectly affected by a change as outdated. For example, a service's
+   * row changes when one of its nodes goes down.
    */
   #markDependents(view: View, local: LocalNode, wallMs: number): void {
     const { nodes, services, tasks, secrets, configs } = this.#rows
@@ -151,8 +154,8 @@ export class OverviewFeed {
     for (const id of this.#changedServices)
       for (const task of view.tasks.by('service', id)) tasks.stale.add(task.id)
     this.#changedServices.clear()
-    // If any secret or config changed, recheck all of them, because a new version hides the
-    // previous version's row.
+    // If any secret or config changed, recheck the rows of all of them. Only the newest version is
+    // shown, so a new version also removes the previous version's row.
     if (secrets.stale.size > 0) secrets.markAll(view.secrets.list())
     if (configs.stale.size > 0) configs.markAll(view.configs.list())
     if (Math.abs(wallMs - this.#explainedMs) < EXPLAIN_MS) return

@@ -140,8 +140,8 @@ function findRollout(view: View, service: Service, active: readonly Task[]): Rol
 }
 
 /**
- * Returns a predicate that tells whether a task is outdated: it differs from the service's current
- * spec, or is from an earlier run of the job.
+ * Returns a function that tests whether a task is outdated. A task is outdated if it differs from
+ * the service's current spec, or belongs to an earlier run of a job.
  */
 export function newOldTest(view: View, service: Service): (task: Task) => boolean {
   const isDirty = newDirtyTest(service, (id) => view.nodes.get(id))

@@ -44,8 +44,8 @@ const ROUTES_BY_PERMISSION: readonly (readonly [RoutePermission, ...string[]])[]
   ['container:logs', 'GET /containers/:id/logs'],
   ['container:create', 'POST /containers/create', 'POST /build'],
   ['container:create', 'POST /grpc', 'POST /session'],
-  // These routes require `container:create` rather than `container:update`, because they change
-  // which networks and resources the container can use.
+  // These routes change which networks and resources a container can use. That is as powerful as
+  // creating a container, so they require `container:create` rather than `container:update`.
   ['container:create', 'POST /networks/:id/connect', 'POST /containers/:id/update'],
   ['container:update', 'POST /containers/:id/start', 'POST /containers/:id/restart'],
   ['container:update', 'POST /containers/:id/stop', 'POST /containers/:id/kill'],

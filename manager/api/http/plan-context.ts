@@ -8,8 +8,8 @@ import type { View } from '../../store/view.ts'
 import type { planDeployment } from '../stacks.ts'
 
 /**
- * Returns the context for a dry run. Objects that the run would create get temporary IDs. These are
- * derived from the cluster's state, so the same state always gives the same IDs.
+ * Returns the context for a dry run. New objects get temporary IDs from a seeded random generator.
+ * The seed is the Raft log index, so the same cluster state always gives the same IDs.
  */
 export function newPlanContext(view: View, wallMs: number): Parameters<typeof planDeployment>[2] {
   return {

@@ -9,9 +9,9 @@ import { nameOf } from './held-networks.ts'
 import type { JsonObject } from './shape/objects.ts'
 
 /**
- * Returns the `Placement` and `Waiting` fields that describe a planned change. `before` is the
- * current state. `forecast` is the predicted state after the change is applied and tasks are
- * scheduled.
+ * Describes the predicted placement of a service's new tasks, for a dry run. `Placement` counts the
+ * tasks per node, and `Waiting` counts the pending tasks per reason. `before` is the current
+ * cluster state, and `forecast` is the predicted state after scheduling.
  */
 export function describePlacement(before: View, forecast: View, serviceId: string): JsonObject {
   const pending = new PendingTasks(forecast)

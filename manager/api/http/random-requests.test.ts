@@ -24,14 +24,14 @@ const REQUESTS = 20_000
  */
 const WARM_REQUESTS = 2_000
 /**
- * The swarm is replaced after this many requests, because the accumulated objects would slow down
- * later requests.
+ * The test starts over with a fresh swarm after this many requests. Otherwise objects would
+ * accumulate and slow down later requests.
  */
 const FRESH_REQUESTS = 100
 const KEPT_BYTES_MAX = 20 * 2 ** 20
 const TEST_MS = 600_000
 
-/** The only two expected errors with status 500. Docker uses that status for them too. */
+/** The only two errors that may have status 500. Docker returns that status for them too. */
 const REFUSED_WITH_500 = /update out of sequence|is not paused/
 
 const definition = EngineDefinition.find()

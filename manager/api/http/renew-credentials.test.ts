@@ -1,7 +1,7 @@
 /**
- * Tests credential renewal. When a client sends new registry credentials for one service, other
- * services with outdated credentials must get them too. A fake registry decides which credentials
- * are outdated.
+ * Tests the renewal of registry credentials. When a client sends new credentials for one service,
+ * they must also replace the outdated credentials of other services. A fake registry accepts or
+ * rejects the credentials.
  */
 import { expect, test } from 'vitest'
 import { ApiClient, member } from '../../../test/api-client.ts'

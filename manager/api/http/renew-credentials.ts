@@ -1,11 +1,12 @@
 /**
- * Each service stores its own copy of its registry credentials, and cannot pull images once that
- * copy expires. So when a user sends new credentials for one service, this file renews the copies
- * in other services too (docs/containers.md).
+ * Renews registry credentials across services (docs/containers.md). Each service stores its own
+ * copy of the credentials, and cannot pull images once they expire. When a user sends new
+ * credentials for one service, the copies in other services are therefore replaced too.
  *
- * A copy is replaced only if the registry accepts the new credentials for that service's image. If
- * the username differs, the registry must also reject the old credentials. This node contacts the
- * registry, and the leader then updates the services (`manager/api/registry-auth.ts`).
+ * A service's copy is replaced only if the registry accepts the new credentials for that service's
+ * image. If the username differs, the registry must also reject the old credentials. This node
+ * checks with the registry, and the leader then updates the services
+ * (`manager/api/registry-auth.ts`).
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { isEqual } from '../../../lib/equal.ts'
@@ -18,8 +19,8 @@ import { toHttpError } from './errors.ts'
 import type { Api } from './route.ts'
 
 /**
- * The minimum cluster version for renewing registry credentials. In older clusters, the leader may
- * not support the request.
+ * The cluster version that introduced the renewal of registry credentials. If the cluster's version
+ * is lower, the leader may not understand the request.
  */
 const VERSION = 3
 /**
@@ -29,9 +30,10 @@ const VERSION = 3
 const WAIT_MS = 5_000
 
 /**
- * Copies a service's new registry credentials to other services whose credentials for that registry
- * are outdated. Returns a warning if some services keep their old credentials. Renewal errors are
- * also returned as warnings, because the client's own service is already saved.
+ * Takes a service's new registry credentials and copies them to the other services that have
+ * outdated credentials for the same registry. Returns a warning if some services keep their old
+ * credentials. Errors also become warnings, because the change that the client requested has
+ * already been saved.
  */
 export async function renewCredentials(
   api: Api,

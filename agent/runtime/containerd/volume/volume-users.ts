@@ -22,8 +22,9 @@ export async function listVolumeUsers(client: ContainerdClient): Promise<readonl
 }
 
 /**
- * Returns a container's volume names, and whether it has started and exited. The names are in a
- * label on its containerd record, or in a record extension if they are too long for a label.
+ * Returns the names of a container's volumes, and whether the container has started or exited.
+ * containerd stores the names in a label of the container. If the list is too long for a label, it
+ * is in an extension of the container record instead.
  */
 export function readVolumeUser({ id, labels, extensions }: Container): VolumeUser {
   const text = extensions.get(LABELS_EXTENSION)?.value

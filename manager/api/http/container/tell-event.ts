@@ -1,7 +1,6 @@
 /**
- * Emits Docker events for the actions that clients request on this node. Clients read them with
- * `GET /events`. Lifecycle events of standalone containers, such as `start`, come from
- * `StandaloneContainers` instead.
+ * Emits Docker events (`GET /events`) for actions that clients request on this node. This file does
+ * not emit lifecycle events such as `start`. Those come from `StandaloneContainers`.
  */
 import type { Api } from '../route.ts'
 import { findStandalone } from './standalone-task.ts'
