@@ -1,10 +1,10 @@
 /**
- * Writer is the leader's write queue. It runs request handlers and control loops one at a time.
- * Each run sees all earlier changes, even uncommitted ones. Waiting requests are batched into one
- * proposal, and callers get their replies when it commits. Error replies wait too, because the
- * error may be caused by another request's uncommitted change.
+ * Writer is the leader's write queue. It runs request handlers and control loops one at a time, and
+ * each sees all earlier changes, even uncommitted ones. Waiting requests are batched into one Raft
+ * proposal, and callers get their replies when it commits. Error replies wait too, because an error
+ * may be caused by another request's uncommitted change.
  *
- * The writer also sets the cluster time stored in log entries. If this manager loses leadership,
+ * The writer also stamps each log entry with the cluster time. If this manager loses leadership,
  * all uncommitted changes are discarded. Their callers get an error saying that the outcome is
  * unknown.
  */
@@ -50,8 +50,8 @@ const BATCH_OBJECTS_MAX = 250
 /** The maximum number of waiting requests. Further requests are refused immediately. */
 const QUEUE_MAX = 20_000
 /**
- * The longest interval between writes of the cluster time to the log while a control loop's timer
- * is pending. Up to this limit, the interval is a quarter of the timer's remaining time.
+ * While a control loop has a pending timer, the cluster time is written to the Raft log
+ * periodically. The interval is a quarter of the timer's remaining time, within the limits below.
  *
  * A new leader's clock resumes from the last logged time. Without these writes, each leader change
  * would set the clock back, and a timer might never expire.
@@ -99,8 +99,8 @@ export type Waiting = { readonly origin: Origin; readonly request: WriteRequest 
 type Confirming = {
   readonly answers: readonly Answer[]
   /**
-   * These error replies wait until the proposal with this number commits. It is the newest proposal
-   * that was uncommitted when the requests were refused, or 0 if there was none.
+   * The number of the proposal that must commit before these error replies are sent. This is the
+   * last proposal that was in flight when the requests were refused, or 0 if there was none.
    */
   readonly after: number
   /**
@@ -128,12 +128,18 @@ export class Writer {
   #sequence = 0
   #effects: WriterEffect[] = []
 
-  /** The cluster time and the monotonic time when this manager became leader, in milliseconds. */
+  /**
+   * The readings of the cluster clock and the local monotonic clock at the moment this manager
+   * became leader, in milliseconds.
+   */
   #baseTimeMs: number
   #baseMonotonicMs: number
   /** The cluster time of the last proposed entry, in milliseconds. */
   #lastTimeMs: number
-  /** The log index covered by the last state digest (hash) that was included in a log entry. */
+  /**
+   * Some log entries carry a hash of the cluster state. This is the log index at which the latest
+   * of these hashes was computed.
+   */
   #digestIndex = 0
 
   /**
@@ -187,14 +193,14 @@ export class Writer {
    */
   run(options: WriterRun): void {
     if (!this.isDue(options.monotonicMs)) return
-    // If the time budget is used up and a proposal is in flight, do not propose now. When that
-    // proposal commits, the writer runs again and can propose a larger batch.
+    // Do not propose if the time budget is used up and another proposal is still in flight. This
+    // method runs again when that proposal commits, and can then propose a larger batch.
     if (this.#inFlight.length > 0 && options.isOver()) return
     const now = this.clusterMs(options.monotonicMs)
     const answers = this.#evaluate(now, options)
     while (!this.#isFull() && !options.isOver()) if (!this.#runLoop(now, options.wallMs)) break
-    // Run the allocator and the scheduler before proposing, so that a new task is logged together
-    // with its addresses and its node, as one change instead of three.
+    // Run the allocator and the scheduler before proposing. A new task then already has its
+    // addresses and its node, so the Raft log needs one change instead of three.
     if (this.#working.openCount > 0)
       for (const run of this.#config.loops.complete(this.#runOptions(now, options.wallMs)))
         this.#take(run)
@@ -363,8 +369,8 @@ export class Writer {
   }
 
   /**
-   * Splits the changes across several size-limited log entries. Changes to tasks in the same slot
-   * stay in one entry unless they do not fit.
+   * Splits the changes across log entries, which have a size limit. Changes to the tasks of one
+   * slot (service replica) stay together, unless they are too large for one entry.
    */
   #split(groups: readonly (readonly Change[])[]): readonly (readonly Change[])[] {
     try {
@@ -404,8 +410,8 @@ export class Writer {
   }
 
   /**
-   * Returns the newest state digest for inclusion in the next log entry, or undefined if an earlier
-   * entry already carried it.
+   * Returns the latest hash of the cluster state, to be included in the next log entry. Returns
+   * undefined if there is none, or if an earlier entry already included it.
    */
   #digestCheck(): DigestCheck | undefined {
     const check = this.#config.store.lastDigest()

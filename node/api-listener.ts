@@ -15,8 +15,8 @@ import { readNamedFile } from './io/named-file.ts'
 import { TlsGate } from './io/tls-gate.ts'
 
 /**
- * How long a TLS handshake may keep queued connections waiting before the next one is allowed to
- * start. The limit is generous, because API clients may be slow or far away.
+ * How long a TLS handshake may hold up queued connections. After that, the next handshake starts
+ * anyway. The limit is generous, because API clients may be slow or far away.
  */
 const TURN_MS = 1_000
 

@@ -307,8 +307,8 @@ export class NodeBackend implements Backend {
   }
 
   /**
-   * Creates the handler for container streams, such as exec and attach, on a node that runs no
-   * agent.
+   * Creates the handler for container streams, such as exec and attach. It is used while this node
+   * is not in a swarm, and so has no agent to handle them.
    */
   #ownStreams(): ContainerStreams {
     const { runtime, config, log } = this.#options

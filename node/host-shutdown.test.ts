@@ -82,8 +82,8 @@ function readSetting(unit: string, name: string): readonly string[] {
 test('systemd stops the daemon first, gives it enough time, and leaves the containers alone', () => {
   const [timeout = ''] = readSetting('tsswarm.service', 'TimeoutStopSec')
 
-  // With systemd's default dependencies, the slice and all its containers would be stopped early in
-  // a shutdown.
+  // With its default dependencies, systemd would stop the slice early in a host shutdown, along
+  // with all the containers in it.
   expect(readSetting('tsswarm.slice', 'DefaultDependencies')).toEqual(['no'])
   // systemd stops units in reverse start order. The daemon starts after the keeper and the network,
   // so it stops before them.

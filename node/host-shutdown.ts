@@ -1,8 +1,8 @@
 /**
  * Asks systemd whether the whole host is shutting down or just the daemon. If only the daemon
- * stops, containers keep running. On a host shutdown, the daemon stops each container with its own
- * signal and grace period, as Docker does. `deploy/systemd/tsswarm.slice` keeps systemd from
- * stopping them first.
+ * stops, containers keep running. If the host shuts down, the daemon stops the containers as Docker
+ * does, using each container's stop signal and grace period. `deploy/systemd/tsswarm.slice` keeps
+ * systemd from stopping the containers before the daemon does.
  */
 import { existsSync } from 'node:fs'
 import type { Runtime } from '../agent/runtime/runtime.ts'
@@ -16,8 +16,8 @@ const STOP_GRACE_MS = 10_000
 /** Extra time on top of the grace period, because the kernel may take a while to kill processes. */
 const STOP_MARGIN_MS = 10_000
 /**
- * The time limit for stopping all containers, kept below the daemon unit's TimeoutStopSec. During a
- * shutdown, longer grace periods are capped at this value.
+ * The time limit for stopping all containers when the host shuts down. Longer grace periods are
+ * capped at this value. It must be lower than TimeoutStopSec in the daemon's systemd unit.
  */
 export const STOP_MAX_MS = 570_000
 

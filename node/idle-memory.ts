@@ -20,7 +20,10 @@ const QUIET_SHARE = 0.1
 /** The daemon must be idle for this many consecutive checks before it releases memory to the OS. */
 const QUIET_LOOKS = 2
 const USED_MAX_BYTES = 64 * MIB
-/** Unused memory must grow by at least this much before it is released to the OS again. */
+/**
+ * Memory is released to the OS again only after the unused part of the heap has grown by at least
+ * this many bytes.
+ */
 const SPARE_MIN_BYTES = 8 * MIB
 /**
  * The minimum interval between two forced garbage collections, each of which briefly pauses the
@@ -32,7 +35,10 @@ export type MemoryReading = {
   /** The total CPU time used by the main thread. */
   readonly cpuMs: number
   readonly atMs: number
-  /** The size of the main thread's heap, and the part of it that is in use. */
+  /**
+   * `heldBytes` is the total size of the main thread's heap. `usedBytes` is the part of the heap
+   * that is in use.
+   */
   readonly heldBytes: number
   readonly usedBytes: number
 }

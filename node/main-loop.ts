@@ -1,8 +1,10 @@
 /**
- * MainLoop is the main thread's only timer. It drives all state machines in periodic rounds, and
- * new input triggers an extra round. Each round reads the clock once and passes the time to the
- * state machines. Their I/O layers then carry out the resulting actions. Each round also increments
- * a counter, which the consensus thread watches to detect a blocked main thread.
+ * MainLoop is the main thread's only timer. It runs a round periodically, and also whenever new
+ * input arrives. Each round reads the clock once and passes the time to all state machines. The I/O
+ * code around each state machine then carries out the resulting actions.
+ *
+ * Each round also increments a counter. The Raft thread watches this counter to detect a blocked
+ * main thread.
  */
 import type { Clock } from '../lib/clock.ts'
 import type { Log } from '../lib/log.ts'

@@ -58,8 +58,8 @@ async function main(config: Config, log: Log): Promise<void> {
   })
   loop.start()
   const { runtime, networks, keeper, logShipping, clean } = await openRuntime(config, log)
-  // Called only as a check: `offered` throws if the settings reserve too much CPU or memory for
-  // other programs. Without this check, the daemon would start but could never report the node's
+  // Call `offered` only for validation: it throws if the settings reserve too much CPU or memory
+  // for other programs. Otherwise the daemon would start, but could never report the node's
   // resources.
   offered((await runtime.describe()).resources, config)
   const standalone = await openStandalone({ runtime, config, log })
@@ -101,9 +101,9 @@ async function main(config: Config, log: Log): Promise<void> {
   })
   for (const address of config.api) await api.listen(listenerOf(address, config, issuer))
   const socket = findApiSocket(config)
-  // Containers that mount the Docker socket get a relay to the API socket instead. The keeper (the
-  // daemon's helper process) serves this relay. It copies the API socket's owner and mode, so the
-  // API must be listening first.
+  // Containers that mount the Docker socket get a socket that relays to the daemon's API. The
+  // keeper (the daemon's helper process) runs this relay. The relay copies the owner and mode of
+  // the API socket, so the API must already be listening.
   if (socket !== undefined && runtime.name === 'containerd') await keeper.relayApi(socket)
   if (config.metrics !== undefined) listenMetrics(config.metrics, backend, log)
   let refreshed = Promise.resolve()

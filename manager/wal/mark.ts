@@ -20,8 +20,8 @@ const SEQUENCE_AT = 24
 const CRC_AT = SECTOR_BYTES - 4
 
 /**
- * Identifies the newest log record that is known to be on disk, by the member's Raft id and the
- * record's sequence number.
+ * Identifies the newest log record that is known to be on disk. It holds the Raft id of the log's
+ * owner and the record's sequence number.
  */
 export type SafeMark = { readonly raftId: number; readonly sequence: number }
 
@@ -46,8 +46,8 @@ function findMark(disk: Disk, path: string): SafeMark | undefined {
 }
 
 /**
- * Throws if the log ends before the last durable record noted in the mark file, which means that
- * part of the log is missing.
+ * Checks that the end of the log is not missing. The mark file names the last record known to be on
+ * disk. Throws if the log ends before that record.
  */
 export function checkMark(
   disk: Disk,

@@ -294,8 +294,9 @@ class OracleRun {
   }
 
   /**
-   * Runs `act`, which writes `state` to the log, and records `state` as a legal outcome of a crash.
-   * If the disk is full, nothing is written and nothing is recorded.
+   * Runs `act`, which writes `state` to the log. Also adds `state` to the states that the log is
+   * allowed to have after a crash. If the disk is full, nothing is written, so `state` is not
+   * added.
    */
   #attempt(state: State, isDeferred: boolean, act: () => void): void {
     const before = this.#model.candidates
@@ -306,9 +307,9 @@ class OracleRun {
       if (isDiskError(error, 'enospc')) this.#model.candidates = before
       throw error
     }
-    // Before each write, the log syncs all earlier data. A crash can then leave only two states:
-    // the one before this write and the one after it. A deferred write skips that sync, so older
-    // states remain possible.
+    // Before each write, the log syncs all earlier data. After a crash, the log can then be in only
+    // two states: the one before this write or the one after it. If the log defers the write, it
+    // does not sync, so older states remain possible.
     if (!isDeferred) this.#model.candidates = this.#model.candidates.slice(-2)
   }
 }

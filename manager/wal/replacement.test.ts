@@ -110,8 +110,8 @@ test('nothing of the old log is left once the new one has made a snapshot of its
   wal.setKeys(KEYS)
   wal.compact(11)
 
-  // `findReplacement` reads the new log's first segment, the only one that names the replaced log.
-  // Compaction has removed that segment, so the call must find nothing.
+  // Only the new log's first segment records which log it replaced. Compaction has removed that
+  // segment, so `findReplacement` must find nothing.
   expect(findReplacement(made.disk, DIRECTORY, { keys: KEYS, raftId: 7 })).toBeUndefined()
   expect(made.open(NEW).snapshot?.index).toBe(11)
 })
@@ -135,8 +135,8 @@ test.each(['none', 'some', 'all', 'kill'] as const)(
         else made.disk.crash(keep)
         const found = made.found()
         seen.add(found)
-        // A second restart must find the same log as the first restart did. If that is the old log,
-        // it must still be possible to replace it.
+        // A second restart must load the same log as the first one. If both load the old log, a new
+        // attempt to replace it must succeed.
         expect(made.found()).toBe(found)
         if (found === 'old') made.replace()
         expect(made.found()).toBe('new')

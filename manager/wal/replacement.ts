@@ -3,9 +3,9 @@
  * uses this to recover a cluster that has lost quorum. The caller derives the new log's initial
  * state from the old log, and changes the node's Raft id (see docs/log.md).
  *
- * The new snapshot is written first. Next comes the new log's first segment, which names the
- * replaced log. Once that segment is renamed to its final name, all older segments are ignored.
- * This makes the replacement atomic.
+ * The new snapshot is written first, then the new log's first segment file, which identifies the
+ * replaced log. Renaming that file to its final name switches logs atomically: from then on, all
+ * older segments are ignored.
  */
 import { type Disk, isDiskError } from '../../lib/disk.ts'
 import type { SnapshotMeta } from '../../proto/gen/wal.ts'
@@ -54,8 +54,8 @@ export function replaceLog(
 }
 
 /**
- * If the log of member `options.raftId` has been replaced, returns the new member's Raft id.
- * Otherwise returns undefined.
+ * Checks whether the log of Raft member `options.raftId` was replaced by a log with a new Raft id.
+ * Returns the new id, or undefined if the log was not replaced.
  */
 export function findReplacement(
   disk: Disk,

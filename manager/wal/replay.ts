@@ -105,9 +105,9 @@ class ReplayState {
   #entries: Entry[] = []
 
   /**
-   * Starts replaying a segment. Its first record names the snapshot that was current when the
-   * segment was created. Throws a damage error if the preceding segments ended with a different
-   * snapshot. The oldest segment has no predecessor, so it is not checked.
+   * Starts replaying a segment. A segment's first record names the snapshot that was current when
+   * the segment was created. If the preceding segments ended with a different snapshot, the log is
+   * damaged and this method throws. The oldest segment has no predecessor, so it is not checked.
    */
   enter(head: SegmentHead, isOldest: boolean): void {
     const { hardState, snapshot } = head.metadata
@@ -141,8 +141,8 @@ class ReplayState {
 
   finish(directory: string): Pick<Replayed, 'hardState' | 'snapshot' | 'entries'> {
     const index = this.#snapshot?.index ?? 0
-    // Drop the entries that the newest snapshot covers. Check for missing entries only after the
-    // snapshot, because compaction may have removed earlier ones.
+    // Drop the entries that the newest snapshot covers. A gap is an error only if it comes after
+    // the snapshot, because compaction may have removed earlier entries.
     const entries = this.#entries.filter((entry) => entry.index > index)
     const first = entries[0]
     if (first !== undefined && first.index !== index + 1) {

@@ -52,8 +52,8 @@ export type DataKeys = {
 }
 
 /**
- * Creates the error for a damaged file. The message gives the file, the offset, and why a torn
- * write cannot explain the damage.
+ * Creates the error for a damaged log or snapshot file. The message contains the file name, the
+ * byte offset and `reason`, and tells the operator how to recover.
  */
 export function newDamageError(file: string, offset: number, reason: string): SwarmError {
   return new SwarmError(

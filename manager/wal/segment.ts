@@ -49,7 +49,10 @@ export const HEAD_BYTES_MAX = 4096
  */
 export type WalIdentity = { readonly clusterId: string; readonly raftId: number }
 
-/** The header and the metadata of a segment file, without its batches. */
+/**
+ * The header and the metadata record at the start of a segment file. The log data that follows them
+ * is not included.
+ */
 export type SegmentHead = {
   readonly path: string
   readonly cipher: FileCipher
@@ -69,7 +72,10 @@ export type SegmentHead = {
  */
 export type SegmentEnd = {
   readonly offset: number
-  /** The byte offset of the last valid batch in the file. Equal to `offset` if there is none. */
+  /**
+   * The byte offset at which the last valid batch starts. If the file has no batches, this equals
+   * the `offset` field.
+   */
   readonly lastAt: number
   /** The sequence number that the next record will get. */
   readonly nextSequence: number

@@ -131,8 +131,8 @@ export class Wal {
   /** Whether writing the current commit index has been deferred to the next batch. */
   #isCommitDeferred = false
   /**
-   * If this log replaces another member's log, that member's Raft id, and otherwise 0. It is
-   * written to the next new segment and then reset to 0.
+   * The Raft id of the member whose log this log replaces, or 0 if it replaces none. The id is
+   * written to the next new segment file and then reset to 0.
    */
   #replacesRaftId: number
   readonly #mark: MarkWriter | undefined
@@ -169,7 +169,7 @@ export class Wal {
     // that a restart loop cannot fill the disk with empty segments.
     const isReplaced = last !== undefined && last.end.nextSequence === last.head.firstSequence + 1
     // After `force-new-cluster`, the new log's first segment holds the Raft id of the old log's
-    // owner. If that segment is about to be overwritten, carry the id over to its replacement.
+    // owner. If that segment is about to be overwritten, copy the id to the new segment.
     const inherited = isReplaced ? last.head.metadata.replacesRaftId : 0
     this.#replacesRaftId = replacesRaftId ?? inherited
     this.#segments = replayed.segments.slice(0, isReplaced ? -1 : undefined)
@@ -187,9 +187,9 @@ export class Wal {
     disk.write(path, lastAt, disk.read(path, lastAt, offset - lastAt))
     disk.sync(path)
     this.#writer = this.#beginSegment(0)
-    // Truncate any torn write only after the new segment exists. That segment's first sequence
-    // number shows where this one ends, which proves that the truncated bytes were never
-    // acknowledged.
+    // Cut off a torn write at the end of the old segment only after the new segment exists. The new
+    // segment's first sequence number shows where the old one ends. This proves that the removed
+    // bytes were never acknowledged.
     disk.truncate(path, offset)
   }
 
@@ -312,12 +312,12 @@ export class Wal {
   }
 
   /**
-   * Removes segment files whose entries are all at or below `index` and covered by the newest
-   * snapshot.
+   * Removes a segment file if all of its entries are at or below `index` and are covered by the
+   * newest snapshot.
    *
-   * Also removes old snapshot files. It keeps the newest snapshot plus `oldSnapshots` older ones,
-   * and always at least one older snapshot. If a removed snapshot was being sent to a follower, the
-   * transfer fails with `not-found` and restarts with a newer snapshot.
+   * Also removes old snapshot files. It keeps the newest snapshot and `oldSnapshots` older ones (at
+   * least one). If a removed snapshot was being sent to a follower, the transfer fails with
+   * `not-found` and restarts with a newer snapshot.
    */
   compact(index: number, oldSnapshots = 0): void {
     this.sync()
@@ -542,8 +542,8 @@ function removeIfPresent(disk: Disk, directory: string, name: string): void {
 }
 
 /**
- * Throws if the directory has snapshots but no segments, which means that it is damaged rather than
- * new.
+ * Throws if the directory contains a snapshot. Call it when there are no log segments: a snapshot
+ * then shows that the directory is damaged, not new.
  */
 function refuseOrphans(disk: Disk, directory: string): void {
   const name = listSnapshots(disk, directory)[0]

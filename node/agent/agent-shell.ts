@@ -157,8 +157,8 @@ export class AgentShell implements LoopPart {
   }
 
   /**
-   * Tells the manager when this node expects to be back, and closes the session. Tasks keep
-   * running.
+   * Closes the session with the manager, after telling it how soon this node expects to reconnect.
+   * Tasks keep running.
    */
   async stop(returnMs: number): Promise<void> {
     await this.#end({ kind: 'stop', returnMs })
@@ -239,8 +239,8 @@ export class AgentShell implements LoopPart {
     } catch (error) {
       this.#options.log.warn({ error }, 'networks could not be set up')
     }
-    // Report the networks as configured even after an error. Managers wait for this report from
-    // every node before they stop a task. A node that withheld it would delay those stops.
+    // Report the networks as configured even after an error. Before managers stop a task, they wait
+    // for this report from every node. Without it, stopping tasks would be delayed.
     this.#agent.step({ kind: 'networks-held', mark })
     this.#options.loop.wake()
   }
@@ -283,8 +283,8 @@ export class AgentShell implements LoopPart {
     const { certificatePem: cert, keyPem: key, rootPem: ca } = this.#options.identity()
     const known = this.#credentials
     if (known?.identity?.cert === cert && known.ca === ca) return known
-    // Any manager in the cluster will do, so verify the server's certificate against the name
-    // shared by all managers.
+    // The agent may connect to any manager, so check the server's certificate for the name that all
+    // managers share.
     const made = { kind: 'tls', ca, identity: { cert, key }, serverName: 'swarm-manager' } as const
     this.#credentials = made
     return made
@@ -340,8 +340,8 @@ export class AgentShell implements LoopPart {
     const connection = this.#connections.get(session)
     if (connection === undefined) return
     this.#connections.delete(session)
-    // Closing the stream does not drop messages already sent, such as the notice that the node will
-    // be back.
+    // End the stream before closing the channel, so that messages already sent still reach the
+    // manager. One of them may announce that this node is restarting.
     connection.stream.end()
     setTimeout(() => connection.channel.close(), 100)
   }

@@ -112,8 +112,9 @@ function tryToConnect(addr: string): Promise<Connection> {
 }
 
 /**
- * Keeps this node's endpoint in the test network until the stream ends, because other nodes may
- * still be probing it after this node finishes its own tests.
+ * Opens this node's endpoint in the temporary network of `tsswarm doctor`, and probes other nodes
+ * on request. The endpoint stays open until the stream ends, because other nodes may still be
+ * probing it.
  */
 async function beProbed(
   diagnosis: Diagnosis,

@@ -18,9 +18,9 @@ import type { AuditSettings } from './audit-settings.ts'
 /** The audit log's name on a remote log server. It takes the place of the container name. */
 const NAME = 'audit'
 /**
- * An audit file is rotated when it reaches this fraction of the whole log's size limit or age
- * limit. Old entries can be deleted only as whole files, so each file must be a small part of the
- * log.
+ * An audit file is rotated when its size or age reaches this fraction of the limit for the whole
+ * audit log. Old entries can be deleted only as whole files, so each file must be a small part of
+ * the log.
  */
 const FILE_SHARE = 1 / 10
 const PRUNE_MS = 600_000
@@ -41,7 +41,8 @@ export class AuditFiles implements AuditLog {
     this.#settings = settings
     this.#log = log
     mkdirSync(this.#folder, { recursive: true, mode: 0o700 })
-    // Remove the log driver's settings from the previous start, because they may be outdated.
+    // Remove the log driver settings that the previous run of the daemon saved, because they may be
+    // outdated.
     rmSync(join(this.#folder, DRIVER_FILE), { force: true })
     this.#shipping = settings.driver && startShipping(directory, settings.driver, log)
     this.#tryWrite(() => this.#prune())
@@ -64,8 +65,8 @@ export class AuditFiles implements AuditLog {
     const oldestMs = Math.max(sinceMs, Date.now() - this.#settings.ageMaxMs)
     const options = { ...query, sinceMs: oldestMs, untilMs: 0, stdout: true, stderr: true }
     const source = { folder: this.#folder, isOver: async () => false }
-    // Keep only stdout. On stderr, the log reader emits notices about deleted files, which are not
-    // audit entries.
+    // Audit entries are stored as stdout. Skip stderr, which the log reader uses for its own
+    // notices about deleted files.
     for await (const { stream, text } of readLogs(source, options))
       if (stream === 'stdout') yield text
   }

@@ -42,8 +42,8 @@ export class BuildArgs {
   }
 
   /**
-   * Declares a build argument in the current build stage. If `value` is undefined, the argument
-   * takes its default from the global ARG of the same name (one before the first FROM).
+   * Declares a build argument in the current build stage. If `value` is undefined, the default
+   * comes from an ARG of the same name before the first FROM.
    */
   declare(name: string, value: string | undefined): void {
     this.#used.add(name)
@@ -70,8 +70,8 @@ export class BuildArgs {
   listFor(env: ReadonlyMap<string, string>): {
     readonly all: readonly string[]
     /**
-     * The subset of the build arguments that the Dockerfile declares. They are part of the
-     * command's cache key.
+     * The subset of `all` that the Dockerfile declares with ARG. Only these arguments are part of
+     * the command's cache key.
      */
     readonly keyed: readonly string[]
   } {

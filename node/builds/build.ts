@@ -111,8 +111,8 @@ export class Build {
         if (stage.image !== undefined) await report({ kind: 'image', id: stage.image.id })
       }
     } catch (error) {
-      // A failed step's container is normally kept for debugging. That is pointless if the client
-      // has disconnected.
+      // A failed step's container is normally kept for debugging. If the client has disconnected,
+      // nobody will debug it, so remove it.
       const isUnwanted = this.#parts.signal.aborted && request.removal !== 'never'
       if (request.removal === 'always' || isUnwanted) await this.#discardContainers()
       throw error
@@ -234,8 +234,8 @@ export class Build {
     if (name === 'ENTRYPOINT' && !stage.hasCommand) stage.config = { ...stage.config, Cmd: null }
     if (name !== 'WORKDIR') return this.#setting(note(applied.note))
     const path = textAt(stage.config, 'WorkingDir')
-    // If WORKDIR creates the folder, BuildKit makes the current USER its owner, while the classic
-    // builder makes root the owner.
+    // Choose the owner of a folder that WORKDIR creates. With BuildKit it is the current USER, and
+    // with the classic builder it is root.
     const user = this.#parts.request.buildx === undefined ? '' : textAt(stage.config, 'User')
     const outcome = this.#setting(note(applied.note, ' '), {
       kind: 'change',
@@ -247,8 +247,8 @@ export class Build {
   }
 
   /**
-   * Returns the result of an instruction that runs no command. As in Docker, the build output shows
-   * a container id for it, although no container is created.
+   * Returns the result of a Dockerfile instruction that runs no command, such as ENV. To match
+   * Docker's build output, it prints a made-up container id.
    */
   #setting(createdBy: string, files: StepFiles = { kind: 'none' }): Outcome {
     const id = newHexId(systemRandom).slice(0, SHORT_ID_LENGTH)

@@ -152,8 +152,8 @@ export async function copySources(
 }
 
 /**
- * Returns the host path of a folder in the image, creating the folder and its parents if needed.
- * The path is safe to use later, because no running process can modify the image in the meantime.
+ * Creates a folder in the image, along with any missing parents, and returns its path on the host.
+ * The path stays valid, because no running process can modify the image during the copy.
  */
 export async function makeFolder(
   root: string,
@@ -256,8 +256,9 @@ async function addArchive(
   const { host } = tools
   const test = await host.run(['tar', '--list', `--file=${source.path}`], { timeoutMs: FILES_MS })
   if (test.exitCode !== 0) return false
-  // Use `tar` only if the image is empty. It is faster than `unpack`, but it can follow an existing
-  // symlink out of the image's folder. An empty image has no symlinks.
+  // Use `tar` only if the image has no files yet. `tar` is faster than `unpack`, but it could
+  // follow an existing symlink and write outside the image's folder. An empty image has no
+  // symlinks.
   const isEmpty = (await readdir(root)).length === 0
   const folder = await makeFolder(root, path, target)
   if (isEmpty) {

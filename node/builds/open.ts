@@ -29,7 +29,7 @@ export function openBuilds({
   if (standalone === undefined || volumes === undefined) return undefined
   const directory = join(config.stateDirectory, 'loading')
   const secretDirectory = join(openHostPaths(config.stateDirectory).runDirectory, 'build-secrets')
-  // A daemon that was killed during a build may have left secrets behind.
+  // Remove any build secrets left behind by a daemon that was killed during a build.
   rmSync(secretDirectory, { recursive: true, force: true })
   return new NodeBuilds({
     ...{ building, images, inspection, volumes, standalone, host, log },

@@ -1,7 +1,7 @@
 /**
- * Examines this host's network for `tsswarm doctor`. It uses the keeper to read kernel state and
- * test connectivity to other nodes. `agent/network` compares the results with the desired state and
- * works out which firewall rules drop traffic.
+ * Examines this host's network for `tsswarm doctor`. The keeper (the daemon's helper process) reads
+ * the kernel's state and tests connectivity to other nodes. The code in `agent/network` then
+ * compares the results with the desired state, and finds the firewall rules that drop traffic.
  */
 import { extname } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -148,8 +148,9 @@ function partOf(
 }
 
 /**
- * Returns the test network's settings and member addresses, in the same format that managers use
- * for other networks. The network is marked internal, so no traffic leaves it.
+ * Describes the temporary network that `tsswarm doctor` uses to test connectivity. The result has
+ * the same format as the networks that managers send. The network is marked internal, so no traffic
+ * leaves it.
  */
 function tableOf({ vni, port, mtu, members, subnet }: OpenProbe): NetworkTable {
   const spec = { ...emptyNetworkSpec, internal: true }

@@ -64,13 +64,13 @@ export class Encryption {
   readonly #lock = new KeyedLock()
   #paths: Paths | undefined
   /**
-   * Whether a manager has sent this node's networks since the daemon started. Until then, WireGuard
-   * interfaces left by the previous daemon are not changed.
+   * Whether this node has received its network configuration from a manager since the daemon
+   * started. Until then, WireGuard interfaces left by the previous daemon are not changed.
    */
   #isTold = false
   /**
-   * False only if the kernel is known to have none of this node's WireGuard interfaces. It starts
-   * as true, because a previous daemon may have left some behind.
+   * Whether any of this node's WireGuard interfaces may exist in the kernel. It starts as true,
+   * because a previous daemon may have left some behind.
    */
   #isThere = true
   #keys: readonly PathKey[] = []
@@ -95,8 +95,8 @@ export class Encryption {
   }
 
   /**
-   * Adopts the keys and WireGuard interfaces of the previous daemon, so that other nodes need no
-   * new keys.
+   * Adopts the WireGuard interfaces and keys left by the previous daemon. Other nodes can then keep
+   * using this node's current public keys.
    */
   async adopt(): Promise<void> {
     const { keeper, hash } = this.#options
@@ -176,8 +176,8 @@ export class Encryption {
     await this.#apply(formatPathLinkRemoval(hash, name))
     const made = await keeper.run(['ip', 'link', 'add', name, 'type', 'wireguard'])
     if (made.exitCode !== 0) {
-      // Check that `wireguard-go` is installed by running it directly. If it is missing, this gives
-      // an error that names it, which the `setsid` call below would not.
+      // Run `wireguard-go` directly first, to check that it is installed. If it is missing, the
+      // resulting error names the program. The error from the `setsid` call below would not.
       await this.#run(['wireguard-go', '--version'])
       await this.#run(['setsid', 'wireguard-go', name])
     }

@@ -45,8 +45,8 @@ export class HostNames {
   }
 
   /**
-   * Sends the resolver the names for all tasks currently attached to networks. After a keeper
-   * restart, the resolver reuses its previous port.
+   * Sends the current DNS names to the resolver that serves this node's tasks. The resolver runs in
+   * the keeper (the daemon's helper process), and reuses its port after a keeper restart.
    */
   settle(): Promise<void> {
     return this.#lock.run('', () => this.#settle())

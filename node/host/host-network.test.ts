@@ -274,8 +274,9 @@ class SlowKernel extends SimKernel {
     const { links, hostTable } = await super.read()
     await this.whileReading()
     const later = await super.read()
-    // Simulate a race with links created during the read. Such a link is missing from the result,
-    // but its namespace is listed. The namespace then looks as if a crash had left it behind.
+    // Simulate a race in which an interface is created during the read. The result lists the
+    // interface's namespace but not the interface itself. The namespace then looks like a leftover
+    // from a crash.
     const halves = later.links.filter((link) => !links.some(({ taskId }) => taskId === link.taskId))
     const remains = halves.map(({ taskId }) => ({
       ...({ kind: 'remove-link', link: '', namespace: `ts-abc1234-${taskId}` } as const),

@@ -1,11 +1,12 @@
 /**
  * HostNetwork manages networking for this node's tasks. It configures the kernel from three inputs:
- * the tasks' links (interfaces), their published ports, and the networks sent by the managers.
+ * the tasks' interfaces, their published ports, and the networks sent by the managers.
  * `agent/network` computes the desired state, and `known-kernel.ts` applies the changes in batches.
- * `mend` restores anything that other programs removed.
+ * `mend()` restores anything that other programs removed.
  *
- * After a daemon restart, links are read back from the kernel, and published ports from the keeper.
- * The links and ports of exited tasks stay until `retain` reports which tasks are still running.
+ * After a daemon restart, the interfaces are read back from the kernel, and the published ports
+ * from the keeper (the daemon's helper process). The interfaces and ports of exited tasks stay
+ * until `retain()` is called with the tasks that are still running.
  */
 import { formatMark } from '../../agent/network/commands.ts'
 import {
@@ -46,8 +47,8 @@ export type HostNetworkOptions = {
   readonly kernel: Kernel
   readonly hash: string
   /**
-   * The node's state directory. `stored-network.ts` saves the task address pool and the packet
-   * forwarding restrictions there.
+   * The node's state directory. `stored-network.ts` saves two things there: the address pool for
+   * tasks, and the interfaces that must not forward packets.
    */
   readonly stateDirectory: string
   /** The ports that the keeper has open for each task. */
@@ -64,20 +65,23 @@ export type HostNetworkOptions = {
 export type Attached = {
   readonly address: string
   readonly namespace: string
-  /** The task's networks, including the addresses that this node itself assigned. */
+  /**
+   * The task's networks and its address in each. This includes addresses assigned by this node
+   * instead of by a manager.
+   */
   readonly networks: readonly NetworkAddress[]
 }
 
 /** The default UDP port for overlay networks, used until a manager sends the swarm's setting. */
 export const VXLAN_PORT = 4_789
 /**
- * Interfaces added to a running container are numbered starting here. The container's initial
- * interfaces have lower numbers.
+ * The first index for interfaces that are added to a container while it is running. The interfaces
+ * that the container started with have lower indexes.
  */
 const CHANGED_PLACE = 10
 /**
- * The pseudo task id of the temporary test endpoint that `tsswarm doctor` attaches to a network
- * like a task. No real task has this id.
+ * `tsswarm doctor` attaches a temporary test endpoint to a network as if it were a task. This is
+ * that endpoint's task id, which no real task has.
  */
 const PROBE = 'doctor'
 const NOT_TASKS: readonly string[] = [SANDBOX, PROBE]
@@ -91,7 +95,7 @@ export type NetworkSight = {
   readonly view: KernelView
 }
 
-/** The latest description of the swarm's networks from a manager, plus data derived from it. */
+/** The latest network configuration received from a manager, plus data derived from it. */
 type Told = {
   readonly tables: readonly NetworkTable[]
   /** The id of this node. It identifies this node's own endpoint in the ingress network. */
@@ -109,9 +113,9 @@ export async function openHostNetwork(options: HostNetworkOptions): Promise<Host
   const view = await options.kernel.read()
   const stored = findStored(options, view) ?? (await createStored(options, view))
   const network = new HostNetwork(options, view, stored)
-  // Start the DNS resolver before changing anything else. Tasks may have kept running through the
-  // daemon restart. Without a resolver, `settle` would remove the firewall rules that redirect
-  // their DNS queries.
+  // Start the DNS resolver first, for tasks that kept running through the daemon restart. If no
+  // resolver were set, the `settle` call below would remove the firewall rules that redirect their
+  // DNS queries.
   if (network.listDnsClients().length > 0)
     await network.redirectDns(await options.openResolver(network.gateway))
   throwFirst(await network.settle())
@@ -137,21 +141,21 @@ export class HostNetwork {
   /** The temporary test network for `tsswarm doctor`. Undefined unless a check is running. */
   #probe: NetworkTable | undefined
   /**
-   * The ids of the running tasks. The interfaces and ports of all other tasks get removed. While
-   * this is undefined, the daemon does not yet know which tasks are running, so nothing is removed.
+   * The ids of the running tasks. The interfaces and ports of all other tasks are removed.
+   * Undefined until the daemon knows which tasks are running, and nothing is removed before then.
    */
   #live: Set<string> | undefined
   #lastAddress: string | undefined
   #dnsPort: number | undefined
   /**
-   * Whether the daemon has removed all network links, namespaces and rules from the kernel. They
-   * are created again when the next task starts.
+   * Whether the daemon has removed all of its network interfaces, namespaces and firewall rules
+   * from the kernel. They are created again when the next task starts.
    */
   #isRemoved = false
 
   /**
-   * Call `openHostNetwork` instead of this constructor. It first determines the address pool for
-   * this host's tasks.
+   * Do not call this constructor directly. Use `openHostNetwork`, which first determines the
+   * address pool for this host's tasks.
    */
   constructor(options: HostNetworkOptions, view: KernelView, stored: StoredNetwork) {
     const { kernel, hash, published, findConfig } = options
@@ -165,12 +169,12 @@ export class HostNetwork {
   }
 
   /**
-   * Connects a task to the host and to each of its networks, and returns the task's addresses.
-   * Missing interfaces are created. If that fails, removes the task's other interfaces and throws a
-   * SwarmError.
+   * Connects a task to the host and to each of its networks, creating any missing interfaces.
+   * Returns the task's addresses. If an interface cannot be created, removes the task's other
+   * interfaces and throws a SwarmError.
    *
-   * A manager must already have sent the networks. `isOnBridge` is true for standalone containers
-   * on the default network.
+   * This node must already have received the networks' configuration from a manager. `isOnBridge`
+   * is true for standalone containers on the default network.
    */
   async attach(
     taskId: string,
@@ -253,8 +257,8 @@ export class HostNetwork {
   async setBridges(told: readonly NetworkTable[]): Promise<void> {
     this.#bridges = told.map(soundTable)
     const segments = told.map(({ network }) => segmentName(this.#options.hash, network.id))
-    // Report only errors in the host's namespace or in these user-created networks. Errors in other
-    // networks are unrelated to the user's request.
+    // Throw only for errors in the host's network namespace or in the networks passed to this
+    // method. Errors in other networks are unrelated to the user's request.
     throwFirst(await this.settle(), ['', ...segments])
   }
 
@@ -283,9 +287,9 @@ export class HostNetwork {
   }
 
   /**
-   * Takes the networks sent by the managers (`told`), and configures the ones that local tasks use.
-   * `nodeId` identifies this node's own endpoint in the ingress network. Throws a SwarmError if
-   * anything cannot be created. The next call tries again.
+   * Configures the swarm networks that local tasks use. `told` is the list of networks received
+   * from the managers. `nodeId` identifies this node's own endpoint in the ingress network. Throws
+   * a SwarmError if anything cannot be created. The next call tries again.
    */
   async setTables(
     told: readonly NetworkTable[],
@@ -308,9 +312,9 @@ export class HostNetwork {
   }
 
   /**
-   * Connects this node to a test network (docs/doctor.md) until `closeProbe` is called. The network
-   * is not one of the swarm's networks, and no task uses it. Returns the network namespace of this
-   * node's test endpoint.
+   * Connects this node to the temporary test network of `tsswarm doctor` (docs/doctor.md), until
+   * `closeProbe` is called. No task uses this network. Returns the network namespace of this node's
+   * endpoint in it.
    */
   async openProbe(table: NetworkTable, address: NetworkAddress): Promise<string> {
     if (this.#probe !== undefined)
@@ -345,8 +349,9 @@ export class HostNetwork {
   }
 
   /**
-   * The ingress ports (those published on every node), keyed by id. Each lists the local tasks it
-   * forwards to. Undefined until a manager sends the networks.
+   * The ingress ports, which are published on every node, keyed by id. Each port lists the local
+   * tasks that it forwards to. Undefined until this node has received its network configuration
+   * from a manager.
    */
   get ingressPorts(): ReadonlyMap<string, PublishedPort> | undefined {
     if (this.#told === undefined) return undefined
@@ -357,7 +362,7 @@ export class HostNetwork {
 
   /**
    * Returns the host addresses that a published port should listen on, or undefined for all
-   * addresses. Uses the addresses cached by the last call to `look`.
+   * addresses. Does not read the kernel, but uses the addresses that `look()` last cached.
    */
   findOpenOn(port: Omit<PublishedPort, 'openOn'>): readonly string[] | undefined {
     return findOpenOn(port, this.#kernel.view.linkAddresses, this.gateway)
@@ -369,8 +374,8 @@ export class HostNetwork {
   }
 
   /**
-   * The subnets that the host can reach without its default route, including the task address pool.
-   * Cached by the last call to `look`.
+   * The subnets that the host can reach without its default route, including the address pool for
+   * tasks. The value comes from the routes that `look()` last read from the kernel.
    */
   get siteRoutes(): readonly string[] {
     return listSiteRoutes([...this.#kernel.view.routes, this.#stored.pool])
@@ -421,8 +426,8 @@ export class HostNetwork {
   }
 
   /**
-   * The ports published on this host, keyed by task id. Ingress ports belong to no single task, so
-   * they have their own ids.
+   * The ports published on this host, keyed by task id. An ingress port does not belong to a task,
+   * so it is keyed by an id of its own.
    */
   get published(): ReadonlyMap<string, readonly PublishedPort[]> {
     return this.#ports
@@ -571,8 +576,8 @@ export class HostNetwork {
 
   #newNetworkLink(network: Network | undefined, on: NetworkAddress, place: number): SegmentLink {
     if (network?.spec?.driver !== 'macvlan') return { ...on, place }
-    // Without `configFrom`, this is a node-local macvlan network. Its settings are in its own spec
-    // instead of a config-only network, and the container's address is already assigned.
+    // A macvlan network without `configFrom` is local to this node. Its settings are in its own
+    // spec, not in a config-only network. The container's address has already been assigned.
     if (network.spec.configFrom === '') {
       const gateway = network.ipam[0]?.gateway ?? ''
       return { ...on, place, lan: { ...parseMacvlanOptions(network.spec.options), gateway } }

@@ -132,8 +132,8 @@ export class HostPorts {
 }
 
 /**
- * Converts a task's ports from the keeper's format to the format of `agent/network`. All ports of
- * one task forward to the same addresses.
+ * Converts a task's published ports, as reported by the keeper (the daemon's helper process), to
+ * the format used in `agent/network`. Each port gets the task's list of backend addresses.
  */
 export function toPublished({ backends, ports }: TaskPorts): readonly PublishedPort[] {
   return ports.map((port) => ({ ...port, backends }))

@@ -65,8 +65,10 @@ export type KeeperHostOptions = {
 }
 
 /**
- * Prepares the host to run containers. Resolves once containerd responds, the host's features have
- * been probed, and the previous daemon's interfaces and ports have been adopted.
+ * Prepares the host to run containers. Resolves once:
+ * - containerd responds,
+ * - the host's features have been probed, and
+ * - the interfaces and ports left by the previous daemon have been adopted.
  */
 export async function openKeeperHost(options: KeeperHostOptions): Promise<KeeperHost> {
   const { keeper, paths } = options
@@ -133,8 +135,8 @@ export class KeeperHost implements Host {
   #onChange: () => void = () => undefined
   #mendCount = 0
   /**
-   * The swarm's network tables as last applied to the kernel. In these tables, tasks on unreachable
-   * nodes are marked as not accepting connections.
+   * The configuration of the swarm's networks that was last applied to the kernel. It marks tasks
+   * on unreachable nodes as not accepting connections.
    */
   #tables: readonly NetworkTable[] = []
 
@@ -253,8 +255,8 @@ export class KeeperHost implements Host {
   }
 
   /**
-   * Configures virtual IPs, published ports and names so that new connections only go to tasks on
-   * reachable nodes.
+   * Updates the virtual IPs, published ports and DNS names, so that new connections go only to
+   * tasks on reachable nodes.
    */
   async #lead(told: ToldNetworks): Promise<void> {
     const tables = skipUnreachable(told.tables, this.#probe.unreachable)

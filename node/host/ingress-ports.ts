@@ -1,10 +1,10 @@
 /**
- * Opens the swarm's ingress ports, which are published on every node. The keeper reserves and
- * forwards each one, just like a single task's port. Traffic goes to a load-balancing namespace or
+ * Opens the swarm's ingress ports, which are published on every node. The keeper (the daemon's
+ * helper process) reserves and forwards each port. Traffic goes to a load-balancing namespace or
  * directly to local tasks (`agent/network/ingress.ts`).
  *
- * A port stays closed on this node if another program is using it, or if the host lacks the address
- * it is bound to. The failure is logged once, and every call to `settle` retries. The name of the
+ * A port stays closed on this node if another program is using it, or if its bind address is not on
+ * this host. The failure is logged once, and every call to `settle` retries. The name of the
  * conflicting program is reported to the managers.
  */
 import { isDeepStrictEqual } from 'node:util'

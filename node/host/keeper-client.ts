@@ -75,8 +75,8 @@ export class KeeperClient {
   }
 
   /**
-   * Starts the keeper's own containerd and keeps it running. Resolves when containerd answers on
-   * `paths.containerdSocket`.
+   * Asks the keeper (the daemon's helper process) to start containerd and keep it running. Resolves
+   * when containerd responds on `paths.containerdSocket`.
    */
   async ensureContainerd(): Promise<void> {
     await this.#connection.call({ kind: 'containerd' })
@@ -115,8 +115,9 @@ export class KeeperClient {
   }
 
   /**
-   * Opens the output pipes of all tasks started by a previous daemon and holds them open. This
-   * preserves buffered output if the keeper, which reads the pipes, crashes.
+   * Opens the output pipes of all tasks started by a previous daemon and holds them open. The pipes
+   * are read by the keeper, a helper process. If the keeper crashes, holding them open preserves
+   * their unread contents.
    */
   adoptLogs(pipeDirectory: string): void {
     this.#pipes.holdAll(pipeDirectory)

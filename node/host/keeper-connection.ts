@@ -26,9 +26,9 @@ import { tryConnect } from '../keeper/try-connect.ts'
 
 const ATTEMPT_MS = 50
 /**
- * How long the daemon waits for the keeper to respond before starting a new one. The keeper's
- * supervisor restarts a crashed keeper sooner than this, so a longer silence means that the
- * supervisor is gone too.
+ * How long the daemon waits for the keeper (its helper process) to respond before starting a new
+ * one. A supervisor normally restarts a crashed keeper within this time. If there is still no
+ * response, the supervisor must have died too.
  */
 const LAUNCH_AFTER_MS = 500
 /** How long to wait for a newly launched keeper to respond before launching another. */

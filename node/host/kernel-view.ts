@@ -46,8 +46,9 @@ const NAMESPACES = '/run/netns'
 const FORWARDING = '/proc/sys/net/ipv4/ip_forward'
 const MTU_DEFAULT = 1_500
 /**
- * The maximum number of concurrent commands that read the kernel's network state. It is below the
- * keeper's own limit, so that network changes need not wait for reads.
+ * The maximum number of concurrent commands that read the kernel's network state. The keeper (the
+ * daemon's helper process) runs all commands and has a higher overall limit. This leaves room for
+ * network changes, so they need not wait for reads.
  */
 const READERS = 4
 
@@ -82,8 +83,9 @@ type FoundSegment = {
 }
 
 /**
- * Returns a command runner that limits concurrent kernel reads. It spreads commands across
- * `READERS` queues in the keeper, each of which runs one command at a time.
+ * Returns a command runner that runs at most `READERS` commands at once. It spreads them across
+ * that many queues in the keeper (the daemon's helper process). Each queue runs one command at a
+ * time.
  */
 function newReader(keeper: KeeperClient): Runner {
   let count = 0
@@ -154,7 +156,10 @@ function isTaskLink(hash: string, name: string): boolean {
   return name.startsWith(`${linkPrefix(hash)}-`)
 }
 
-/** Returns the version of the firewall table in each task namespace that has one. */
+/**
+ * Reads the version of the firewall table in each task's network namespace. Returns the versions by
+ * task id, with an empty string for a task that has no table.
+ */
 export async function readTaskTables(
   client: KeeperClient,
   hash: string,
@@ -270,9 +275,9 @@ async function readSegment(
 }
 
 /**
- * Parses the neighbor table into a map from IP address to MAC address. An overlay network stores
- * each entry on two interfaces. If the two copies differ, the IP address maps to an empty string,
- * so that the entry later gets replaced or removed.
+ * Parses the neighbor table into a map from IP address to MAC address. In an overlay network, two
+ * interfaces each hold a copy of every entry. If the copies differ, the MAC address is returned as
+ * an empty string. This causes the entry to be replaced or removed later.
  */
 function readNeighbours(stdout: string): ReadonlyMap<string, string> {
   const entries = parseList(stdout).filter((fields) => fields.has('dst') && fields.has('lladdr'))

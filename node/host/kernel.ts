@@ -135,8 +135,8 @@ async function applyEach<T extends NetworkChange>(
 }
 
 /**
- * Returns the failed changes, replacing their errors with `cause` if it is given. `cause` is the
- * error from creating the interface that these changes depend on.
+ * Returns the failed changes. If they failed because their interface could not be created, `cause`
+ * is that error, and it replaces each change's own error.
  */
 function withCause(
   failed: readonly FailedChange[],

@@ -20,13 +20,13 @@ import { namespaceName } from '../../agent/network/names.ts'
 import type { NetworkPlan, SegmentLink, TaskLink } from '../../agent/network/plan.ts'
 
 /**
- * Each read of the kernel's state checks only some of the tasks' firewall tables. It takes this
- * many reads to cover them all.
+ * The number of reads of the kernel's state needed to cover the firewall tables of all tasks. Each
+ * read checks only a fraction of the tables.
  */
 const READINGS_PER_TABLE = 6
 /**
- * The maximum number of times one check reads the kernel's network state. It rereads if the network
- * changed during the first read.
+ * The maximum number of times that `check()` reads the kernel's network state. A read is repeated
+ * if the network changed while it was running.
  */
 const LOOKS_MAX = 2
 
@@ -34,8 +34,8 @@ type Reading = {
   readonly view: KernelView
   readonly taskTables: ReadonlyMap<string, string>
   /**
-   * The network changes made since this read of the kernel began. `view` and `taskTables` may or
-   * may not reflect them.
+   * The network changes that were in progress during this read of the kernel's state, or were made
+   * after it. Their effects may be missing from `view` and `taskTables`.
    */
   readonly missed: readonly NetworkChange[]
 }
@@ -65,15 +65,16 @@ export class KnownKernel {
    */
   #isInDoubt = false
   /**
-   * The latest kernel state read by `check`, held until the next `begin` merges it into the cache.
+   * The kernel state that `check()` read most recently. The next call to `begin()` merges it into
+   * the cache.
    */
   #reading: Reading | undefined
   #readings = 0
   /** The network changes currently in progress. */
   #underWay: readonly NetworkChange[] = []
   /**
-   * One list per kernel read in progress. Each collects the changes made during that read, which
-   * the read may miss.
+   * For each running read of the kernel's state, the list of network changes that overlapped with
+   * it. The result of the read may not include these changes.
    */
   readonly #missed: Set<NetworkChange[]> = new Set()
   /** Pending conntrack removals. */
@@ -107,8 +108,9 @@ export class KnownKernel {
   }
 
   /**
-   * Reads the host's network state from the kernel and calls `carryOut` to correct any drift. If
-   * other changes raced with the read, repeats both steps once. Returns the changes that failed.
+   * Reads the host's network state from the kernel, and calls `carryOut` to correct any drift. If
+   * the network was being changed during the read, the result may be stale, so both steps are
+   * repeated once. Returns the changes that failed.
    */
   async check(carryOut: () => Promise<readonly FailedChange[]>): Promise<readonly FailedChange[]> {
     for (let looks = 1; ; looks++) {
@@ -126,10 +128,11 @@ export class KnownKernel {
   }
 
   /**
-   * Prepares the cached kernel state for a round of network changes. Call it before each round. If
-   * `check` has read the kernel since the last round, that result is merged into the cache. A cache
-   * that may be wrong needs a read that no change has raced with. If there is no such read, this
-   * method reads the kernel again.
+   * Updates the cached kernel state. Call it before each round of network changes.
+   *
+   * If `check` has read the kernel since the last round, its result is merged into the cache. If
+   * the cache may be wrong, the kernel is read again. This extra read is skipped if `check` has
+   * read the kernel while no changes were in progress.
    */
   async begin(): Promise<void> {
     const reading = this.#reading
@@ -140,9 +143,9 @@ export class KnownKernel {
   }
 
   /**
-   * Brings the kernel in line with the plan, and returns the changes that failed. Interfaces and
-   * namespaces of exited tasks are removed only once the set of running tasks is known. Their
-   * conntrack entries stay until `flushRemovedBackends` is called.
+   * Applies the network plan to the kernel, and returns the changes that failed. `live` is the set
+   * of running tasks. While it is undefined, the interfaces and namespaces of exited tasks are not
+   * removed. The conntrack entries of exited tasks stay until `flushRemovedBackends` is called.
    */
   async carryOut(
     plan: NetworkPlan,
@@ -193,8 +196,8 @@ export class KnownKernel {
   }
 
   /**
-   * Reads the kernel's network state. Each call covers the firewall tables of only some tasks,
-   * rotating through them.
+   * Reads the kernel's network state. Each call reads the firewall tables of a different subset of
+   * the tasks, so that all are covered over several calls.
    */
   async #read(): Promise<Omit<Reading, 'missed'>> {
     const taskIds = [...this.#known.taskTables.keys()].filter(
@@ -224,8 +227,8 @@ export class KnownKernel {
   }
 
   /**
-   * Builds the new cache of the kernel's network from `view`, a fresh read of the kernel. Facts
-   * that cannot be read from the kernel are carried over from the old cache, `before`.
+   * Builds a new cache of the network state from `view`, which was just read from the kernel. Data
+   * that cannot be read from the kernel is copied from the old cache, `before`.
    */
   #know(view: KernelView, before: KnownNetwork | undefined): KnownNetwork {
     const links = withNetworks(view).map((link) => withoutLost(view, link))
@@ -249,8 +252,8 @@ export class KnownKernel {
 
   /**
    * Whether a half-configured interface or namespace left by a crash can be removed now. A task's
-   * namespace can be removed only if the task has exited or the plan creates a new namespace for
-   * it.
+   * namespace can be removed only if the task has exited, or if the namespace is about to be
+   * recreated.
    */
   #isDue(part: NetworkChange, plan: NetworkPlan, live: ReadonlySet<string> | undefined): boolean {
     if (part.kind !== 'remove-link' || part.namespace === '') return true
@@ -264,7 +267,10 @@ export class KnownKernel {
   }
 }
 
-/** Returns each task's link to the host, along with its links to its networks. */
+/**
+ * Returns the interfaces of each task: the one that connects it to the host, and one for each of
+ * its networks.
+ */
 export function withNetworks(view: KernelView): readonly TaskLink[] {
   return view.links.map((link) => withNetworksOf(view, link))
 }
@@ -274,10 +280,9 @@ function withNetworksOf(view: KernelView, link: Omit<TaskLink, 'networks'>): Tas
 }
 
 /**
- * Returns the task's cached link without the macvlan interfaces that are missing from the kernel,
- * so that they get recreated. The kernel deletes a macvlan interface when its parent interface
- * disappears. While the parent is still missing, recreating it would fail, so it stays in the
- * result.
+ * The kernel deletes a macvlan interface when its parent interface disappears. This function
+ * removes such deleted interfaces from a task's cached state, so that they get recreated. An
+ * interface whose parent is still missing stays in the cache, because recreating it would fail.
  */
 function withoutLost(view: KernelView, link: TaskLink): TaskLink {
   const lost = view.lostLans.get(link.taskId) ?? []
@@ -292,9 +297,9 @@ function withoutLost(view: KernelView, link: TaskLink): TaskLink {
 }
 
 /**
- * Returns the task's link with its networks. The macvlan networks come from the daemon's cache
- * instead of the kernel. The kernel stored them in the alias of the task's host link, and that link
- * has been removed.
+ * Fills in the networks of a task whose interface to the host has been removed. The list of its
+ * macvlan networks was stored in that interface's alias, so it now comes from the daemon's cache.
+ * The other networks come from the kernel.
  */
 function withBareNetworks(view: KernelView, link: TaskLink): TaskLink {
   const { networks } = withNetworksOf(view, link)

@@ -13,8 +13,8 @@ type Port = Pick<PublishedPort, 'protocol' | 'publishedPort'>
 export type FailedPort = { readonly port: Port; readonly error: SwarmError }
 
 /**
- * The `ss` states of sockets that are bound to a port. Sockets in other states are just connection
- * endpoints.
+ * The states that `ss` shows for listening TCP sockets and unconnected UDP sockets. Sockets in
+ * other states belong to individual connections.
  */
 const BOUND = ['LISTEN', 'UNCONN']
 
@@ -78,8 +78,8 @@ async function findUsers(
   const [bound, others] = [true, false].map((isBound) =>
     sockets.filter((socket) => socket.isBound === isBound),
   )
-  // If several sockets use the same port, report the program that listens on it. A Map keeps the
-  // last value for each key, so reverse the list to put the listening sockets last.
+  // If several sockets use the same port, report the program with the listening socket. A Map keeps
+  // the last value for each key, so the listening sockets must come last.
   return new Map(
     [...(bound ?? []), ...(others ?? [])].toReversed().map(({ port, user }) => [port, user]),
   )

@@ -14,8 +14,8 @@ export class Rounds<T> {
   }
 
   /**
-   * Requests a fresh run of the function and resolves with its result. A run already in progress
-   * does not count.
+   * Schedules a run of the function and resolves with its result. If a run is already in progress,
+   * the new run starts after it.
    */
   request(): Promise<T> {
     this.#next ??= this.untilIdle().then(() => {

@@ -1,7 +1,7 @@
 /**
- * Parses the host's firewall rules from the output of `nft --json list ruleset`, including
- * `iptables` rules. It keeps only what `agent/network/barriers.ts` needs to work out which traffic
- * is dropped. A condition that only an iptables module understands is listed under that module's
+ * Parses the host's firewall rules, including `iptables` rules, from the output of `nft --json list
+ * ruleset`. It keeps only what `agent/network/barriers.ts` needs to work out which traffic is
+ * dropped. If a match condition comes from an iptables module, it is identified by the module's
  * name.
  */
 import type { Chain, Match, Rule, Verdict } from '../../agent/network/barriers.ts'
@@ -44,8 +44,9 @@ function placeOf(of: Json, chain: string): string {
 }
 
 /**
- * Converts an nftables rule. A rule with a verdict map, which maps the values of a packet field to
- * verdicts such as accept or drop, becomes one rule per map entry.
+ * Converts an nftables rule to a list of simple rules. A verdict map selects a verdict, such as
+ * accept or drop, by the value of a packet field. A rule with such a map becomes one rule per map
+ * entry.
  */
 function readRules(statements: readonly Json[]): readonly Rule[] {
   const matches: Match[] = []

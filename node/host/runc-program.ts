@@ -1,7 +1,8 @@
 /**
- * Installs a wrapper script that containerd's shim runs instead of runc. The script lets new
- * containers write their output directly to the keeper's named pipes (`docs/logs.md`). Without it,
- * the shim would copy all output in small blocks, slowing down containers that log heavily.
+ * Installs a wrapper script that containerd's shim runs instead of runc. The script makes new
+ * containers write their output directly to the named pipes that the log collector reads
+ * (`docs/logs.md`). Without it, the shim would copy all output in small blocks, slowing down
+ * containers that log heavily.
  */
 import { chmodSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -48,7 +49,8 @@ export async function installRuncProgram(
 }
 
 /**
- * Writes the script that containerd's shim runs instead of runc. Returns false if the disk is full.
+ * Writes the runc wrapper script, which containerd's shim runs in place of runc. Returns false if
+ * the disk is full.
  */
 function write(path: string, program: string): boolean {
   try {

@@ -18,9 +18,11 @@ type StoreOptions = { readonly kernel: Kernel; readonly stateDirectory: string }
 
 /**
  * Returns this node's existing network settings, including the address pool for task interfaces.
- * The pool is derived from the existing task interfaces, or loaded from disk if there are none.
- * Returns undefined if there is no pool to reuse: either none is stored, or another network took
- * its addresses after a reboot.
+ * The pool is derived from the existing task interfaces. If there are no such interfaces, it is
+ * loaded from disk.
+ *
+ * Returns undefined if no pool is stored, or if another network took the pool's addresses after a
+ * reboot.
  */
 export function findStored(options: StoreOptions, view: KernelView): StoredNetwork | undefined {
   const remembered = readStored(options)
@@ -28,8 +30,8 @@ export function findStored(options: StoreOptions, view: KernelView): StoredNetwo
   const pool = link === undefined ? remembered?.pool : poolOf(link.address)
   if (pool === undefined) return undefined
   const known = remembered?.closedLinks ?? NONE_CLOSED
-  // A missing gateway address means that the host was rebooted. A reboot also resets the kernel's
-  // forwarding settings, so they must be read again.
+  // If the gateway address is missing, the host was rebooted. A reboot also resets the kernel's IP
+  // forwarding settings, so read them again instead of using the stored ones.
   const isNew = !view.addresses.includes(gatewayOf(pool))
   if (isNew && link === undefined && !isFree(pool, view.routes)) return undefined
   const place = { pool, closedLinks: isNew ? findClosedLinks(view) : known }
@@ -38,10 +40,12 @@ export function findStored(options: StoreOptions, view: KernelView): StoredNetwo
 }
 
 /**
- * Chooses a free address pool, adds its gateway address to the kernel, and stores the pool. Adding
- * the address acts as a lock: it fails if another node on this machine has just chosen the same
- * pool. Nodes must not share a pool, because the first one to leave would remove the gateway that
- * both use.
+ * Chooses a free address pool for tasks, assigns the pool's gateway address on the host, and saves
+ * the pool to disk.
+ *
+ * Two nodes on one machine must not share a pool, because the first to leave the swarm would remove
+ * the gateway of both. Assigning the address acts as a lock: it fails if another node has just
+ * chosen the same pool.
  */
 export async function createStored(
   options: StoreOptions,

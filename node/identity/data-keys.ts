@@ -1,7 +1,7 @@
 /**
  * Encodes the `raft.key` file, which holds the keys that encrypt this manager's Raft log. Each key
- * has a 4-byte id and a 32-byte value, and the current key comes last. If the first key (id 1) is
- * the only one, the file contains just its value.
+ * is stored as a 4-byte id and a 32-byte value, with the current key last. As a special case, a
+ * file with only the initial key (id 1) omits the id.
  */
 import { randomBytes } from 'node:crypto'
 import { KEY_BYTES } from '../../lib/crypto.ts'

@@ -24,16 +24,20 @@ export type Identity = {
 
 /** The data, apart from keys and certificates, that a node needs after a restart. */
 export type NodeRecord = {
-  /** The Raft id that owns the log in `raft/`, or 0 if there is no log. */
+  /**
+   * The Raft id of the member that the log in `raft/` belongs to, or 0 if this node has no Raft
+   * log.
+   */
   readonly raftId: number
   /**
-   * The epoch of this node's current or most recent Raft group. Each `force-new-cluster` creates a
-   * new group with the next epoch.
+   * The epoch (generation number) of the Raft group that this node last belonged to. Each
+   * `force-new-cluster` replaces the group and increments the epoch.
    */
   readonly epoch: number
   /**
-   * Nonzero if `force-new-cluster` on another manager has replaced this manager's Raft group. The
-   * value is the new group's epoch. This manager must then stop using its log.
+   * Normally 0. If `force-new-cluster` on another manager has replaced this manager's Raft group,
+   * this is the new group's epoch (generation number). This manager must then stop using its Raft
+   * log.
    */
   readonly shutOutBy: number
   readonly listenAddr: string
@@ -45,9 +49,9 @@ export type NodeRecord = {
    */
   readonly advertiseLink: string
   /**
-   * The value of the daemon's `advertise-addr` setting when `init` or `join` overrode it with an
-   * explicit address. The override lasts only as long as the setting keeps this value. Undefined in
-   * records written by version 0.1.0.
+   * `init` and `join` can override the daemon's `advertise-addr` setting with an explicit address.
+   * This field holds the value that the setting had at that time. If the setting later changes, the
+   * override ends. Undefined in records written by version 0.1.0.
    */
   readonly overriddenSetting?: string
   /**
@@ -66,8 +70,8 @@ export type NodeRecord = {
 export const LOG_MARK = 'identity/log.mark'
 
 /**
- * The epoch of a new cluster. Each `force-new-cluster` creates a new Raft group with the next
- * epoch.
+ * The epoch (generation number) of a new cluster's Raft group. Each `force-new-cluster` replaces
+ * the group and increments the epoch.
  */
 export const EPOCH_FIRST = 1
 
@@ -129,8 +133,8 @@ export function saveIdentity(vault: KeyVault, identity: Identity): void {
  * that a crash interrupted.
  */
 export function removeIdentity(stateDirectory: string): void {
-  // Remove the file with the Raft id first. If a crash left the id but not the log, the manager
-  // could vote twice in the same Raft term.
+  // Remove the file that holds the Raft id before removing the Raft log. If a crash left the id
+  // without the log, the manager would forget its vote and could vote twice in one term.
   removeFileSafely(join(stateDirectory, IDENTITY_FOLDER, RECORD_FILE))
   // Also remove the old Raft logs that were set aside. Their encryption key is removed too, so they
   // would be unreadable.

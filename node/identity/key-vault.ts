@@ -20,9 +20,9 @@ import { newStateSeal } from '../io/state-seal.ts'
 export type SecretName = 'node.pem' | 'raft.key' | 'agent.key'
 
 /**
- * This secret's file decides which form of the vault is valid after a crash. If it exists, the
- * plaintext files are valid. Otherwise the encrypted file is valid. So it is written last when
- * decrypting the vault, and removed first when encrypting it.
+ * A crash while encrypting or decrypting the secrets can leave both forms on disk. If this secret's
+ * plaintext file exists, the plaintext files are valid. Otherwise the encrypted file is valid. This
+ * secret's file is therefore written last when decrypting, and removed first when encrypting.
  */
 const FIRST: SecretName = 'node.pem'
 const NAMES: readonly SecretName[] = [FIRST, 'raft.key', 'agent.key']
@@ -35,8 +35,8 @@ type Lock = { readonly key: Uint8Array; readonly secrets: Map<SecretName, Uint8A
 export class KeyVault {
   readonly folder: string
   /**
-   * The unlock key and the decrypted secrets. Undefined while the secrets are in separate,
-   * unencrypted files.
+   * The unlock key and the secrets that it decrypted. Undefined if the secrets are stored
+   * unencrypted, or have not been unlocked yet.
    */
   #lock: Lock | undefined
 

@@ -20,8 +20,8 @@ export type LockFollowerOptions = {
 export class LockFollower {
   readonly #options: LockFollowerOptions
   /**
-   * The local manager that supplies the autolock setting. Undefined until it has caught up with the
-   * cluster's current state.
+   * This node's manager, from which the autolock setting is read. Undefined until the manager has
+   * caught up with the cluster's current state.
    */
   #followed: ManagerRole | undefined
 
@@ -30,9 +30,9 @@ export class LockFollower {
   }
 
   /**
-   * Starts following the cluster's autolock setting, if it has not started already. First waits for
-   * the manager to catch up, because its state on disk may be stale. Throws if there is no leader,
-   * in which case the caller must retry later.
+   * Starts applying the cluster's autolock setting to this node, unless that has already started.
+   * It first waits for the manager to catch up, because the setting stored on disk may be stale.
+   * Throws if there is no leader, and the caller must then retry later.
    */
   async begin(role: ManagerRole): Promise<void> {
     if (role === this.#followed) return
@@ -43,8 +43,8 @@ export class LockFollower {
   }
 
   /**
-   * Encrypts the keys on disk if autolock is on in `view`, and stores them unencrypted otherwise.
-   * Does nothing until `begin` has succeeded.
+   * Encrypts this node's keys on disk if the cluster state in `view` has autolock enabled.
+   * Otherwise stores them unencrypted. Does nothing until `begin()` has succeeded.
    */
   follow(view: View): void {
     const { vault, log, manager } = this.#options
@@ -55,7 +55,8 @@ export class LockFollower {
     if (!vault.setLock(key)) return
     log.info({ isLocked: key !== undefined }, 'keys on disk sealed anew')
     if (!wasOpen) return
-    // Rotate the Raft log's key, because it was stored unencrypted and may have been copied.
+    // Rotate the Raft log's encryption key. Until autolock was turned on, the old key was stored
+    // unencrypted, so someone may have copied it.
     vault.write('raft.key', addDataKey(vault.loadKey('raft.key')))
     role.setDataKeys(loadDataKeys(vault))
   }

@@ -70,8 +70,8 @@ async function serve(read: Read): Promise<void> {
 }
 
 /**
- * Asks a fake manager which nodes have an image, and returns the only node in the answer, `w1`. The
- * request is sent with the certificate in `identity`.
+ * Asks the fake manager which nodes have an image, authenticating with the certificate in
+ * `identity`. Returns the only node in the answer, `w1`.
  */
 async function findPeer(
   identity: TransportIdentity,
@@ -277,8 +277,8 @@ test('a node serves a limited number of others at a time', async () => {
       }
     }
     const chunks = slow()
-    // Start the generator now by consuming its empty first chunk. This mimics a real image, whose
-    // file is open once the first read has happened.
+    // Consume the generator's empty first chunk to start it. This mimics a real image, whose file
+    // is already open at this point.
     await chunks.next()
     yield { kind: 'found', digest: request.digest, mediaType: '', chunks }
   })

@@ -1,7 +1,7 @@
 /**
  * ImageExchange sends this node's images to other nodes and fetches images from them. It exists as
- * long as the node is in the swarm. A manager serves images through its control traffic listener. A
- * worker has a separate port for them (`image-port.ts`).
+ * long as the node is in the swarm. A manager serves images on its cluster management port. A
+ * worker opens a separate port for images (`image-port.ts`).
  */
 import type { ImageSharing } from '../../agent/runtime/image-sharing.ts'
 import type { Log } from '../../lib/log.ts'
@@ -61,16 +61,16 @@ export class ImageExchange {
   }
 
   /**
-   * Opens the port that a worker uses to serve images to other nodes. Does nothing if the port is
-   * already open or is reserved for a manager on this node.
+   * Opens the port on which a worker serves images to other nodes. Does nothing if the port is
+   * already open, or if this node needs it as a manager.
    */
   open(): Promise<void> {
     return this.#port.open()
   }
 
   /**
-   * Closes the worker's image port so that a manager on this node can listen on it. It stays closed
-   * until `reclaimPort` is called.
+   * Closes the port on which this worker serves images, so that the node can use the same port as a
+   * manager. The port stays closed until `reclaimPort` is called.
    */
   yieldPort(): Promise<void> {
     return this.#port.yield()
@@ -86,7 +86,8 @@ export class ImageExchange {
 
   async close(): Promise<void> {
     this.#options.sharing.connect(undefined)
-    // Close the port with `yield`, which also keeps a later call of `open` from reopening it.
+    // Use the port's `yield()` method, which closes the port and also prevents a later `open()`
+    // from reopening it.
     await this.#port.yield()
   }
 }

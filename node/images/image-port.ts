@@ -1,8 +1,10 @@
 /**
- * ImagePort is the port that a worker uses to serve images to other nodes. It has the same number
- * as a manager's control port. A manager serves images through its own listener, so this port is
- * closed while the node is a manager. If another program is using the port, the worker runs anyway,
- * and other nodes get their images elsewhere.
+ * ImagePort is the port on which a worker serves images to other nodes. Its number is the same as a
+ * manager's cluster port. A manager serves images on its cluster port, so ImagePort is closed while
+ * the node is a manager.
+ *
+ * If another program is using the port, the worker still runs, and other nodes get their images
+ * elsewhere.
  */
 import type { Log } from '../../lib/log.ts'
 import type { CertificateClaims } from '../../manager/ca/signer.ts'
@@ -64,8 +66,8 @@ export class ImagePort {
   }
 
   /**
-   * Closes the port, so that a manager on this node can listen there. The port stays closed until
-   * `reclaim` is called.
+   * Closes the port, so that this node can use the same port number as a manager. The port stays
+   * closed until `reclaim` is called.
    */
   async yield(): Promise<void> {
     this.#isYielded = true

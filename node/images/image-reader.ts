@@ -43,7 +43,8 @@ type Timeouts = {
 const TIMEOUTS: Timeouts = { answerMs: 5_000, silenceMs: 20_000, stallMs: 15_000 }
 const FIND_MS = 5_000
 /**
- * The flow-control window for image data from another node. It allows 1 Gbit/s at 30 ms of latency.
+ * The flow-control window for receiving an image from another node. It is large enough to sustain 1
+ * Gbit/s at a latency of 30 ms.
  */
 const WINDOW_BYTES: number = 4 * 1024 * 1024
 const KEEPALIVE_MS = 10_000
@@ -70,8 +71,8 @@ export class ImageReader implements ImagePeers {
 
   async find(image: string, signal: AbortSignal): Promise<readonly ImagePeer[]> {
     const { identity, listManagers, log } = this.#options
-    // If no manager answers in time, the image is pulled from its registry. One timeout covers all
-    // managers.
+    // Use one timeout for all managers together. If none answers in time, the image is pulled from
+    // its registry.
     const limited = AbortSignal.any([signal, AbortSignal.timeout(FIND_MS)])
     try {
       const { peers } = await askManagers(listManagers(), identity(), (channel) =>

@@ -1,7 +1,7 @@
 /**
- * ImageServer sends this node's images to other nodes. The requester must have a certificate from
- * this swarm, and a manager must confirm that it has a task that uses the image. Concurrent
- * transfers are limited, because each needs memory.
+ * ImageServer sends this node's images to other nodes. The requesting node must have a certificate
+ * from this swarm. A manager must also confirm that one of that node's tasks uses the image.
+ * Concurrent transfers are limited, because each needs memory.
  */
 import type { ImagePartEvent, ImageSharing } from '../../agent/runtime/image-sharing.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -21,7 +21,7 @@ export type ImageServerOptions = {
   readonly clusterId: string
   readonly sharing: Pick<ImageSharing, 'read'>
   readonly readClaims: (certificate: Uint8Array) => CertificateClaims
-  /** Asks a manager whether another node may get the image. */
+  /** Asks a manager whether the node `nodeId` is allowed to download the image from this node. */
   readonly checkReader: (nodeId: string, image: string) => Promise<ImageReader>
   readonly log: Log
 }

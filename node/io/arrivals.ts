@@ -1,12 +1,11 @@
 /**
- * Arrivals is the admission control for handshakes on a TLS port. It keeps idle connections and
- * unfinished handshakes from locking out the cluster's nodes. `tls-gate.ts` handles sockets and
- * TLS.
+ * Admission control for a TLS port. It keeps idle connections and unfinished handshakes from
+ * locking out the cluster's nodes. `tls-gate.ts` handles the sockets and TLS.
  *
- * A new connection goes through three stages: silent (no ClientHello yet), waiting for a handshake
- * slot (a *turn*), and handshaking. Each stage has a size limit. When a stage is full, the client
- * address with the most connections loses its oldest one. Half of the turns are reserved for
- * connections that request a manager's server name (SNI), as the cluster's nodes do.
+ * A new connection passes through three stages: silent (no ClientHello yet), waiting for a
+ * handshake slot (a *turn*), and handshaking. When a stage is full, the oldest connection from the
+ * address with the most connections is closed. The cluster's nodes request a manager's server name
+ * (SNI), and half of the slots are reserved for such connections.
  */
 
 /** A connection that sends nothing is closed after this time. */
@@ -21,13 +20,13 @@ const HANDSHAKE_MS = 5_000
 const SILENT_MAX = 1_024
 const WAITING_MAX = 4_096
 /**
- * The maximum number of unfinished TLS handshakes. A slow handshake gives up its slot (its turn)
- * but keeps running, so this limit is higher than the number of slots, `TURNS_MAX`.
+ * The maximum number of unfinished TLS handshakes. It is higher than the number of handshake slots
+ * (`TURNS_MAX`), because a slow handshake loses its slot but keeps running.
  */
 const HANDSHAKES_MAX = 512
 /**
- * The maximum number of concurrent TLS handshake slots (turns). With more, each handshake would
- * take too long.
+ * The number of slots (turns) for concurrent TLS handshakes. If more handshakes ran at once, each
+ * would take too long.
  */
 const TURNS_MAX = 128
 const UNNAMED_TURNS_MAX: number = TURNS_MAX / 2
@@ -74,8 +73,8 @@ export class Arrivals<T> {
   }
 
   /**
-   * Registers a new connection. Any connections evicted to make room are returned in `given`, and
-   * the caller must close them.
+   * Registers a new connection. The `given` field of the result lists the connections that were
+   * evicted to make room. The caller must close them.
    */
   add(connection: T, from: string, nowMs: number): { arrival: Arrival<T>; given: Arrival<T>[] } {
     const arrival: Arrival<T> = {

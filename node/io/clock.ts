@@ -9,8 +9,9 @@ import { performance } from 'node:perf_hooks'
 import type { Clock } from '../../lib/clock.ts'
 
 /**
- * How far the high-resolution wall clock may deviate from the host's clock. A larger gap means that
- * the host's clock was set, and triggers a resync.
+ * The largest allowed difference between the high-resolution wall clock and the host's clock. A
+ * larger difference means that the host's clock was changed, so the high-resolution clock is
+ * resynchronized.
  */
 const JUMP_MS = 5
 

@@ -14,7 +14,8 @@ export function isNoSpace(error: unknown): boolean {
 }
 
 /**
- * Whether the folder's disk has too little space for the state, logs and files of one more task.
+ * Whether the disk that holds `folder` is too full to store the state, logs and files of another
+ * task.
  */
 export async function isDiskFull(folder: string): Promise<boolean> {
   const { bavail, bsize, files, ffree } = await statfs(folder)

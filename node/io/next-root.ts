@@ -32,8 +32,8 @@ type Rotation = {
 }
 
 /**
- * Returns the next root certificate. Throws if it would break connections between nodes, either
- * during this root rotation or during a later one.
+ * Returns the new root certificate for a CA rotation. Throws if nodes could not connect to each
+ * other with that root, either during this rotation or during a later one.
  */
 export async function planNextRoot(
   signer: Signer,

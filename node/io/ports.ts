@@ -28,8 +28,8 @@ export async function requirePorts(addresses: readonly Address[]): Promise<void>
 }
 
 /**
- * Returns a better explanation for the error of a failed `listen`, or the same error if there is
- * nothing to add.
+ * Converts the error from a failed `listen` call to one that explains the cause to the user.
+ * Returns the original error if there is nothing to add.
  */
 export async function explainListenError(error: Error, address: Address): Promise<Error> {
   const code = 'code' in error ? error.code : undefined

@@ -43,8 +43,8 @@ class End {
   /** Whether this manager accepts other managers that are not in its list of members. */
   isAdmitting = true
   /**
-   * The epochs (generation numbers) of newer Raft groups that replaced this manager's group, as
-   * reported by the transport.
+   * The epochs passed to `onShutOut`. The transport calls it on learning that this manager's Raft
+   * group was replaced by one with a higher epoch (generation number).
    */
   readonly epochs: number[] = []
   readonly transport: RaftTransport
@@ -338,8 +338,8 @@ test('a member of a replaced group learns that, and its messages are ignored', a
   const old = await newEnd(1)
   const survivor = await new End(20, await identityOf('n2'), { epoch: 2 }).listen()
   survivor.transport.setMembers([survivor.member()])
-  // Make the survivor refuse non-members, as a real leader would. It leads the new Raft group, so
-  // it knows all of the members.
+  // The survivor is the manager that formed the new Raft group. Make it refuse non-members, as a
+  // real leader would, because a leader knows all members of its group.
   survivor.isAdmitting = false
 
   // The old Raft group contains the same node at the same address, but with its former Raft id.

@@ -33,8 +33,8 @@ const PING_MS = 500
 const SILENCE_MS = 2_000
 const HELLO_BYTES_MAX = 1_024
 /**
- * How long a TLS handshake may keep queued connections waiting before the next one is allowed to
- * start. The limit is short, because there are few managers and the latency between them is low.
+ * How long a TLS handshake may hold up queued connections. After that, the next handshake starts
+ * anyway. The limit is short, because there are few managers and the latency between them is low.
  */
 const TURN_MS = 250
 /** The TLS server name (SNI) that managers request. Every manager's certificate contains it. */
@@ -60,8 +60,8 @@ export type TransportConfig = {
   readonly raftId: number
   readonly clusterId: string
   /**
-   * The epoch of this manager's Raft group. Each `force-new-cluster` creates a new group with the
-   * next epoch.
+   * The epoch (generation number) of this manager's Raft group. Each `force-new-cluster` replaces
+   * the group and increments the epoch.
    */
   readonly epoch: number
   readonly listen: string
@@ -69,8 +69,9 @@ export type TransportConfig = {
   readonly readClaims: (certificate: Uint8Array) => CertificateClaims
   readonly log: Log
   /**
-   * Returns whether to accept messages from a Raft id that is not a known member. This is allowed
-   * only while this manager has no known leader, because the unknown sender may be that leader.
+   * Returns whether to accept messages from a sender that is not a known Raft member. They are
+   * accepted only while this manager does not know who the leader is, because the sender might be
+   * the leader.
    */
   readonly admits: (raftId: number) => boolean
   readonly onMessage: (message: Message) => void
@@ -78,8 +79,8 @@ export type TransportConfig = {
   readonly onUnreachable: (raftId: number) => void
   readonly onSnapshotSent: (raftId: number, outcome: 'finished' | 'failed') => void
   /**
-   * Called on discovering that this manager's Raft group has been replaced, because a peer in the
-   * same cluster has a later epoch.
+   * Called when a peer in the same cluster reports a higher epoch (Raft group generation number).
+   * This means that `force-new-cluster` has replaced this manager's Raft group.
    */
   readonly onShutOut: (epoch: number) => void
 }
@@ -118,15 +119,15 @@ export class RaftTransport {
   /** The address of each member in the Raft group's configuration, by Raft id. */
   #addrs = new Map<number, string>()
   /**
-   * Address overrides for members that have moved. `insteadOf` is the member's address in the Raft
-   * configuration, and `addr` is the one now in use.
+   * Address overrides for members that have moved. `addr` is the member's new address. `insteadOf`
+   * is its old address, which the Raft configuration still lists.
    */
   #elsewhere = new Map<number, { readonly insteadOf: string; readonly addr: string }>()
   /** The Raft ids of members removed since this process started. Raft ids are never reused. */
   #removed = new Set<number>()
   /**
-   * The deny list of removed or demoted nodes. It maps a node id to a cutoff time in milliseconds.
-   * A certificate of that node is refused if its expiration time is before the cutoff.
+   * The deny list of removed or demoted nodes, which maps node ids to cutoff times in milliseconds.
+   * A listed node is refused if its certificate expires before the cutoff.
    */
   #barred = new Map<string, number>()
   /** Incoming connections from other managers, oldest first. */
@@ -187,9 +188,9 @@ export class RaftTransport {
   }
 
   /**
-   * Updates the deny list of former managers. Each entry has a node id and a cutoff time. A
-   * certificate of that node is refused if its expiration time is before the cutoff. A cutoff of 0
-   * removes the node from the list.
+   * Updates the deny list of former managers, which maps node ids to cutoff times. A listed node is
+   * refused if its certificate expires before the cutoff. Passing a cutoff of 0 removes the node
+   * from the list.
    */
   bar(untilMs: Iterable<readonly [nodeId: string, untilMs: number]>): void {
     for (const [nodeId, until] of untilMs)
@@ -327,8 +328,9 @@ export class RaftTransport {
       () => FRAME_BYTES_MAX,
       (kind, body) => {
         peer.heardMs = performance.now()
-        // Reset the reconnect backoff only after the peer has accepted this node. A peer may still
-        // refuse it after the TLS handshake, and that must not cause a busy loop.
+        // Reset the reconnect backoff on receiving a frame, which shows that the peer has accepted
+        // this node. A successful TLS handshake is not enough. The peer may refuse this node
+        // afterward, and reconnecting would then become a busy loop.
         peer.retryMs = RECONNECT_MIN_MS
         if (kind === KIND.message && peer.isReady) this.#deliver(socket, peer.raftId, body)
         if (kind === KIND.epoch && peer.isReady) this.#noteEpoch(parseHello(body)?.epoch ?? 0)
@@ -411,8 +413,9 @@ export class RaftTransport {
   }
 
   /**
-   * Checks a peer's Raft group epoch (generation number). If it is higher than this manager's, the
-   * peer's group has replaced this one, and this manager must stop.
+   * Reports that this manager must stop if the peer's `epoch` is higher than its own. The epoch is
+   * the Raft group's generation number. A higher one means that `force-new-cluster` has replaced
+   * this manager's group.
    */
   #noteEpoch(epoch: number): void {
     if (epoch > this.#config.epoch && !this.#isClosed) this.#config.onShutOut(epoch)
@@ -440,8 +443,10 @@ export class RaftTransport {
     socket.setTimeout(SILENCE_MS * 5, () => socket.destroy())
     socket.on('error', () => socket.destroy())
     // Close the connection when the peer's certificate expires, so that the peer reconnects with a
-    // renewed one. Skip this if the certificate already looks expired. TLS has just accepted it, so
-    // this host's clock must be wrong, and reconnecting would not help.
+    // renewed one.
+    //
+    // Set no timer if the expiration time has already passed. TLS has just accepted the
+    // certificate, so this host's clock must be wrong, and reconnecting would not help.
     const leftMs = claims.notAfterMs - Date.now()
     const expiry =
       leftMs > 0 ? setTimeout(() => socket.destroy(), Math.min(leftMs, 2 ** 31 - 1)) : undefined
@@ -482,8 +487,8 @@ export class RaftTransport {
     if (kind !== KIND.snapshot) this.#callers.set(from, socket)
     if (kind === KIND.ping) socket.write(frameOf(KIND.pong, NO_BODY))
     if (kind !== KIND.message && kind !== KIND.snapshot) return
-    // Recheck the sender for every message, because a non-member may have been accepted only
-    // temporarily.
+    // Check the sender again for every message. A sender that is not a Raft member is accepted only
+    // while this manager does not know the leader.
     if (this.#unknownRefusal(from) === undefined) this.#deliver(socket, from, body)
     else socket.destroy()
   }
@@ -500,9 +505,9 @@ export class RaftTransport {
       from === undefined
         ? 'not a greeting of this cluster'
         : (this.#refusalOf(socket, from) ??
-          // Compare the Raft groups' epochs (generation numbers) first, because that step tells a
-          // manager that its group was replaced. Such a manager is not a member, so the membership
-          // check would refuse it without telling it.
+          // Compare epochs (Raft group generation numbers) before checking membership. The
+          // comparison tells a peer with an old epoch that its group was replaced. That peer is not
+          // a member, so the membership check would refuse it without explanation.
           this.#compareEpochs(socket, hello?.epoch ?? 0) ??
           this.#unknownRefusal(from))
     if (refusal === undefined) return from
@@ -515,9 +520,9 @@ export class RaftTransport {
   }
 
   /**
-   * Returns a refusal reason if the peer's epoch differs from this manager's, or undefined if they
-   * match. The epoch increases whenever a new Raft group replaces the old one. If the peer's epoch
-   * is older, this manager first sends it the current epoch.
+   * Compares the peer's epoch (Raft group generation number) with this manager's. Returns the
+   * reason for refusing the peer if they differ, or undefined if they match. A peer with an older
+   * epoch is also sent the current one, so that it learns that its group was replaced.
    */
   #compareEpochs(socket: TLSSocket, epoch: number): string | undefined {
     this.#noteEpoch(epoch)

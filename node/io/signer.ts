@@ -2,8 +2,10 @@
  * Implements `Signer`, which creates and signs certificates, using @peculiar/x509 and the
  * platform's WebCrypto. Names and lifetimes match Docker Swarm's. The root certificate has the
  * common name (CN) swarm-ca and is valid for 20 years. A node certificate has CN = node id, OU =
- * role and O = cluster id. These also appear as DNS subject alternative names, so that TLS clients
- * can check the role. `newApiSigner` creates the API's separate certificates.
+ * role and O = cluster id. These values also appear as DNS subject alternative names, so that TLS
+ * clients can check the role.
+ *
+ * The HTTP API uses separate certificates, which `newApiSigner` creates.
  */
 import {
   createPrivateKey,
@@ -240,10 +242,9 @@ async function issue(
 }
 
 /**
- * Returns the CA's key identifier, which goes into each certificate that the CA signs (RFC 5280,
- * 4.2.1.2). It is the subject key identifier from the CA's certificate, because OpenSSL requires
- * the two to match. If that certificate has no such identifier, the usual SHA-1 hash of the CA's
- * public key is used.
+ * Returns the authority key identifier for the certificates that this CA signs (RFC 5280, 4.2.1.2).
+ * OpenSSL requires it to match the subject key identifier in the CA's certificate, so that value is
+ * used. If the CA's certificate has none, the SHA-1 hash of its public key is used.
  */
 async function keyIdOf(authority: x509.X509Certificate): Promise<string> {
   const own = authority.getExtension(x509.SubjectKeyIdentifierExtension)

@@ -1,8 +1,9 @@
 /**
  * StateFile stores the agent's state in one encrypted file, which every save rewrites.
  *
- * The simulated agents in the benchmarks (`bench/load/agents.ts`) do not use it. Real agents run on
- * other machines, so writes by simulated ones would distort the disk measurements.
+ * The simulated agents in the benchmarks (`bench/load/agents.ts`) do not use it. Real agents write
+ * to the disks of their own machines. Simulated agents would all write to the benchmark machine's
+ * disk and distort its measurements.
  */
 import { existsSync, mkdirSync, readFileSync, renameSync } from 'node:fs'
 import { dirname } from 'node:path'

@@ -1,8 +1,8 @@
 /**
  * StateSeal encrypts the agent's state on disk, using AES-256-GCM with random nonces. The key is in
  * a separate file of mode 0600. This protects against a leaked copy of the `agent/` folder, but not
- * against theft of the whole disk. Each key encrypts only a few thousand times, far below the safe
- * limit for random nonces.
+ * against theft of the whole disk. A key is used for only a few thousand encryptions, far below the
+ * safe limit for random nonces.
  */
 import { randomBytes } from 'node:crypto'
 import { NONCE_BYTES, newSealKey, open, seal } from '../../lib/crypto.ts'

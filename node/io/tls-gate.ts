@@ -54,9 +54,9 @@ export class TlsGate {
    */
   readonly #byEnd: Map<string, Waiting> = new Map()
   /**
-   * Maps each connection to a function that prepares it for the TLS server. The function stops the
-   * gate's reading and pushes the bytes already read back into the socket. The TLS server then sees
-   * the stream from the beginning.
+   * Maps each connection to a function that prepares it for handover to the TLS server. The
+   * function stops reading from the socket and pushes back the bytes already read. The TLS server
+   * then sees the stream from the beginning.
    */
   readonly #hearings: WeakMap<Socket, () => void> = new WeakMap()
   #sweepTimer: NodeJS.Timeout | undefined
@@ -179,9 +179,11 @@ export class TlsGate {
 }
 
 /**
- * Waits for a client's TLS ClientHello and then calls `onHello`. It keeps reading the socket
- * afterwards, to notice if the client disconnects. The returned function stops reading, and pushes
- * all bytes back into the socket for the TLS handshake.
+ * Waits for a client's TLS ClientHello and then calls `onHello`. It then keeps reading the socket,
+ * to notice if the client disconnects.
+ *
+ * Call the returned function before the TLS handshake. It stops the reading and pushes all received
+ * bytes back into the socket.
  */
 function hear(socket: Socket, onHello: (hello: Buffer) => void): () => void {
   let heard: Buffer = Buffer.alloc(0)

@@ -56,8 +56,8 @@ test('a container reaches the present daemon, the next one, and one that starts 
 test('a slow container gets the whole answer, also if the daemon has closed the connection', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'tsswarm-relay-'))
   const [api, path] = [join(folder, 'api.sock'), join(folder, 'relay.sock')]
-  // The response is slightly larger than the kernel's socket buffer, so the keeper has to buffer
-  // the last bytes while it relays them.
+  // Make the response slightly larger than the kernel's socket buffer, so that the relay has to
+  // hold the last bytes in its own buffer.
   const [piece, count] = [Buffer.alloc(10_000), 24]
   const hasEnded = Promise.withResolvers<void>()
   const daemon = createSocketServer((socket) => {

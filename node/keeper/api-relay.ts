@@ -32,8 +32,8 @@ export class ApiRelay {
   #target = ''
 
   /**
-   * `path` is the relay socket that containers mount. A file next to that socket stores the path of
-   * the daemon's socket, so that a restarted keeper can resume forwarding.
+   * `path` is the socket that containers mount to reach the daemon's API. The path of the daemon's
+   * own socket is saved in a file next to it, so that forwarding can resume after a keeper restart.
    */
   constructor(path: string, log: Log) {
     this.#path = path

@@ -1,7 +1,7 @@
 /**
- * Moves the keeper and containerd out of the daemon's cgroup, so that they survive if that cgroup
- * is killed. On hosts with systemd this file does nothing, because `tsswarm-keeper.service` already
- * has its own cgroup.
+ * Moves the keeper (the daemon's helper process) and containerd out of the daemon's cgroup. They
+ * then survive if all processes in that cgroup are killed. This is skipped on hosts with systemd,
+ * because `tsswarm-keeper.service` already has its own cgroup.
  */
 import { existsSync, mkdirSync, rmdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'

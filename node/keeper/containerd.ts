@@ -48,8 +48,8 @@ export class Containerd {
   constructor(paths: HostPaths, log: Log) {
     this.#paths = paths
     this.#log = log
-    // The keeper briefly suspends containerd to rotate its log. If the previous keeper crashed at
-    // that point, containerd is still suspended and must be resumed.
+    // Resume containerd in case it is suspended. The keeper briefly suspends it to rotate its log,
+    // and the previous keeper may have crashed before resuming it.
     const identity = this.#readIdentity()
     if (identity !== undefined) resume(identity)
     this.#logTimer = setInterval(() => this.#rotateLog(), LOG_LOOK_MS)
@@ -116,9 +116,9 @@ export class Containerd {
   }
 
   /**
-   * Detects containerd crashes by watching a connection to it. containerd also closes idle
-   * connections, so the keeper tries to reconnect first, and restarts containerd only if that
-   * fails.
+   * Detects containerd crashes by watching for a connection to close. A close does not prove a
+   * crash, because containerd also closes idle connections. So containerd is restarted only if
+   * reconnecting fails.
    */
   #watchOver(socket: Socket): void {
     this.#watch = socket

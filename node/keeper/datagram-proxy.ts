@@ -18,9 +18,9 @@ type Target = { readonly host: string; readonly port: number }
 type Caller = { readonly socket: Socket; readonly timer: NodeJS.Timeout; target: Target }
 
 /**
- * Forwards each datagram on the socket to the task that `choose` returns. If the client has sent a
- * datagram before, `choose` is passed the address of the task that received it. Returns a function
- * that stops forwarding.
+ * Forwards each datagram that arrives on the socket to the task that `choose` returns. `choose`
+ * receives the address of the task that got the same client's previous datagram, if there was one.
+ * Returns a function that stops forwarding.
  */
 export function passDatagrams(
   outside: Socket,

@@ -1,8 +1,10 @@
 /**
  * Reserves one published port by binding it on all or some of the host's addresses, so that no
- * other program can use it. This class also proxies the traffic that the kernel's rules do not
- * redirect: connections and datagrams to 127.0.0.1, to ::1 and over IPv6. SCTP ports are neither
- * reserved nor proxied, because Node.js does not support SCTP.
+ * other program can use it.
+ *
+ * Most traffic is redirected by the kernel's NAT rules. This class proxies the rest: IPv6 traffic
+ * and traffic to 127.0.0.1. SCTP ports are neither reserved nor proxied, because Node.js does not
+ * support SCTP.
  */
 import { createSocket, type Socket as UdpSocket } from 'node:dgram'
 import { connect, createServer, type Server, type Socket } from 'node:net'
@@ -33,19 +35,19 @@ export class HeldPort {
   }
 
   /**
-   * The published port. If the user did not give a port number, this has the one that the kernel
-   * chose.
+   * The settings of the published port. If the user gave no port number, they contain the number
+   * that the kernel chose.
    */
   get port(): HostPort {
     return this.#port
   }
 
   /**
-   * Opens the port on the addresses in `port`, and forwards new connections to `backends`. Existing
-   * connections are closed only if their address is no longer in the list.
+   * Listens on the addresses in `port`, and forwards new connections to `backends`. An existing
+   * connection is closed only if the address that it came in on is no longer listed.
    *
-   * Throws a SwarmError if an address is unavailable. Normally the port then stays as it was. But
-   * if it was switching to or from the wildcard address, it ends up closed.
+   * Throws a SwarmError if an address is unavailable. The port then keeps its previous addresses,
+   * with one exception: a failed switch to or from the wildcard address leaves the port closed.
    */
   async set(port: HostPort, backends: readonly string[]): Promise<void> {
     const addresses = port.protocol === 'sctp' ? [] : (port.openOn ?? [EVERYWHERE])
@@ -108,9 +110,9 @@ export class HeldPort {
    */
   #passOn(socket: Socket): Socket | undefined {
     const { preserveSource, targetPort } = this.#port
-    // With `preserveSource`, the task must see the client's address, but the proxy would hide it.
-    // So refuse remote clients. Clients on this host are still proxied. They are recognized by
-    // having the same local and remote address.
+    // With `preserveSource`, the task must see the client's address, which the proxy would hide. So
+    // refuse clients on other hosts. Clients on this host are still proxied, and are recognized
+    // because their source address equals the destination address.
     if (preserveSource && socket.remoteAddress !== socket.localAddress) return undefined
     const host = this.#backends[this.#count++ % this.#backends.length]
     if (host === undefined) return undefined

@@ -1,13 +1,12 @@
 /**
- * IdleWatch decides when the keeper is no longer needed, so that the caller can shut it down. The
- * keeper is always needed while a task's container or process is running. Otherwise it may exit in
- * two cases:
+ * IdleWatch decides when the keeper (the daemon's helper process) can shut down. The keeper never
+ * exits while a task's container or process is running. Otherwise it may exit in two cases:
  * - The state directory was deleted.
- * - No daemon has been connected for a minute, and the keeper holds nothing that the next daemon
- *   needs.
+ * - No daemon has been connected for a minute, and the keeper holds nothing that a restarted daemon
+ *   would need.
  *
- * The next daemon needs unread exit codes, published ports, and the output pipes of containers in
- * an external containerd.
+ * A restarted daemon would need unread exit codes, published ports, and the output pipes of
+ * containers that run in an external containerd.
  */
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'

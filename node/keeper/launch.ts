@@ -21,14 +21,15 @@ export const LOCKED_STATUS = 75
  * The shell script that supervises the keeper. It restarts a crash-looping keeper at most once a
  * second.
  *
- * `flock -F` locks the state directory and then execs the keeper, so the keeper holds the lock.
- * Node.js does not pass the descriptor on to child processes. If flock is unavailable, the first
- * keeper to open the socket wins.
+ * `flock -F` locks the state directory and then execs the keeper, so the keeper holds the lock. Its
+ * child processes do not inherit the lock. If flock is unavailable, the first keeper to open the
+ * socket wins.
  *
- * When run as root, the keeper's main thread gets real-time priority. Other threads and child
- * processes do not inherit it. Reading a container's pipe can wake the container. If it then
- * preempted the keeper, the output just read would stay unsaved, and a crash would lose it. A nice
- * value is not enough, because it has no effect across sessions or cgroups (`docs/keeper.md`).
+ * When run as root, the keeper's main thread gets real-time priority, but its other threads and
+ * child processes do not. The priority protects container output. Reading a container's pipe can
+ * wake the container, which could then preempt the keeper before the output is saved. A keeper
+ * crash at that point would lose the output. A nice value is not enough, because it has no effect
+ * across sessions or cgroups (`docs/keeper.md`).
  */
 export const SUPERVISOR: string = `
 ulimit -n "$(ulimit -Hn)" 2>/dev/null

@@ -46,11 +46,11 @@ import { type CommandResult, readLogLimits } from './protocol.ts'
 
 /**
  * The pause between reads of a container's output pipe. Small writes accumulate during the pause,
- * so the keeper reads 50 times a second instead of 10,000. For a busy container the pause shrinks,
- * because a full pipe would block the container.
+ * so the pipe is read 50 times a second instead of 10,000. For a busy container the pause is
+ * shortened, because a full pipe would block the container.
  *
- * The pause always lasts at least as long as the previous read. This limits the keeper to half a
- * CPU, which matters because it runs at real-time priority (`launch.ts`).
+ * A pause always lasts at least as long as the previous read took, which limits log collection to
+ * half a CPU. The limit matters because this process runs at real-time priority (`launch.ts`).
  */
 const REST_MS = 20
 const BUSY_REST_MS = 1
@@ -106,9 +106,9 @@ type TaskLog = {
   /** Whether the last write to the log file failed. Consecutive failures are logged only once. */
   isFailing: boolean
   /**
-   * True if the task's log file could not be opened. `file` then points to `/dev/null`, while
-   * `fileIndex` and `offset` still mark the end of the log on disk. In this state, each write first
-   * tries to open the next log file.
+   * True if the task's log file could not be opened. `file` then points to `/dev/null`, but
+   * `fileIndex` and `offset` still mark the end of the log on disk. Every write then starts by
+   * trying to open a new log file.
    */
   isClosed: boolean
 }
@@ -282,8 +282,8 @@ export class LogCollector {
     const limits = this.#readLimits(taskId)
     const task: TaskLog = {
       ...{ taskId, pipes, limits, fileIndex, file, offset },
-      // If the log could not be opened, `#adopt` has already logged the error. Set `isFailing` so
-      // that it is not logged again.
+      // If the log file could not be opened, the `#adopt` method has already reported the error.
+      // Setting `isFailing` prevents a second report.
       ...{ isFailing: isClosed, isClosed },
     }
     for (const stream of STREAMS) pipes.push(this.#openPipe(task, stream))
@@ -321,10 +321,11 @@ export class LogCollector {
   }
 
   /**
-   * Pauses reading from a container's output pipe. After the pause, the keeper reads the file
-   * descriptor directly instead of using `net.Socket`. Data read through the socket takes four
-   * times as long to reach the journal, and is lost if the keeper crashes before then. The socket
-   * is used only to wake the keeper when an idle pipe has new output.
+   * Pauses reading from a container's output pipe.
+   *
+   * After the pause, the file descriptor is read directly, not through `net.Socket`. Output is lost
+   * if the process crashes between reading and journaling it, and the socket makes that window four
+   * times as long. The socket is used only to detect new output on an idle pipe.
    */
   #rest(task: TaskLog, pipe: Pipe, sizeBytes: number): void {
     beginRest(pipe, sizeBytes)
@@ -415,8 +416,8 @@ export class LogCollector {
       this.#journal.put(sizeBytes)
       if (task.isClosed) this.#rotate(task)
       task.offset += writeAll(task.file, task.offset, this.#journal.record(place, sizeBytes))
-      // Rotate a full log file now instead of before the next write. By then, new output would have
-      // been read but not yet journaled, and a crash during the rotation would lose it.
+      // Rotate a full log file now, not just before the next write. At that point, new output would
+      // exist only in memory, so a crash during the rotation would lose it.
       if (task.offset + RECORD_BYTES_MAX > task.limits.fileBytes) this.#rotate(task)
       task.isFailing = false
     } catch (error) {

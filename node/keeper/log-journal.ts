@@ -20,8 +20,8 @@ import {
 } from '../../agent/runtime/log-file.ts'
 
 /**
- * The size of a journal block's header. The last bytes of the header are unused, so that `record`
- * can put a log record's header there, directly in front of the data.
+ * The size of a journal block's header. Its last bytes are left free. `record()` writes a log
+ * record's header there, directly in front of the block's data.
  */
 const HEAD_BYTES = 128
 const ID_OFFSET = 34
@@ -57,8 +57,8 @@ export class LogJournal {
    * `readJournal` first.
    */
   constructor(path: string, options: { readonly bufferBytes: number; readonly wallMs: number }) {
-    // Open the journal without truncating it, so that the old entry survives another crash before
-    // the first `put`.
+    // Open the journal without truncating it. The previous process's entry is then still there if
+    // this process also crashes before its first `put`.
     this.#file = openSync(path, constants.O_RDWR | constants.O_CREAT, 0o600)
     this.#number = options.wallMs
     this.#whole = Buffer.allocUnsafeSlow(HEAD_BYTES + options.bufferBytes + NUMBER_BYTES)
@@ -122,8 +122,8 @@ export function stampOf({ stream, timestampMs }: LogPlace): Omit<LogPiece, 'text
 }
 
 /**
- * Returns the last data that the previous keeper journaled, or undefined if there is no complete
- * block.
+ * Returns the last chunk of container output that the previous keeper process wrote to the journal.
+ * Returns undefined if the journal is missing or the chunk is incomplete.
  */
 export function readJournal(path: string): JournaledPiece | undefined {
   if (!existsSync(path)) return undefined

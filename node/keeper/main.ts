@@ -29,8 +29,8 @@ import { tryConnect } from './try-connect.ts'
 
 const OOM_SCORE_ADJ = -500
 /**
- * The exit status used when another keeper has locked the state directory. Neither systemd nor the
- * script in `launch.ts` restarts a keeper that exits with it.
+ * The exit status that means another keeper process has locked the state directory. After this
+ * status, neither systemd nor the supervisor script in `launch.ts` restarts the keeper.
  */
 const LOCKED_STATUS = 75
 
@@ -161,9 +161,9 @@ async function keep(paths: HostPaths): Promise<void> {
     log.info({ why }, 'the keeper is no longer needed and ends')
     server.close()
     await containerd.stop()
-    // Under systemd, exit with `LOCKED_STATUS` even though the keeper is just no longer needed.
-    // With status 0, systemd would restart it. The daemon's unit starts a new keeper when one is
-    // needed.
+    // systemd would restart the keeper after exit status 0, but not after `LOCKED_STATUS`. So use
+    // that status under systemd, even though no lock is involved. The daemon's unit starts a new
+    // keeper when one is needed.
     await end(why === 'abandoned', values.supervised ? 0 : LOCKED_STATUS)
   }
 

@@ -1,10 +1,11 @@
 /**
- * Probes whether other nodes are reachable. A node is probed only if local tasks use a task on that
- * node. `agent/network/reachability.ts` picks these nodes and decides when one counts as
+ * Probes whether other nodes are reachable. It probes only the nodes whose tasks are used by local
+ * tasks. `agent/network/reachability.ts` picks these nodes and decides when a node counts as
  * unreachable.
  *
  * A probe is a one-byte UDP datagram to a closed port. The remote kernel replies with ICMP "port
- * unreachable". This works even if the remote daemon is stopped, busy or a different version.
+ * unreachable". This works even if the remote daemon is stopped, is busy, or runs a different
+ * version.
  */
 import { createSocket, type Socket } from 'node:dgram'
 import { isIPv6 } from 'node:net'
@@ -53,8 +54,9 @@ export class PeerProbe {
     for (const address of addresses)
       if (!this.#sockets.has(address)) this.#sockets.set(address, this.#open(address))
     this.#reachability.setPeers(peers, performance.now())
-    // Changing the peers may change the set of unreachable nodes. Record the new set so that it
-    // does not trigger `onChange`. The caller of `setPeers` reads the set afterward anyway.
+    // Adding or removing peers can change the set of unreachable nodes. Record the new set now, so
+    // that this change does not trigger `onChange`. No notification is needed, because the caller
+    // of `setPeers` reads the set afterward.
     this.#known = this.#reachability.unreachable
     this.#wait()
   }

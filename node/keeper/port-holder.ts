@@ -88,9 +88,9 @@ export class PortHolder {
     try {
       await this.#inTurn(request.taskId, () => this.#open(request))
     } catch (error) {
-      // Another program may have bound the published port while no keeper was running. Most
-      // connections still reach the task through the kernel's NAT rules. Connections from this host
-      // need the keeper's proxy, so they fail until the port is free again.
+      // Another program may have bound the published port while the keeper (this process) was down.
+      // Most connections still reach the task through the kernel's NAT rules. But connections from
+      // this host need the keeper's proxy, so they fail until the port is free again.
       this.#log.warn({ task: request.taskId, error }, 'published port could not be held')
       setTimeout(() => {
         if (this.#names().includes(name)) void this.#reopen(name)

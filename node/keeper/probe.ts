@@ -93,8 +93,9 @@ async function tryOverlay(attempt: Attempts, paths: HostPaths): Promise<CommandR
 }
 
 /**
- * Tests WireGuard, which encrypted networks need. There is no warning if it is missing, because few
- * clusters use encrypted networks. If a task needs it, the scheduler reports which nodes lack it.
+ * Tests whether WireGuard is available, which encrypted networks need. A missing WireGuard causes
+ * no warning, because few clusters use encrypted networks. If a task does need it, the scheduler
+ * reports which nodes lack it.
  */
 async function tryWireGuard(attempt: Attempts, paths: HostPaths): Promise<boolean> {
   const tools = await attempt({ argv: ['wg', '--version'], remedy: '' })

@@ -39,11 +39,11 @@ const LOOK_MS = 250
 const KILLED_CODE = 137
 
 /**
- * The wrapper script that runs a task's command and waits for it. The two have their own process
- * group. No-op traps let the wrapper survive signals sent to that group, while the command still
- * receives them.
+ * The wrapper script that runs a task's command and waits for it. The wrapper and the command share
+ * a dedicated process group. The wrapper traps signals sent to that group, so that only the command
+ * reacts to them.
  *
- * When the command exits, the wrapper writes its exit code to a file atomically. It then kills the
+ * When the command exits, the wrapper writes the exit code to a file atomically. It then kills the
  * rest of the group, as happens when a container's main process exits.
  */
 const WAITER = `
@@ -180,8 +180,9 @@ export class ProcessTable {
    */
   #spawn(request: StartProcessRequest, output: Output): number {
     const { taskId, argv, env, directory } = request
-    // Open the task's output pipes read-write. A pipe with no reader rejects writes, so with
-    // write-only descriptors the task could not write while the keeper is down.
+    // Open the task's output pipes read-write, so that the task itself counts as a reader. A pipe
+    // with no reader rejects writes, so the task could otherwise not write while the keeper is
+    // down.
     const stdout = openSync(output.stdout, fileConstants.O_RDWR)
     const stderr = openSync(output.stderr, fileConstants.O_RDWR)
     try {
@@ -247,9 +248,9 @@ export class ProcessTable {
   }
 
   /**
-   * Returns the saved identity of a task's process. The identity is missing if a keeper crashed
-   * while starting the process. The result is then a placeholder that matches no process, so the
-   * task counts as exited.
+   * Reads the saved identity (PID, start time and boot id) of a task's process. The file is missing
+   * if the keeper crashed while starting the process. In that case, returns a placeholder that
+   * matches no process, so the task counts as exited.
    */
   #readRecord(taskId: string): ProcessRecord {
     const path = this.#path(taskId, 'process.json')

@@ -1,9 +1,11 @@
 /**
- * The protocol between the daemon and the keeper, over the keeper's unix socket. A frame is a
- * length (u32, big endian) followed by JSON. The daemon sends requests, each with an id. The keeper
- * replies to each request once, in any order, and also sends unsolicited events. Requests are
- * idempotent per task id, so the daemon can retry them after a broken connection. If
- * PROTOCOL_VERSION differs between the two sides, the daemon replaces the keeper with its own.
+ * The protocol between the daemon and the keeper (its helper process), over the keeper's unix
+ * socket. A frame is a length (u32, big endian) followed by JSON. The daemon sends requests, each
+ * with an id. The keeper replies to each request once, in any order, and also sends unsolicited
+ * events.
+ *
+ * Requests are idempotent per task id, so the daemon can retry them after a broken connection. If
+ * the keeper has a different PROTOCOL_VERSION, the daemon stops it and starts a new one.
  */
 import type { PublishedPort } from '../../agent/network/published.ts'
 import type { ProcessCommand, ProcessProbe, ProcessStatus } from '../../agent/runtime/process.ts'
@@ -89,8 +91,8 @@ export type OpenPortsRequest = TaskPorts & { readonly kind: 'open-ports' }
 export type TaskPorts = {
   readonly taskId: string
   /**
-   * The destination IP addresses for connections to the published ports. For a single task, this is
-   * the task's address on its link to the host.
+   * The IP addresses to which connections to the published ports are forwarded. If the ports belong
+   * to one task, this is the address at which the host reaches that task.
    */
   readonly backends: readonly string[]
   readonly ports: readonly HostPort[]

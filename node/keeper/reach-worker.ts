@@ -9,8 +9,8 @@
 import { createSocket } from 'node:dgram'
 
 /**
- * The destination UDP port for test packets. It is closed on the other nodes, because nothing runs
- * in their test network namespaces.
+ * The destination UDP port for test packets. The packets go to an empty network namespace on each
+ * node, so this port is always closed there.
  */
 const PORT = 9
 const HEADERS_BYTES = 28

@@ -1,8 +1,10 @@
 /**
  * Rotates a log file that other programs keep open, by copying it to `PATH.1` and truncating it.
- * The programs append, so they need not reopen the file. A line written between the copy and the
- * truncation would be lost, so the writing process is briefly suspended with SIGSTOP. If the keeper
- * dies in that moment, the next keeper resumes the process (`resume`).
+ * The programs write in append mode, so they need not reopen the file.
+ *
+ * A line written between the copy and the truncation would be lost, so the writing process is
+ * briefly suspended with SIGSTOP. If this process (the keeper) dies in the meantime, its successor
+ * calls `resume` to wake the writer.
  */
 import {
   closeSync,
@@ -19,8 +21,8 @@ import {
 import { isAlive, type ProcessIdentity } from './process-identity.ts'
 
 /**
- * How many times the keeper checks whether all of the log writer's threads have stopped. SIGSTOP
- * does not take effect immediately.
+ * The maximum number of checks for whether the process that writes the log has stopped. Polling is
+ * needed because SIGSTOP does not stop all of its threads immediately.
  */
 const CHECKS_MAX = 200
 const CHECK_MS = 0.1

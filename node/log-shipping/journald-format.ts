@@ -14,9 +14,9 @@ import {
 } from './shipped-line.ts'
 
 /**
- * Returns a function that formats the log lines of one container and gives each line a sequence
- * number. Numbering starts over when the daemon restarts. `epoch` tells the runs apart, so it must
- * be different for each run of the daemon.
+ * Returns a function that formats one container's log lines and gives each line a sequence number.
+ * The numbering starts over when the daemon restarts. `epoch` must therefore be unique to each run
+ * of the daemon, so that lines with the same number can be told apart.
  */
 export function newJournaldFormat(source: ShippedSource, epoch: string): LineFormat {
   const { containerId, containerName, imageName, tag, attributes } = source

@@ -142,8 +142,8 @@ export class Shipment {
     const { folder, signal } = this.#options
     const start = await findStart(folder, { ...everything, stdout: true, stderr: true, signal })
     if (!(await this.#files.begin(start))) return false
-    // The log file where sending left off has been removed, so reading restarts at the oldest
-    // remaining file. No lines from that file have been sent, so skip none.
+    // The log file that was being sent has been removed, so reading restarts at the oldest
+    // remaining file. None of that file's lines have been sent yet, so there are no lines to skip.
     this.#skipLines = 0
     const first = this.#files.position.index
     this.#save({ index: first, offset: 0, lines: 0 })
@@ -170,9 +170,9 @@ export class Shipment {
   }
 
   /**
-   * Adds the lines of log files that were removed unread to the dropped line count. The number of
-   * lines is an estimate: the lost bytes divided by the average line length in `pieces`, the data
-   * read after the gap.
+   * Counts the lines in log files that were removed before they could be read, and records them as
+   * dropped. The count is an estimate: the lost bytes divided by the average line length. The
+   * average comes from `pieces`, the data that follows the lost files.
    */
   #noteGap(files: number, { pieces }: ReadPieces): void {
     let [bytes, lines] = [0, 0]

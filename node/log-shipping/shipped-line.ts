@@ -18,8 +18,8 @@ export type ShippedLine = {
 }
 
 /**
- * The container that wrote the log, with its tag and the attributes that the log driver's options
- * select.
+ * Describes the container that wrote the log. `tag` and `attributes` are determined by the log
+ * driver's options.
  */
 export type ShippedSource = Omit<LogOrigin, 'env' | 'labels'> & {
   readonly tag: string

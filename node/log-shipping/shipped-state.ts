@@ -7,8 +7,9 @@ import { join } from 'node:path'
 
 export type ShippedState = {
   /**
-   * The log shipping checkpoint. `offset` is a line boundary in log file number `index`. All lines
-   * before it, and the first `lines` lines after it, have been sent or dropped.
+   * `index`, `offset` and `lines` record how far the log has been shipped. `offset` is the start of
+   * a line in log file number `index`. All lines before that offset have been sent or dropped, and
+   * so have the next `lines` lines.
    */
   readonly index: number
   readonly offset: number

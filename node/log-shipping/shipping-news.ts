@@ -45,7 +45,8 @@ export class ShippingNews {
   forget(taskId: string): void {
     const known = this.#tasks.get(taskId)
     if (known === undefined) return
-    // If the task had lines dropped, keep it so that the warning stays visible for a while.
+    // If any of the task's log lines were dropped, keep its entry, so that the warning about them
+    // stays visible for a while.
     if (known.dropped === 0) this.#tasks.delete(taskId)
     else this.#tasks.set(taskId, { ...known, error: '' })
   }

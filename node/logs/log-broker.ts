@@ -1,8 +1,8 @@
 /**
- * LogBroker serves a client's request for the logs of a service, on the manager that received the
- * request. It asks the agents for the logs and passes their lines on to the client through bounded
- * queues, so a slow client applies backpressure to the agents. The state machine `Logs`
- * (`manager/dispatcher/logs.ts`) decides which agents to ask, and when the logs are complete.
+ * LogBroker serves a client's request for a service's logs. It runs on the manager that received
+ * the request, asks the agents for the logs, and passes their lines to the client. Its queues are
+ * bounded, so a slow client applies backpressure to the agents. The `Logs` state machine
+ * (`manager/dispatcher/logs.ts`) decides which agents to ask and when the logs are complete.
  */
 import { newId } from '../../lib/id.ts'
 import type { LogEvent, LogsRequest } from '../../manager/api/backend.ts'

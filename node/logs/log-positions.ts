@@ -13,8 +13,8 @@ type Position = Partial<Record<LogLine['stream'], Timed>>
 export class LogPositions {
   readonly #tasks = new Map<string, Position>()
   /**
-   * Tasks whose logs are being re-requested after a broken stream, each with the timestamp of the
-   * last line that the client received.
+   * The timestamps of the last lines that the client had received when a log stream broke, by task
+   * id. The logs are requested again, so these timestamps identify duplicate lines.
    */
   readonly #known = new Map<string, Position>()
 
@@ -32,8 +32,9 @@ export class LogPositions {
     const last = this.#known.get(taskId)?.[line.stream]
     if (last === undefined || line.timestampMs > last.timestampMs) return false
     if (line.timestampMs < last.timestampMs || line.timestampNs < last.timestampNs) return true
-    // A line with the last received timestamp is normally a duplicate. The exception is a final
-    // line without a newline: it is sent later than the others, so the client may not have it yet.
+    // A line with the same timestamp as the last received line is normally a duplicate. The
+    // exception is a line without a trailing newline. Such a line is sent late, so the client may
+    // not have it yet.
     const isWhole = line.text.length === 0 || line.text.at(-1) === NEWLINE
     return line.timestampNs === last.timestampNs && isWhole
   }

@@ -1,9 +1,10 @@
 /**
  * LogPublisher reads the logs of this node's tasks and sends them to the manager that requested
- * them. Each request from a manager (a subscription) gets its own stream. Lines are sorted by time.
- * With `follow`, they are sent as they appear. If the manager reads slowly, this slows down the
- * reading of log files, but never a container. If a log cannot be read, the error is sent at the
- * end of that task's lines.
+ * them. Each request (a subscription) gets its own stream. Lines are sorted by time. With `follow`,
+ * they are sent as they appear.
+ *
+ * A slow manager slows down the reading of log files, but never blocks a container. If a task's log
+ * cannot be read, the error is sent after that task's lines.
  */
 import type { LogPiece } from '../../agent/runtime/log-file.ts'
 import type { Runtime } from '../../agent/runtime/runtime.ts'
@@ -37,8 +38,8 @@ type Part =
   | { readonly kind: 'end'; readonly taskId: string; readonly error: string }
 
 /**
- * The timestamp of the end-of-log marker. The merge of all logs sends the oldest item first. With a
- * timestamp of zero, the marker goes out immediately and does not hold up other tasks' logs.
+ * The timestamp of the marker that ends a task's log. Logs are merged oldest item first, so a
+ * marker with timestamp zero is sent immediately and does not hold up other tasks' logs.
  */
 const NO_TIME: Timed = { timestampMs: 0, timestampNs: 0 }
 

@@ -1,13 +1,13 @@
 /**
  * The consensus thread runs Raft, its log on disk, and the connections to the other managers. It is
  * separate from the main thread, so that API requests, scheduling and garbage collection cannot
- * delay a heartbeat. It feeds clock ticks, messages from other managers and inputs from the main
- * thread into the state machine `Consensus`, and carries out the resulting actions in this order:
+ * delay a heartbeat. If the log fails, the process ends.
+ *
+ * The thread feeds clock ticks, Raft messages and the main thread's inputs into the `Consensus`
+ * state machine. It then carries out the resulting actions in this order:
  * 1. It sends messages.
  * 2. It appends all pending data to the log, with one write and one sync.
  * 3. It runs the actions that require this data to be on disk.
- *
- * If the log fails, the process ends.
  */
 import { writeSync } from 'node:fs'
 import { parentPort, workerData } from 'node:worker_threads'
@@ -36,8 +36,8 @@ import type { ConsensusStart, FromThread, ToThread } from './consensus-port.ts'
  */
 const ROUNDS_MAX = 64
 /**
- * Two intervals that apply while the disk is full, in Raft ticks. The write to the Raft log is
- * retried every half second, and a warning is logged once a minute.
+ * While the disk is full, the Raft log write is retried every `RETRY_TICKS` Raft ticks (half a
+ * second). A warning is logged every `WARN_TICKS` ticks (one minute).
  */
 const RETRY_TICKS = 10
 const WARN_TICKS = 1_200
@@ -156,8 +156,8 @@ function prepareSegment(): void {
 }
 
 /**
- * Switches the Raft log to the new encryption keys, which requires a new segment file. If the disk
- * has no space for it, the old keys stay in use until a later call succeeds.
+ * Switches the Raft log to the new encryption keys. The switch requires a new segment file. If the
+ * disk is too full to create one, the old keys stay in use until a later call succeeds.
  */
 function useNewKeys(): void {
   if (newKeys === undefined) return

@@ -27,8 +27,8 @@ const STRANGER_MS = 5_000
 const STRANGER_CALL_MS = 1_000
 const STRANGER_BYTES_MAX = 64 * 1024
 /**
- * The longest time that a running TLS handshake may block the next one in the queue. The limit
- * matters when thousands of agents on slow hosts connect at once.
+ * How long a TLS handshake may hold up queued connections. After that, the next handshake starts
+ * anyway. The limit matters when thousands of agents on slow hosts connect at once.
  */
 const TURN_MS = 1_000
 /**
@@ -171,9 +171,10 @@ export class Listener {
     const { nodeId } = member.claims
     const ofNode = this.#membersOf.get(nodeId) ?? new Map<TLSSocket, Member>()
     this.#membersOf.set(nodeId, ofNode.set(socket, member))
-    // Close the connection when the node's certificate expires. TLS has just accepted the
-    // certificate, so if it already looks expired, this host's clock is wrong. In that case the
-    // connection stays open, because reconnecting would not help.
+    // Close the connection when the node's certificate expires.
+    //
+    // Set no timer if the expiration time has already passed. TLS has just accepted the
+    // certificate, so this host's clock must be wrong, and reconnecting would not help.
     const leftMs = certificate.validToDate.getTime() - Date.now()
     const timer =
       leftMs > 0 ? setTimeout(() => socket.destroy(), Math.min(leftMs, 2 ** 31 - 1)) : undefined
@@ -227,9 +228,9 @@ export class Listener {
   }
 
   /**
-   * Makes room for another client without a certificate. If the connection limit is reached, the
-   * oldest of these clients is disconnected, unless it is still in its grace period. Returns false
-   * if there is no room.
+   * Makes room for a new unauthenticated client. At the connection limit, it disconnects the oldest
+   * unauthenticated client. If that client is still in its grace period, it stays connected and
+   * this method returns false.
    */
   #makeRoomFor({ addr, sinceMs }: Stranger): boolean {
     const all = [...this.#strangers]

@@ -74,8 +74,8 @@ export class ManagerRole {
   readonly #host: RpcHost
   #port: ConsensusPort | undefined
   /**
-   * Maps each former manager to a cutoff time in milliseconds. The consensus thread refuses
-   * connections from that node if its certificate expires before the cutoff.
+   * The deny list of former managers, which maps node ids to cutoff times in milliseconds. Raft
+   * connections from a listed node are refused if its certificate expires before the cutoff.
    */
   #barred = new Map<string, number>()
   #isClosed = false
@@ -154,8 +154,8 @@ export class ManagerRole {
     shell.attach(port)
     shell.watch((changes, view) => {
       this.logs.applied(changes, view)
-      // Recheck the connections of all nodes if the cluster object may have changed, because it
-      // holds the list of removed nodes.
+      // The cluster object holds the list of removed nodes. If it may have changed, recheck the
+      // connections of all nodes.
       if (changes === undefined || changes.some(({ table }) => table === 'clusters')) {
         this.#listener.recheck()
         const [cluster] = view.clusters.list()
@@ -190,8 +190,8 @@ export class ManagerRole {
   }
 
   /**
-   * Resolves once this manager's copy of the cluster state includes its own node. Also resolves
-   * once it is the leader, which covers a new cluster whose state is still empty.
+   * Resolves once this manager's copy of the cluster state includes its own node, or once it is the
+   * leader. The second condition is for a new cluster, whose state is still empty.
    */
   async untilCaughtUp(): Promise<void> {
     await this.#until(() => {
@@ -209,8 +209,8 @@ export class ManagerRole {
   }
 
   /**
-   * Renews this node's certificate by calling its own manager directly. Over the network, the
-   * managers might reject the old certificate.
+   * Renews this node's certificate through a direct call to the manager in this process. A request
+   * over the network could fail, because the managers might reject the old certificate.
    */
   renewOwn(csrPem: string): Promise<CertificateReply> {
     return renewCertificateOf(this.#host, csrPem, { nodeId: this.#options.nodeId, role: 'manager' })
@@ -223,7 +223,7 @@ export class ManagerRole {
   }
 
   /**
-   * Records that the manager `nodeId` was found at `host`. This address is used until the Raft
+   * Records that the manager `nodeId` has moved to `host`. This address is used until the Raft
    * configuration is updated.
    */
   found(nodeId: string, host: string): void {

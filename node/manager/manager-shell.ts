@@ -46,7 +46,7 @@ const PEER_DEADLINE_MS = 10_000
 const RELAY_DEADLINE_MS = 3_000
 /**
  * A connection to another manager is pinged after being idle this long. It is closed if no reply
- * arrives within `KEEPALIVE_TIMEOUT_MS`. That timeout must be long enough for a busy manager,
+ * arrives within `KEEPALIVE_TIMEOUT_MS`. That timeout must give a busy manager time to reply,
  * because reconnecting would only add to its load.
  */
 const KEEPALIVE_MS = 2_000
@@ -144,8 +144,9 @@ export class ManagerShell implements LoopPart {
 
   /**
    * Keeps a connection open to every other manager, because any of them may become the leader.
-   * Connecting only after a failover would be too slow, since thousands of agents then reconnect to
-   * the new leader. This manager would wait in line behind them, unable to forward heartbeats.
+   * After a failover, thousands of agents connect to the new leader at once. If this manager
+   * connected only then, it would wait behind them and could not forward heartbeats in the
+   * meantime.
    */
   #connectMembers(nowMs: number): void {
     if (nowMs < this.#connectMs) return
@@ -284,8 +285,8 @@ export class ManagerShell implements LoopPart {
     const over = newStopping()
     for (const end of this.#sessions.values()) end.close(over)
     this.#sessions = new Map()
-    // Lets the manager's state machine answer the writes that are still pending at shutdown. Only
-    // the state machine knows which of them are safe to retry.
+    // Let the manager's state machine answer the pending writes, because only it knows which of
+    // them are safe to retry.
     this.#manager.step({ kind: 'close' })
     for (const output of this.#manager.ready() ?? [])
       if (output.kind === 'answer') this.#carryOut(output)
@@ -387,8 +388,8 @@ export class ManagerShell implements LoopPart {
   }
 
   /**
-   * Exits the process if a newer version of tsswarm has written to the cluster's state. The running
-   * version would not understand that data and would lose it.
+   * Exits the process if a newer version of tsswarm has written to the cluster's state. This older
+   * version would not understand the new data and would lose it.
    */
   #endIfDowngraded(output: Extract<ManagerOutput, { readonly kind: 'applied' }>): void {
     if (!output.isReset && !output.changes.some(({ table }) => table === 'clusters')) return

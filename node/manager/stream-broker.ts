@@ -1,8 +1,8 @@
 /**
  * StreamBroker connects a manager to a container on another node, on behalf of a user. It sends a
  * random stream id to that node's agent. The agent then connects to this manager and presents the
- * id, which is valid only for that node. The connection is direct, so the data passes through
- * neither the leader nor the manager that holds the agent's session.
+ * id, which is valid only for that node. The data flows directly between the agent and this
+ * manager, without passing through any other manager.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../lib/errors.ts'

@@ -37,8 +37,8 @@ export class AddressExchange {
   }
 
   /**
-   * Sends this manager's new address to the other managers, using the same gRPC call as for joining
-   * the Raft group.
+   * Tells the other managers this manager's address if it has changed. This reuses the gRPC call
+   * for joining the Raft group.
    */
   #announce(role: ManagerRole, identity: Identity): void {
     const { raftId, advertiseAddr } = identity.record

@@ -31,8 +31,8 @@ beforeEach(() => {
 afterEach(() => rmSync(old.stateDirectory, { recursive: true }))
 
 /**
- * Writes a Raft log for the manager with Raft id 7. The log holds the bootstrap snapshot and an
- * uncommitted entry that creates the cluster object. With `isYoung`, it holds only the snapshot.
+ * Writes a Raft log for the manager with Raft id 7. The log holds the initial snapshot and an
+ * uncommitted entry that creates the cluster object. If `isYoung` is true, the entry is left out.
  */
 function writeLog(isYoung = false): void {
   using disk = new NodeDisk(old.stateDirectory)

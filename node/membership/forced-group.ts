@@ -3,9 +3,9 @@
  * this manager (docs/disasters.md). It builds a new log from the old one, and then swaps the two
  * atomically. `manager/force-new-cluster.ts` decides what the new log contains.
  *
- * A crash before the swap leaves the old group intact. After a crash just past the swap, the new
- * log is in place, but `identity/` still holds the old Raft id. `findForcedGroup` detects this
- * mismatch at the next start.
+ * A crash before the swap leaves the old group intact. A crash right after the swap leaves the new
+ * log in place, but the old Raft id in `identity/`. `findForcedGroup` detects this mismatch at the
+ * next start.
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -39,8 +39,8 @@ export type OldMember = {
 export type ForcedGroup = { readonly raftId: number; readonly epoch: number }
 
 /**
- * Replaces the manager's Raft log with the log of a new single-member group, using the given
- * addresses. The old log must be closed.
+ * Replaces the manager's Raft log with a new one in which this manager is the only member.
+ * `options.member` supplies the manager's addresses. The caller must have closed the old log.
  */
 export function forceNewGroup(
   old: OldMember,

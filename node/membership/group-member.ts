@@ -94,8 +94,9 @@ export class GroupMember {
   }
 
   /**
-   * Rejoins the Raft group as a new member if this node's old Raft id is no longer usable. Returns
-   * the fields to save in the node's record, or undefined if the old id is still valid.
+   * Gets a new Raft id for this node if its old one can no longer be used, for example because its
+   * log is lost. Returns the fields to update in the node's stored record, or undefined if the old
+   * id is still valid.
    */
   async replace(identity: Identity): Promise<Partial<NodeRecord> | undefined> {
     const { raftId, epoch, advertiseAddr } = identity.record
@@ -122,9 +123,9 @@ export class GroupMember {
   }
 
   /**
-   * Asks the managers whether this node is a Raft member, and sends them its current address.
-   * Returns the Raft id that the leader has on record for this node, and the group's epoch
-   * (generation number).
+   * Asks the managers whether this node is a Raft member. The request also tells them this node's
+   * current address. Returns this node's Raft id as recorded by the leader, and the Raft group's
+   * epoch (generation number).
    */
   async ask(identity: Identity): Promise<{ raftId: number | undefined; epoch: number }> {
     const { raftId, advertiseAddr } = identity.record
@@ -150,8 +151,9 @@ export class GroupMember {
   }
 
   /**
-   * Asks the Raft group to replace this node's membership with a new one, because the local log is
-   * unusable. The old log is moved aside only after the group has agreed.
+   * Rejoins the Raft group as a new member that replaces this node's old one, because the local
+   * Raft log is unusable. The old log is moved aside only after the group has accepted the new
+   * member.
    */
   async #rebuild(identity: Identity): Promise<Partial<NodeRecord>> {
     const { stateDirectory, log, loop } = this.#options

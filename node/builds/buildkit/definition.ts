@@ -1,7 +1,7 @@
 /**
  * Describes an image in LLB, BuildKit's low-level build format. buildx needs this when one build
- * uses the result of another. It fetches the description from the first build and includes it in
- * the request for the second.
+ * uses the result of another. buildx fetches the description from the first build and includes it
+ * in the request for the second build.
  */
 import { hash } from 'node:crypto'
 import {

@@ -1,7 +1,9 @@
 /**
- * A Job is one build started by buildx, which drives it with several concurrent gRPC calls. One
- * names the image and waits for the result, one streams progress, and one sends the options and
- * starts the work. `server.ts` routes these calls to the job.
+ * A Job is one build started by buildx. buildx drives it with three concurrent gRPC calls, which
+ * `server.ts` routes to the job:
+ * - One names the image and waits for the result.
+ * - One streams the build progress.
+ * - One sends the options and starts the build.
  */
 import { CODES, SwarmError } from '../../../lib/errors.ts'
 import { formatFamiliar, parseReference } from '../../../lib/image-reference.ts'
@@ -49,9 +51,12 @@ export class Job {
     })
   }
 
-  /** Waits for the client to finish the job, and returns the built image's metadata. */
+  /**
+   * Waits until buildx reports that the job is finished, and returns the built image's metadata.
+   */
   async wait(): Promise<ReadonlyMap<string, string>> {
-    // Also wait for the client's progress call, which may arrive late and must still find the job.
+    // Also wait for the client's gRPC call that streams build progress. That call may arrive late,
+    // and the job must still exist when it does.
     const [error] = await Promise.all([this.#end.promise, this.#progress.promise])
     if (error !== undefined) throw new SwarmError(CODES[error.code] ?? 'unknown', error.message)
     return this.#results
@@ -104,9 +109,9 @@ export class Job {
     const settings = { ...readSettings(frontend), names: readNames(this.#request) }
     const session = await sessions.get(this.#request.session, signal)
     const count = (bytes: number): void => progress.countTransfer(bytes)
-    // Returns a function that fetches files from the named client folder. If several builds share
-    // the folder, buildx serves it through a separate session. The option `local-sessionid:NAME`
-    // then holds that session's id.
+    // Returns a function that fetches files from the client's folder `name`. If several builds
+    // share that folder, buildx serves it through a separate session. The build option
+    // `local-sessionid:NAME` then holds that session's id.
     const folderOf =
       (name: string): ClientFolder =>
       async (wanted) => {

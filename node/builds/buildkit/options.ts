@@ -103,8 +103,8 @@ export function listWarnings(
   { options }: FrontendRequest,
 ): readonly string[] {
   const hasPolicy = sourcePolicySession !== ''
-  // Refuse builds that have a source policy, unless the context is a URL or standard input. For
-  // those contexts, buildx reports a policy even when there is none, so they only get a warning.
+  // Source policies are not supported, so refuse a build that has one. If the context is a URL or
+  // standard input, only warn. For those contexts, buildx reports a policy even when there is none.
   if (hasPolicy && !options.has('context')) throw needsBuildKit('policies for builds')
   return [
     ...(hasPolicy ? ['if this build has a policy, this node does not check it'] : []),

@@ -22,8 +22,8 @@ import { newNodeImage } from '../../../test/images.ts'
 const FOLDER = 2 ** 31
 const LINK = 2 ** 27
 /**
- * The modification time 1,700,000,000 s, in nanoseconds, encoded as protobuf field 6 of a file's
- * metadata.
+ * A file's modification time as the client encodes it: protobuf field 6, in nanoseconds. The value
+ * is 1,700,000,000 seconds after the Unix epoch.
  */
 const TIME = Buffer.from('308080a8b1e39fe7cb17', 'hex')
 

@@ -32,9 +32,9 @@ const CAPABILITIES = [
   ...['frontend.inputs', 'gateway.solve.evaluate', 'gateway.evaluate'],
 ].map((id) => ({ id, enabled: true }))
 /**
- * These LLB capabilities are advertised only to get past buildx's policy check. If the context is a
- * URL, buildx first sends an LLB request to look for a policy file at that URL. If it finds none,
- * it builds without a policy.
+ * LLB is BuildKit's low-level build format. This server advertises these LLB capabilities only to
+ * get past buildx's policy check. If the build context is a URL, buildx first sends an LLB request
+ * to look for a policy file there. If there is no such file, it builds without a policy.
  */
 const LLB_CAPABILITIES = [
   ...['file.base', 'source.http', 'source.git', 'source.git.fullurl', 'source.git.subdir'],
@@ -61,8 +61,8 @@ export class BuildKitServer implements BuildKitApi {
   constructor(options: BuildKitOptions) {
     this.#options = options
     const serving: ServiceOptions = {
-      // Admit every call, because the HTTP server checked the client before handing over the
-      // connection.
+      // Allow every gRPC call, because the HTTP server has already checked the client's access
+      // before handing over the connection.
       admit: () => undefined,
       onError: (error, { path }) => options.log.error({ error, path }, 'a call of buildx failed'),
     }
@@ -131,7 +131,8 @@ export class BuildKitServer implements BuildKitApi {
         const id = await (await getJob(call)).build(request, call.signal)
         return { result: { ref: { id, definition: newDefinition(id) } } }
       },
-      // `evaluate` has nothing to do, because the image is already complete when `solve` returns.
+      // BuildKit's `evaluate` call is a no-op here, because the preceding `solve` call has already
+      // built the whole image.
       evaluate: async () => ({}),
       return: async ({ error }, call) => {
         const job = await getJob(call)

@@ -44,8 +44,8 @@ export function exchange(
   const ask = options.transport === 'udp' ? askOverUdp : askOverTcp
   return new Promise((resolve) => {
     const asked: Close[] = []
-    // Packets may get lost. If there are fewer servers than attempts, each server is asked several
-    // times.
+    // Repeat the list of servers, because packets can be lost. If there are fewer servers than
+    // attempts, a server is asked more than once.
     let waiting = [...servers, ...servers, ...servers].slice(0, ATTEMPTS_MAX)
     let failure: Buffer | undefined
     let timer: NodeJS.Timeout | undefined

@@ -9,7 +9,10 @@ import { exchange, type Transport } from './exchange.ts'
 
 const UNDER_WAY_MAX = 512
 const UNDER_WAY_MAX_ASKER = 64
-/** How long a name server is tried last after it fails to answer, in milliseconds. */
+/**
+ * A name server that fails to answer is moved to the end of the server list for this many
+ * milliseconds.
+ */
 const SILENT_MS = 30_000
 
 export type ForwarderOptions = {
@@ -37,7 +40,10 @@ export class Forwarder {
   readonly #exchanges: Map<string, Promise<Buffer | undefined>> = new Map()
   /** The number of unanswered queries per client. */
   readonly #waiting: Map<string, number> = new Map()
-  /** Name servers that recently failed to answer. Each is tried last until the time stored here. */
+  /**
+   * Maps each name server that recently failed to answer to a deadline. Until that deadline, other
+   * servers are tried first.
+   */
   readonly #silent: Map<string, number> = new Map()
 
   constructor(options: ForwarderOptions) {

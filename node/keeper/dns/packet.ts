@@ -91,8 +91,8 @@ export function readQuery(bytes: Buffer): Query | undefined {
     const labels: string[] = []
     let at = HEADER_BYTES
     for (let length = bytes.readUInt8(at); length > 0; length = bytes.readUInt8(at)) {
-      // A label length above 63 marks a DNS compression pointer. A query has no earlier name to
-      // point to, so such a query is invalid.
+      // A label length above 63 marks a DNS compression pointer to an earlier name. This is the
+      // first name in the query, so a pointer is invalid here.
       if (length > LABEL_BYTES_MAX) return undefined
       labels.push(bytes.toString('utf8', at + 1, at + 1 + length))
       at += 1 + length
@@ -226,8 +226,8 @@ export function splitMessages(received: Buffer): {
 }
 
 /**
- * Returns a record's bytes as a plain array of numbers, which is the fastest way to write bytes
- * without a JIT compiler.
+ * Encodes a DNS record as a plain array of byte values. The keeper process runs without a JIT
+ * compiler, and plain arrays are then the fastest way to build bytes.
  */
 function encodeRecord(record: NameRecord): readonly number[] {
   const data = encodeData(record)

@@ -1,7 +1,7 @@
 /**
- * The thread that runs the DNS resolver for tasks. It is separate from the keeper's main thread, so
- * that DNS queries are not served at real-time priority. It loads the name table from a file at
- * startup and whenever the main thread asks.
+ * The thread that runs the DNS resolver for tasks. The main thread of this process (the keeper) has
+ * real-time priority, which DNS queries should not get. This thread loads the table of DNS names
+ * from a file, at startup and whenever the main thread asks.
  */
 import { readFileSync } from 'node:fs'
 import { parentPort, workerData } from 'node:worker_threads'

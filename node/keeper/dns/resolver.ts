@@ -1,8 +1,10 @@
 /**
  * Manages the thread that runs the DNS resolver for tasks. If the thread crashes, it is restarted
- * on the same address and port. The name table is stored in a file, so a new thread or keeper gives
- * the same answers, even while the daemon is down. The table is not parsed here, because that would
- * block the keeper's main thread.
+ * on the same address and port.
+ *
+ * The table of DNS names is stored in a file. The answers therefore survive a restart of the thread
+ * or the keeper process, even while the daemon is down. Only the resolver thread parses the table,
+ * so that the keeper's main thread is not blocked.
  */
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -99,8 +101,8 @@ export class Resolver {
       workerData: start,
     })
     const listening = Promise.withResolvers<number>()
-    // Prevent an unhandled rejection, which would kill the process. `open` awaits this promise when
-    // the resolver thread first starts, but nothing awaits it after a restart.
+    // Prevent an unhandled rejection, which would kill the process. When the resolver thread first
+    // starts, `open` awaits this promise. After the thread restarts, nothing does.
     listening.promise.catch(() => undefined)
     const place = { address, port: listening.promise }
     this.#place = place
@@ -129,8 +131,8 @@ export class Resolver {
   }
 
   /**
-   * Marks the resolver's thread as ended, and releases the callers that wait for it to load new DNS
-   * names. The next thread loads these names at startup.
+   * Cleans up after the resolver's thread has ended. Callers that were waiting for it to load new
+   * DNS names stop waiting, because the next thread will load those names at startup.
    */
   #forgetThread(): void {
     const loads = this.#loads
