@@ -220,8 +220,8 @@ test('operations and reports wait until the changes that they depend on are on d
   host.done('start t1')
   const exit = { taskId: 't1', exitCode: 1, oomKilled: false, error: '', atMs: 0 }
   host.step({ kind: 'exited', exit })
-  // The disk write in progress records the task as "running". The next write records the task's
-  // exit.
+  // Two disk writes are needed. The one already in progress records the task as "running", and the
+  // next one records its exit.
   host.persisted()
   const beforeEnd = host.reported()['t1']
   host.persisted()

@@ -69,8 +69,8 @@ export type AgentInput =
    */
   | { readonly kind: 'not-persisted'; readonly error: string }
   /**
-   * Acknowledges a `networks` output: the requested networks are now configured in the kernel.
-   * `mark` is copied from that output and identifies the request.
+   * Tells the agent that the networks it requested in a `networks` output are now configured in the
+   * kernel. `mark` identifies the request and is copied from that output.
    */
   | { readonly kind: 'networks-held'; readonly mark: AssignmentMark }
   | { readonly kind: 'operation-done'; readonly id: number; readonly result: OperationResult }
@@ -95,31 +95,39 @@ export type AgentInput =
 
 export type AgentOutput =
   /**
-   * `dial`: open a stream to a manager. The caller answers with the input `connected` or
-   * `disconnected`. Each `session` number is used only once. `hangup`: close the stream or stop
-   * connecting. The caller sends no `disconnected` afterwards.
+   * Requests to open or close the stream to a manager:
+   * - `dial`: open a stream. The caller then sends the agent a `connected` or `disconnected` input.
+   *   Each `session` number is used only once.
+   * - `hangup`: close the stream or stop connecting. The caller must not send `disconnected`
+   *   afterward.
    */
   | SessionEffect
   /**
-   * `operation`: make one call to the container runtime. The caller always answers with the input
-   * `operation-done`. Operations of different tasks run at the same time. `cancel`: abort an
-   * operation. The caller sends `operation-done` for a cancelled operation too.
+   * Requests for the container runtime:
+   * - `operation`: make one call to the runtime. Operations for different tasks run concurrently.
+   * - `cancel`: abort an operation.
+   *
+   * The caller must send the agent an `operation-done` input for every operation, even a cancelled
+   * one.
    */
   | Extract<WorkerEffect, { readonly kind: 'operation' | 'cancel' }>
   /**
-   * Run a health check in a container. The caller always answers with the input `probe-done`, even
-   * if the check was cancelled.
+   * Tells the caller to run a health check in a container. The caller must then send the agent a
+   * `probe-done` input, even if the check was cancelled.
    */
   | Extract<WorkerEffect, { readonly kind: 'probe' }>
   /**
-   * Replace the agent's state on disk with `state`. The caller answers with the input `persisted`.
-   * Only one write is in progress at a time.
+   * Tells the caller to write `state` to disk, replacing the agent's saved state. When the write is
+   * done, the caller sends the agent a `persisted` input. Only one write is in progress at a time.
    */
   | { readonly kind: 'persist'; readonly version: number; readonly state: Uint8Array }
   | { readonly kind: 'command'; readonly command: AgentCommand }
   | { readonly kind: 'node-changed'; readonly change: NodeChange }
   | { readonly kind: 'managers-changed'; readonly managers: readonly ManagerAddress[] }
-  /** Configure exactly these networks in the kernel, and remove all other networks of the swarm. */
+  /**
+   * Tells the caller to configure exactly these networks in the kernel, and to remove all other
+   * swarm networks.
+   */
   | ({ readonly kind: 'networks' } & NetworkNews)
   /**
    * The agent has finished shutting down after a `stop` or `leave` input. This is its last output.
@@ -192,8 +200,8 @@ export class Agent {
   #ending: Ending = 'none'
   #setsRefused = 0
   /**
-   * A dirty flag: set by every input or clock tick, so that the next call to `ready()` computes new
-   * outputs.
+   * Set by every input or clock tick. It tells the next call to `ready()` that the outputs must be
+   * recomputed.
    */
   #isDue = false
 
@@ -398,9 +406,9 @@ export class Agent {
   }
 
   #hear({ sequence, mark, ready }: HeartbeatAck): void {
-    // Detect a lost task list. The heartbeat reply contains the version (`mark`) of the last list
-    // that the manager sent. If the agent has only an older version, it opens a new session to get
-    // the full list.
+    // Detect whether a task list from the manager was lost in transit. The heartbeat reply contains
+    // the version (`mark`) of the last list that the manager sent. If the agent's version is older,
+    // open a new session to get the full list.
     if (mark !== undefined && compareMarks(mark, this.#worker.mark) > 0)
       this.#session.reopen('assignments were lost on the way', 'good')
     else if (ready) this.#contact.answered(sequence, this.#worker.isSynced)
@@ -432,8 +440,8 @@ export class Agent {
   }
 
   /**
-   * Adds candidate addresses to the agent's list of managers. Some may be wrong if the sender's
-   * information is outdated.
+   * Merges addresses into the agent's list of managers. The existing entries are kept, because the
+   * new addresses may be outdated.
    */
   #hearOf(managers: readonly ManagerAddress[]): void {
     if (this.#managers.add(managers)) this.#durable.touch()
@@ -465,8 +473,8 @@ export class Agent {
       this.#worker.leave(this.#now.wallMs)
       this.#networks.leave()
     }
-    // Start no new operations while the agent is stopping, because the process would exit before
-    // their results arrive.
+    // Do not start new container operations while the agent is stopping. The process would exit
+    // before they finish.
     if (this.#ending !== 'stopping') this.#work()
     this.#report()
     for (const effect of this.#session.takeEffects()) {

@@ -56,8 +56,9 @@ export function withAddresses(
   const ids = new Map(wanted.map((id, at) => [id, given[at]]))
   return {
     ...container,
-    // Replace network names with ids. A worker learns a network's id only when it gets its first
-    // address on that network. Until then, the container's record may use the network's name.
+    // Replace network names with ids. A worker node learns a network's id only when it receives its
+    // first address on that network. Until then, the container's record may refer to the network by
+    // name.
     endpoints: endpoints.map((endpoint) => {
       return {
         ...endpoint,
@@ -78,8 +79,8 @@ export function withoutAddresses(container: StandaloneContainer): StandaloneCont
 }
 
 /**
- * Returns a copy of the task without the networks where it has no address yet. The container
- * runtime needs an address to connect a container to a network.
+ * Returns a copy of the task that lists only the networks on which it already has an address. The
+ * container runtime cannot connect a container to a network without an address.
  */
 export function withJoined(task: Task): Task {
   return { ...task, networks: task.networks.filter(({ addresses }) => addresses.length > 0) }

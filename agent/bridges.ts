@@ -1,7 +1,8 @@
 /**
- * Local networks (drivers `bridge` and `macvlan`), which users create on one node for standalone
- * containers. The host configures a local network like an overlay network that has no other nodes.
- * These pure functions choose subnets and addresses, and list the endpoints of each network.
+ * Pure functions for local networks (drivers `bridge` and `macvlan`), which users create on one
+ * node for standalone containers. The functions choose subnets and addresses, and list each
+ * network's endpoints. The host configures a local network as if it were an overlay network with
+ * only one node.
  */
 import { defined } from '../lib/assert.ts'
 import {
@@ -132,8 +133,8 @@ export function newBridgeAddresses(
 }
 
 /**
- * Whether `container` already has the IPv4 or IPv6 address that a user requested for another
- * container.
+ * Whether `container` already uses one of the addresses in `wanted`, which a user requested for
+ * another container.
  */
 export function holdsAddress(
   container: StandaloneContainer,
@@ -166,8 +167,8 @@ function chooseAddress(ipam: IpamConfig, used: ReadonlySet<string>): string {
   const range = getSubnet(ipam.range || ipam.subnet)
   const reserved = listReserved(ipam)
   const subnet = getSubnet(ipam.subnet)
-  // Never allocate the first or last address of the subnet. This rule does not apply to the first
-  // and last address of a smaller `range` inside the subnet.
+  // Never allocate the subnet's first or last address. If `range` is only part of the subnet, the
+  // range's own first and last addresses can be allocated.
   const ends = [0, sizeOf(subnet) - 1].map((at) => formatAddress(addressAt(subnet, at)))
   for (let at = 0; at < sizeOf(range); at++) {
     const address = formatAddress(addressAt(range, at))

@@ -19,8 +19,9 @@ export class Dependencies {
   #arrived = new Map<string, Content>()
   /**
    * Ids of secrets and configs that the managers have withdrawn, but that a local task still needs
-   * in order to start. The managers withdraw them when the task is reported as started. That report
-   * can be wrong, for example if it came from a clone of this node's virtual machine.
+   * in order to start. This can happen because the managers withdraw them as soon as the task is
+   * reported as started. Such a report can be wrong, for example if it came from a clone of this
+   * node's virtual machine.
    */
   #unwanted: Set<string> = new Set()
 
@@ -45,8 +46,9 @@ export class Dependencies {
   }
 
   /**
-   * Applies an accepted update to this node's task assignments. A secret or config that the
-   * managers no longer list is removed once no local task is waiting for it.
+   * Updates the stored secrets and configs after the agent accepts new task assignments. Those that
+   * the managers no longer list are marked for removal. They are removed once no local task needs
+   * them to start.
    */
   accept({ full, dependencyIds, removedDependencyIds }: Assignments): void {
     for (const id of full ? this.#held.keys() : removedDependencyIds) this.#unwanted.add(id)

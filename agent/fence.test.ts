@@ -1,7 +1,7 @@
 /**
- * Scenario tests for an agent that has lost contact with the managers: which tasks it stops on its
- * own and when, and how a restarted agent determines the time since the last contact
- * (docs/disconnect.md).
+ * Scenario tests for an agent that has lost contact with the managers (docs/disconnect.md). They
+ * check which tasks the agent stops on its own, and when. They also check how a restarted agent
+ * determines the time since the last contact.
  */
 import { expect, test } from 'vitest'
 import { decodeAgentState } from '../proto/gen/agent.ts'
@@ -58,8 +58,8 @@ test('only a limited task is stopped when the last answered heartbeat is too old
   live(host, 10_000, (each) => each.answer())
   const { nowMs } = host
 
-  // The disconnect timer may already be running for up to one heartbeat period. It started when the
-  // agent sent the last heartbeat that got an answer.
+  // Stop one heartbeat period short of the disconnect timeout. The timeout counts from the last
+  // answered heartbeat, which may have been sent up to one period ago.
   live(host, STOP_AFTER_MS - 3_000)
   const before = host.underway()
   live(host, 3_000)
@@ -143,7 +143,7 @@ test('the first set counts as a contact at the time of the hello', () => {
 })
 
 test('a daemon without a record of earlier contacts does not stop wanted tasks that run', () => {
-  // The agent has lost its saved state, but its task's container is still running.
+  // The agent starts without saved state, and finds the task's container still running.
   const host = new Host({ containers: [container('t1', 'running')] })
   host.run()
 

@@ -74,7 +74,10 @@ export type Now = {
 
 export type ProbeResult =
   | ProbeOutcome
-  /** The check could not be run. It counts as a failed check unless the error is only temporary. */
+  /**
+   * The health check could not be run. This counts as a failed check, unless the error is
+   * temporary.
+   */
   | { readonly kind: 'failed'; readonly error: SwarmError }
 
 /**
@@ -159,8 +162,8 @@ function judgeFailure(
 }
 
 /**
- * Schedules the next check for one interval from now, or for the end of the container's start
- * period if that comes first.
+ * Schedules the next check for one interval from now. While the container is starting, the start
+ * interval is used instead, and the check is due no later than the end of the start period.
  */
 function rest(watch: Watch, nowMs: number): Watch {
   const { check, health, schedule: times } = watch

@@ -1,6 +1,6 @@
 /**
  * Tests which events an agent counts as contact with the managers, and which timestamp each contact
- * gets. Also tests which contacts survive a restart of the agent's process.
+ * gets. Also tests when the last contact time survives a restart of the agent.
  */
 import { expect, test } from 'vitest'
 import { ManagerContact } from './manager-contact.ts'

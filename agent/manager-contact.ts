@@ -1,7 +1,7 @@
 /**
  * ManagerContact: records when the managers last confirmed that this node is ready. When the leader
- * answers a heartbeat, the heartbeat's send time (on the host's clock) becomes the last contact
- * time. Answers count only after the node has received its current task list. Before that, the node
+ * answers a heartbeat, the time at which the node sent that heartbeat becomes the last contact
+ * time. Answers count only after the node has received its current task list. Until then, the node
  * cannot know whether its tasks have been replaced.
  *
  * A task's spec can limit how long the task may run without contact (`Disconnect.stop_after_ms`).
@@ -16,9 +16,9 @@ import type { Contact as SavedContact } from '../proto/gen/agent.ts'
  */
 const WAITING_MAX = 16
 /**
- * Limits how far the last contact time on disk may lag behind the one in memory. Allowing a lag
- * saves disk writes. The limit is the shortest disconnect timeout (`stop_after_ms`) of any local
- * task, divided by this number.
+ * To save disk writes, the last contact time on disk is allowed to lag behind the one in memory.
+ * The maximum lag is the shortest disconnect timeout (`stop_after_ms`) of any local task, divided
+ * by this number.
  */
 const SAVED_PART = 6
 
@@ -37,8 +37,8 @@ export class ManagerContact {
   /** The send time of each heartbeat in the current session, keyed by sequence number. */
   #sent = new Map<number, number>()
   /**
-   * The time of a manager contact that does not count yet. It becomes the last contact time when
-   * the node receives its task list in this session.
+   * The time of a manager contact that happened before the node received its task list in this
+   * session. Once the task list arrives, this becomes the last contact time.
    */
   #pendingMs: number | undefined
 
@@ -55,8 +55,8 @@ export class ManagerContact {
 
   /**
    * Records the start of a manager session and discards the previous session's heartbeats. `bootMs`
-   * is the current time since boot. This time counts as a contact once the node's task list
-   * arrives. The list proves that the leader has registered the node.
+   * is the current time since boot. It becomes the last contact time once the node's task list
+   * arrives, because the list proves that the leader has registered the node.
    */
   restart(bootMs: number): void {
     this.#sent.clear()
@@ -73,8 +73,9 @@ export class ManagerContact {
   }
 
   /**
-   * Records that the leader answered a heartbeat and considers the node ready. `isTold` is true if
-   * the node has received its current task list in this session.
+   * Records that the leader answered a heartbeat and considers the node ready. `isTold` says
+   * whether the node has received its current task list in this session. The answer counts as a
+   * contact only once that list has arrived.
    */
   answered(sequence: number, isTold: boolean): void {
     const sentMs = this.#sent.get(sequence)
@@ -106,8 +107,8 @@ export class ManagerContact {
   }
 
   /**
-   * Whether the last contact time on disk is too old and must be rewritten. `stopAfterMs` is the
-   * shortest disconnect timeout among this node's tasks.
+   * Whether the last contact time on disk lags too far behind and must be rewritten. `stopAfterMs`
+   * is the shortest time that any local task may run without manager contact.
    */
   isStale(stopAfterMs: number): boolean {
     if (this.#lastMs === undefined) return false

@@ -84,8 +84,9 @@ test('each manager is dialled once in a round', () => {
 })
 
 /**
- * Simulates failed connection attempts at `nowMs` and returns the managers tried, in order. A round
- * ends when every known manager has failed once. The last entry of each round ends in `|`.
+ * Simulates `rounds` rounds of failed connection attempts at `nowMs`, and returns the addresses
+ * tried, in order. A round ends when every known manager has failed once. In the result, `|` marks
+ * the end of each round.
  */
 function dialInVain(managers: Managers, rounds: number, nowMs: number): readonly string[] {
   const random = newSeededRandom(3)

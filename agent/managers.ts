@@ -1,19 +1,20 @@
 /**
  * Managers: keeps an agent's list of known managers and picks the next one to connect to. Each
- * manager has a weight, a moving average of past connection results (as in SwarmKit). The choice
- * favors high weights, but is random in order to spread the agents across the managers.
+ * manager has a weight, a moving average of past connection results (as in SwarmKit). The choice is
+ * random, to spread the agents across the managers, but favors high weights.
  *
- * Attempts are made in rounds: no manager is retried until all the others have failed. So even if
- * only one manager is left, the agent finds it before the node is declared down. If no current
- * manager answers, the agent ends each round by trying a former manager. That node may have been
- * promoted again, or may know the current managers.
+ * Attempts are made in rounds: no manager is retried until all the others have failed too. So even
+ * if only one manager is reachable, the agent finds it before the agent's node is declared down. If
+ * no current manager answers, the agent ends each round by trying a former manager. The former
+ * manager may have been promoted again, or may know the current managers.
  */
 import type { Random } from '../lib/random.ts'
 import type { ManagerAddress } from '../proto/gen/dispatcher.ts'
 
 /**
- * The score of a successful connection attempt. The agent prefers managers with a high weight.
- * After each attempt, it sets the manager's weight to the average of the old weight and the score.
+ * The score of a successful connection attempt. Each manager has a weight, and the agent prefers
+ * managers with high weights. After each attempt, the new weight is the average of the old weight
+ * and the attempt's score.
  */
 const GOOD_WEIGHT = 10
 const BAD_WEIGHT = -10
@@ -23,8 +24,9 @@ const MANAGERS_MAX = 64
 const FORMER_MAX = 16
 /**
  * How long all current managers must be unreachable before the agent also tries former managers. By
- * then the node has been declared down, so a wasted attempt does no harm. An attempt count would be
- * a poor limit, because one attempt to reach a powered-off host takes many seconds.
+ * that time the node has already been declared down, so a wasted attempt does no harm. The limit is
+ * a duration and not a number of attempts, because a single attempt can take many seconds if the
+ * host is powered off.
  */
 const FORMER_AFTER_MS = 20_000
 
@@ -65,8 +67,8 @@ export class Managers {
   }
 
   /**
-   * Replaces the list of current managers. Known addresses keep their weight, which reflects past
-   * connection successes. An empty list is ignored.
+   * Replaces the list of current managers. An empty list is ignored. A manager that was already
+   * listed keeps its weight, which rates how well past connections to it went.
    */
   replace(managers: readonly ManagerAddress[]): void {
     if (managers.length === 0) return

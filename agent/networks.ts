@@ -1,9 +1,9 @@
 /**
  * Networks: holds a table for every network that this node needs. A table lists the network's tasks
  * and services with their addresses. Managers send the tables along with the node's task list
- * (docs/overlay.md). After each change, the agent outputs all tables, so that they can be applied
- * to the kernel. The first output waits for a complete task list from the managers. Until then, the
- * kernel keeps the previous daemon's configuration.
+ * (docs/overlay.md). After each change, the agent passes all tables on to be applied to the kernel.
+ * After a restart, the agent first waits for a complete task list from the managers. Until it
+ * arrives, the kernel keeps its existing configuration.
  */
 import { ZERO_MARK } from '../proto/assignment-mark.ts'
 import type { AssignmentMark, Assignments } from '../proto/gen/dispatcher.ts'
@@ -14,8 +14,9 @@ import { changeTable } from './network/network-table.ts'
 import type { ToldNetworks } from './runtime/runtime.ts'
 
 /**
- * An update to the networks that the kernel should have. `told` is the new set of networks. `mark`
- * is the version of the manager message that caused the update. Newer messages have higher marks.
+ * A request to update the networks that are configured in the kernel. `told` is the new set of
+ * networks. `mark` is the version of the manager message that caused the update, and increases with
+ * newer messages.
  */
 export type NetworkNews = { readonly told: ToldNetworks; readonly mark: AssignmentMark }
 
@@ -23,8 +24,8 @@ export class Networks {
   readonly #nodeId: string
   #tables: ReadonlyMap<string, NetworkTable> = new Map()
   /**
-   * The version (epoch and log index) of the latest network change that is still pending. Undefined
-   * if `take` has already returned all changes.
+   * The version (epoch and log index) of the latest network change that `take` has not returned
+   * yet. Undefined if there is no such change.
    */
   #news: AssignmentMark | undefined
 
@@ -57,8 +58,8 @@ export class Networks {
 
   /**
    * Returns the networks that the kernel should have, or undefined if no network table has changed
-   * since the last call. The result also depends on `tasks`. A new task is never missed, because it
-   * always changes the tables of its networks.
+   * since the last call. The result also includes the DNS and link settings of `tasks`. New tasks
+   * need no separate check, because adding a task always changes the tables of its networks.
    */
   take(tasks: () => Iterable<Task>): NetworkNews | undefined {
     const mark = this.#news

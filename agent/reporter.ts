@@ -29,8 +29,8 @@ export class Reporter {
   }
 
   /**
-   * Queues a status, replacing any older status for the same task. It is sent even if it is a
-   * duplicate, because the managers may have lost the earlier one.
+   * Queues a task's status, replacing any older queued status for that task. The status is sent
+   * even if an identical one was sent before, because the managers may have lost it.
    */
   note(taskId: string, status: TaskStatus): void {
     this.#sent?.statuses.delete(taskId)

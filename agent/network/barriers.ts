@@ -1,8 +1,8 @@
 /**
- * Finds other programs' firewall chains that drop traffic the swarm needs. An accept rule in
- * tsswarm's own table does not help, because a packet must pass through every program's table. The
- * code traces sample packets through the rules. If it cannot evaluate a rule, it assumes that the
- * packet passes, so it reports only chains that are certain to drop the traffic.
+ * Finds other programs' firewall chains that drop traffic the swarm needs. tsswarm cannot override
+ * them with an accept rule, because a packet must pass every program's table. The code traces
+ * sample packets through the rules, and reports only chains that are certain to drop them. If it
+ * cannot evaluate a rule, it assumes that the packet passes.
  */
 import type { Barrier, Traffic } from '../../proto/gen/container-streams.ts'
 
@@ -136,8 +136,8 @@ function fitsMatch(
 ): 'yes' | 'no' | 'maybe' {
   const known = findValue(key, packet)
   const isInterface = key === 'iifname' || key === 'oifname'
-  // If a sample packet has no interface name, it travels to or from another machine. Such a packet
-  // uses neither loopback nor a task's interface (`ts…`), so it cannot match those names.
+  // A sample packet with no interface name represents traffic to or from another machine. Such
+  // traffic never matches a rule for loopback or for a task's interface (`ts…`).
   const isElsewhere = isInterface && values.every((value) => /^(?:lo$|ts)/.test(value))
   if (known === undefined && !isElsewhere) return 'maybe'
   const isThere = known !== undefined && values.some((value) => includes(value, known))

@@ -1,9 +1,9 @@
 /**
  * Selects the host interfaces that must not forward packets to each other. Tasks need the
- * `ip_forward` sysctl, which turns the host into a router for every machine that can reach it. If
- * `ip_forward` was off before tsswarm needed it, firewall rules block forwarding between the
- * existing interfaces. If it was already on, nothing is blocked. Interfaces added later, for
- * example by Docker or a VPN, are never restricted.
+ * `ip_forward` sysctl, but it also lets any neighboring machine use the host as a router. So if
+ * tsswarm has to turn `ip_forward` on, it adds firewall rules that block forwarding between the
+ * host's existing interfaces. If `ip_forward` was already on, nothing is blocked. Interfaces added
+ * later, for example by Docker or a VPN, are never restricted.
  */
 import type { KernelView } from './kernel.ts'
 import { formatSet } from './nft-table.ts'
@@ -17,9 +17,9 @@ export type ClosedLinks = {
 export const NONE_CLOSED: ClosedLinks = { links: [], bridges: [] }
 
 /**
- * Returns the interfaces that must stay isolated from each other after tsswarm turns on
- * `ip_forward`. Returns none if `ip_forward` is already on. Must be called before tsswarm
- * configures its first network.
+ * Returns the host's interfaces that must stay isolated from each other after tsswarm turns on
+ * `ip_forward`. If `ip_forward` is already on, the host already routes between them, so the result
+ * is empty. Must be called before tsswarm configures its first network.
  */
 export function findClosedLinks({
   isForwarding,

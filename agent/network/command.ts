@@ -60,9 +60,9 @@ export function runLines(argv: readonly string[], lines: readonly string[]): Run
 
 /**
  * Returns the `ip link` arguments that set a link's name and interface index inside a task's
- * namespace. Programs list links in index order, so the index is derived from `place`, the link's
- * position. The lowest indexes are skipped, because some kernels use them for tunnel devices in
- * every namespace.
+ * namespace. The index is derived from `place`, the link's position, so that programs list the
+ * links in that order. The lowest indexes are skipped, because some kernels use them for tunnel
+ * devices in every namespace.
  */
 export function formatTaskEnd(place: number, name: string = taskLinkName(place)): string {
   return `name ${name} index ${FIRST_INDEX + place}`

@@ -1,10 +1,10 @@
 /**
  * Converts network changes into host commands: `ip -batch`, `nft -f`, `conntrack`, `iptables` and
  * sysctl writes. The keeper, a helper process, runs them in order. Links are created in three
- * batched steps. For twenty links, this takes 150 ms instead of 600 ms.
+ * batched steps. Batching cuts the time for twenty links from 600 ms to 150 ms.
  *
  * Each task has a link to the host, configured as follows:
- * - The task's end has a /32 address and reaches the gateway through a link route.
+ * - The task's end has a /32 address and reaches the gateway through a link-scope route.
  * - The host's end has a route to that address and rejects all other source addresses.
  * - Each end has a static neighbor entry for the other, so ARP is not needed.
  * - MACs are set when the link is created, because udev would otherwise replace them.
@@ -43,9 +43,9 @@ const CONFINED = 'confined'
  */
 const ON_BRIDGE = 'bridge'
 /**
- * The id of a second routing table in a task's namespace. A task on a macvlan network needs it,
- * because that task's default route bypasses the host. If a request came through the host, this
- * table sends the reply back the same way.
+ * The id of a second routing table in a task's namespace. It routes replies back through the host
+ * if the request came through the host. A task on a macvlan network needs this, because its default
+ * route bypasses the host.
  */
 const ROUTES = '100'
 
@@ -84,9 +84,9 @@ export function formatChange(
     case 'flush-backends': {
       const lines = change.addresses.map((address) => `-D -p udp --reply-src ${address}`)
       const conntrack = [...inNamespace(change.namespace), 'conntrack']
-      // `conntrack` before version 1.4.7 cannot read commands from stdin. If there is only one
-      // command, pass it as arguments, which works with every version. A rolling update rarely
-      // needs more than one.
+      // Pass a single command as arguments, because `conntrack` before version 1.4.7 cannot read
+      // commands from stdin. This covers most rolling updates, which usually remove one task at a
+      // time.
       return lines.length === 1
         ? [tryRun([...conntrack, ...lines.join().split(' ')])]
         : [tryRun([...conntrack, '--load-file', '-'], joinLines(lines))]
@@ -130,9 +130,9 @@ export function formatHostSides(changes: readonly LinkChange[]): RunCommand {
 }
 
 /**
- * Step 2 of link creation, run once per link: restricts the link's source addresses and configures
- * the task's end. DNS queries use this link too, even though the task sends them to a loopback
- * address.
+ * Step 2 of link creation, run once per link. It configures the task's end of the link, and makes
+ * the host reject spoofed source addresses. It also routes the task's DNS queries over this link,
+ * even though they are sent to a loopback address.
  */
 export function formatTaskSide(change: LinkChange): readonly NetworkCommand[] {
   const { link, namespace, place, address, gateway, lans } = change
@@ -144,8 +144,8 @@ export function formatTaskSide(change: LinkChange): readonly NetworkCommand[] {
     `link set ${taskLink} up`,
     `neighbour replace ${gateway} lladdr ${macsOf(address).hostMac} dev ${taskLink} nud permanent`,
     `route add ${gateway}/32 dev ${taskLink} scope link src ${address}`,
-    // Add the route to the node's DNS resolver only if the task is on a network. A standalone
-    // container always gets the route, because it can join a network later.
+    // Add a route to the node's DNS resolver, unless the task is on no network. Standalone
+    // containers always get the route, because they can join a network later.
     ...(place === 0 && !isStandaloneId(change.taskId)
       ? []
       : [`route add ${RESOLVER_ADDRESS}/32 dev ${taskLink} src ${address} table local`]),
@@ -161,16 +161,17 @@ export function formatTaskSide(change: LinkChange): readonly NetworkCommand[] {
 }
 
 /**
- * Returns the commands that create a task's default route through the host. If the task is on a
- * macvlan network, its main default route uses that network instead. The route through the host
- * then carries only replies from the task's published ports.
+ * Returns the commands that create a task's default route through the host. A task on a macvlan
+ * network has its default route on that network instead. For such a task, the route through the
+ * host is used only for replies on its published ports.
  */
 function formatWayOut(change: LinkChange, taskLink: string): readonly string[] {
   const { address, gateway, isConfined, lans } = change
   const route = `default via ${gateway} dev ${taskLink} src ${address}`
-  // A task whose networks are all internal gets no default route, because it is allowed to send
-  // only DNS queries to the host. A standalone container always gets the route, because it can join
-  // a non-internal network later. Until it does, the host's firewall restricts its traffic.
+  // Skip the default route if all of the task's networks are internal. Such a task may send nothing
+  // but DNS queries through its link to the host. Standalone containers always get the route,
+  // because they can join a non-internal network later. Until then, the host's firewall restricts
+  // their traffic.
   if (isConfined && !isStandaloneId(change.taskId)) return []
   if (lans.length === 0) return [`route add ${route}`]
   return [`rule add from ${address} lookup ${ROUTES}`, `route add ${route} table ${ROUTES}`]
@@ -211,9 +212,9 @@ export function parseMark(alias: string): Pick<TaskLink, 'taskId' | 'isConfined'
 }
 
 /**
- * Returns the MACs for both ends of a task's link to the host. The last four bytes are the task's
- * IP address. The first byte is 02 for the task's end and 06 for the host's end, both of which mark
- * a locally administered MAC.
+ * Returns the MACs for both ends of a task's link to the host. The last four bytes of each MAC are
+ * the task's IP address. The first byte is 02 for the task's end and 06 for the host's end. Both
+ * values denote a locally administered MAC.
  */
 function macsOf(address: string): { readonly taskMac: string; readonly hostMac: string } {
   const taskMac = bridgeMacOf(address) ?? ''

@@ -1,7 +1,11 @@
 /**
- * Checks a network's state on this node against the expected state. It compares the agent's
- * endpoint table with the managers' table, and the kernel's configuration with the agent's plan. A
- * difference shows whether the agent or the kernel is out of date (docs/doctor.md).
+ * Compares a network's actual state on this node with the expected state (docs/doctor.md). There
+ * are two comparisons:
+ * - The agent's endpoint table against the managers' table. A difference means that the agent is
+ *   out of date.
+ * - The kernel's configuration against the agent's plan. A difference means that the kernel is out
+ *   of date.
+ *
  * `node/host/diagnosis.ts` reads the kernel's configuration.
  */
 import { macOf } from '../../lib/mac.ts'
@@ -87,8 +91,8 @@ export function readVirtualIps(listed: string): VirtualIps {
       map.split(',').map((pair) => pair.replace(/^\s*\d+ : /, '').trim()),
     )
   const led = new Map<string, readonly string[]>()
-  // Read the virtual IPs from the rule that rejects connections, because it is the only rule that
-  // includes virtual IPs without backends.
+  // Read the list of virtual IPs from the rule that rejects connections. The other rules leave out
+  // virtual IPs that have no backends.
   for (const [, set = ''] of listed.matchAll(/ip6? daddr (\{[^}]*\}|\S+) jump refuse/g))
     for (const [address] of set.matchAll(/[0-9a-f.:]+/g)) led.set(address, [])
   for (const [, address = '', chain = ''] of listed.matchAll(

@@ -25,7 +25,8 @@ export function listTouched(changes: readonly NetworkChange[]): ReadonlySet<stri
 
 /**
  * Merges the result of a kernel scan (`read`) with the network state that the agent has configured
- * (`changed`). If the agent changed an object during the scan, the state in `changed` wins.
+ * (`changed`). For objects that the agent changed during the scan, the scan may be outdated, so
+ * `changed` takes precedence.
  */
 export function joinKnown(
   read: KnownNetwork,
@@ -49,9 +50,9 @@ export function joinKnown(
 }
 
 /**
- * Whether the daemon changed a network object during a scan of the kernel. The scan found the
- * object half-created, and `part` is the change that would remove it. An object that changed during
- * the scan may be complete by now, so it must be kept.
+ * Whether the daemon changed a network object while the kernel was being scanned. `part` is a
+ * cleanup change for an object that the scan found half-created. If the daemon was still creating
+ * the object, it may be complete by now and must not be removed.
  */
 export function isTouched(part: NetworkChange, touched: ReadonlySet<string>): boolean {
   return [...listTouched([part])].some((name) => name !== '' && touched.has(name))

@@ -1,11 +1,11 @@
 /**
- * Computes the changes that bring the kernel's network state in line with a plan, in the order in
- * which they must be made. Consecutive changes of the same kind can be batched. A plan that is
- * already applied yields no changes.
- *
- * Firewall rules come first, so that no network link is ever unprotected. Removals come next, so
- * that an address can move from one task to another. Then come the namespaces of the networks
- * (segments), and finally the links that connect tasks to them.
+ * Computes the changes that bring the kernel's network state in line with a plan. A plan that is
+ * already applied yields no changes. Consecutive changes of the same kind can be batched. The
+ * changes must be made in this order:
+ * - Firewall rules, so that no network link is ever unprotected.
+ * - Removals, so that an address can move from one task to another.
+ * - The namespace of each network (called a segment).
+ * - The links that connect tasks to those namespaces.
  */
 import { isStandaloneId } from '../../proto/standalone-id.ts'
 import { SANDBOX } from './ingress.ts'
@@ -51,8 +51,8 @@ export type KnownNetwork = {
    */
   readonly bareTaskIds: ReadonlySet<string>
   /**
-   * The tasks' gateway address, as found on the host's loopback interface. Empty if the address is
-   * missing there, or if IP forwarding is off.
+   * The gateway address for tasks that is currently assigned to the host's loopback interface.
+   * Empty if the address is not assigned, or if IP forwarding is off.
    */
   readonly gateway: string
   /**
@@ -103,8 +103,8 @@ export type NetworkChange =
       readonly isWanted: boolean
     }
   /**
-   * Flushes the conntrack entries of a published UDP port. An entry ties a client to the old
-   * backend, even if that client has never received a reply.
+   * Flushes the conntrack entries of a published UDP port. Otherwise existing clients would keep
+   * sending to the port's old backend, even if it has never replied to them.
    */
   | { readonly kind: 'flush-udp'; readonly publishedPort: number }
   /**
@@ -119,8 +119,8 @@ export type NetworkChange =
   /** Creates a network namespace with a bridge for one swarm network. */
   | { readonly kind: 'add-segment'; readonly namespace: string }
   /**
-   * Configures the routing and the bridge's firewall rules in a network's namespace. This change
-   * also applies to an existing namespace if another version of tsswarm configured it.
+   * Configures routing and the bridge's firewall rules in a network's namespace. Also used to
+   * update a namespace that another version of tsswarm configured.
    */
   | {
       readonly kind: 'set-up-segment'
@@ -130,8 +130,8 @@ export type NetworkChange =
     }
   | { readonly kind: 'remove-segment'; readonly namespace: string }
   /**
-   * Replaces the network's VXLAN device with a new one, which has no forwarding entries for other
-   * nodes yet.
+   * Replaces the network's VXLAN device. The new device starts with no forwarding entries for other
+   * nodes.
    */
   | {
       readonly kind: 'set-tunnel'
@@ -160,14 +160,14 @@ export type NetworkChange =
   | MarkChange
   | LanLinkChange
   /**
-   * Removes the VLAN links in the given interface group. Other programs' links are never in a
-   * tsswarm group.
+   * Removes the VLAN links in the given interface group (`ip link … group`). Only links that
+   * tsswarm created are in this group, so other programs' links are not affected.
    */
   | { readonly kind: 'remove-vlan'; readonly group: number }
 
 /**
- * Changes the interface alias (ifalias) of a task's link to the host. After a restart, the daemon
- * uses the alias to determine which firewall rules the task needs.
+ * Changes the interface alias (ifalias) of a task's link to the host. The alias stores the task's
+ * network settings, so that a restarted daemon can determine which firewall rules the task needs.
  */
 export type MarkChange = Pick<
   LinkChange,
@@ -202,8 +202,8 @@ export type RemovedLink = {
   readonly kind: 'remove-link'
   readonly link: string
   /**
-   * The task's network namespace, which is removed together with the network link. Empty if the
-   * link exists without a namespace.
+   * The task's network namespace, which is removed together with the network link. Empty if only
+   * the link exists and there is no namespace to remove.
    */
   readonly namespace: string
 }
@@ -222,8 +222,8 @@ export type EndpointsChange = {
 }
 
 /**
- * Creates a link between a task and a network's namespace. The end in the network's namespace
- * reuses the name of the task's link to the host.
+ * Creates a link between a task and a network's namespace. Inside the network's namespace, the new
+ * interface has the same name as the task's interface on the host.
  */
 export type SegmentLinkChange = {
   readonly kind: 'add-segment-link'
@@ -240,8 +240,8 @@ export type LanLinkChange = {
   readonly namespace: string
   readonly network: LanLink
   /**
-   * The interface group (`ip link … group`) to put the macvlan link's parent in. It is used only if
-   * the parent is a VLAN link that does not exist yet.
+   * The interface group (`ip link … group`) for the macvlan link's parent interface. Used only if
+   * the parent is a VLAN link that has to be created first.
    */
   readonly group: number
   readonly isWayOut: boolean
@@ -272,8 +272,8 @@ export function diffNetwork(known: KnownNetwork, plan: NetworkPlan): readonly Ne
 
 /**
  * Returns the expected kernel state after a plan has been applied. If a change failed in a
- * namespace, that namespace's nftables table may be wrong. The table's version is then recorded as
- * unknown, so that the table is rewritten.
+ * namespace, that namespace's nftables table may be wrong. The result omits the versions of such
+ * tables, so that they are written again.
  */
 export function knowPlan(
   plan: NetworkPlan,
@@ -325,7 +325,8 @@ export function removeNetwork(
 /**
  * Whether tsswarm may turn off packet forwarding on the host. Forwarding must stay on in two cases:
  * - It was already on before tsswarm needed it.
- * - Other programs have added interfaces since tsswarm turned it on, and might rely on it.
+ * - Another program has added an interface since tsswarm turned forwarding on. That program might
+ *   depend on forwarding.
  */
 function isForwardingOurs({ hash, closedLinks }: NetworkPlan, names: readonly string[]): boolean {
   const known = new Set(['lo', ...closedLinks.links])
@@ -423,8 +424,9 @@ function addSegmentLinks(known: KnownNetwork, plan: NetworkPlan): readonly Segme
 }
 
 /**
- * Returns changes that update the alias of a link to the host. The alias records which firewall
- * rules a container needs, so it can change when a standalone container joins or leaves a network.
+ * Returns changes that update the interface aliases of standalone containers' links to the host. An
+ * alias records which firewall rules the container needs. Those rules can change when the container
+ * joins or leaves a network.
  */
 function setMarks(known: KnownNetwork, plan: NetworkPlan): readonly MarkChange[] {
   return plan.links
@@ -487,8 +489,8 @@ function removeVlans(known: readonly number[], plan: NetworkPlan): readonly Netw
 }
 
 /**
- * Returns an interface group id (`ip link … group`) for each VLAN that tasks use. A VLAN link is a
- * member of its group only if tsswarm created the link.
+ * Returns an interface group id (`ip link … group`) for each VLAN that tasks use. tsswarm puts the
+ * VLAN links that it creates into these groups, to tell them apart from other programs' links.
  */
 function listVlanGroups({ hash, links }: NetworkPlan): readonly number[] {
   const parents = new Set(listLans(links).map(({ lan }) => lan.parent))
@@ -498,8 +500,8 @@ function listVlanGroups({ hash, links }: NetworkPlan): readonly number[] {
 }
 
 /**
- * Returns the changes that write the nftables tables of the networks' namespaces. If a namespace is
- * created again, its table is written too, even if the rules have not changed.
+ * Returns the changes that write the nftables table in each network's namespace. A table is written
+ * if its rules have changed, or if its namespace is new or is being recreated.
  */
 function setSegmentTables(known: KnownNetwork, plan: NetworkPlan): readonly NetworkChange[] {
   const there = new Set(known.segments.map(({ networkId }) => networkId))
@@ -631,8 +633,8 @@ function includesLink(links: readonly TaskLink[], link: TaskLink): boolean {
 }
 
 /**
- * Returns the entry in `links` with the same task and address as `link`. The MTU is ignored,
- * because an existing link keeps its original MTU.
+ * Returns the entry in `links` with the same task and address as `link`. MTUs are not compared,
+ * because the MTU of an existing link is never changed.
  */
 function findLink(links: readonly TaskLink[], link: TaskLink): TaskLink | undefined {
   return links.find((each) => each.taskId === link.taskId && each.address === link.address)

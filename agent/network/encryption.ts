@@ -1,12 +1,12 @@
 /**
- * Computes the commands that set up WireGuard tunnels ("paths") between nodes. The tunnels carry
- * the packets of encrypted networks (docs/encryption.md). The WireGuard links live in a separate
- * namespace, and packets from outside can enter it only through these links. In this namespace,
- * each node has one address and a route to every other node.
+ * Computes the commands that set up WireGuard tunnels (called "paths" in the code) between nodes.
+ * The tunnels carry the packets of encrypted networks (docs/encryption.md). The WireGuard links are
+ * in a separate namespace, which outside packets can enter only through these links. In that
+ * namespace, each node has one address and a route to every other node.
  *
- * A link has only one private key, so a key rotation creates a second link. The route to a node
- * moves to the new link once the two nodes have exchanged packets over it. The old link is removed
- * only when no route uses it, so no packet is lost.
+ * A WireGuard link has only one private key, so a key rotation creates a second link. The route to
+ * another node switches to the new link once packets have been exchanged with that node over it.
+ * The old link is removed only when no route uses it, so no packet is lost.
  */
 import { isEncrypted, pathAddressOf } from '../../proto/encryption.ts'
 import type { PathKey } from '../../proto/gen/objects.ts'
@@ -24,14 +24,15 @@ import { pathLinkName, pathsName } from './names.ts'
 
 export const PATH_PORT_FIRST = 51_820
 /**
- * The size of the UDP port range for WireGuard, which starts at the configured port. A key rotation
- * needs two ports, because the old and the new link exist side by side. The rest are fallbacks in
- * case a port is taken.
+ * The number of UDP ports that WireGuard may use, starting at the configured port. A key rotation
+ * needs two ports, because the old and new WireGuard links exist side by side. The remaining ports
+ * are fallbacks in case one is taken.
  */
 export const PATH_PORTS = 10
 /**
- * The WireGuard keepalive interval, in seconds. Keepalives verify a new link before routes use it,
- * and keep the path open through firewalls between the nodes.
+ * The WireGuard keepalive interval, in seconds. Keepalives show that a new link works before any
+ * traffic is routed over it. They also keep the connection open through firewalls between the
+ * nodes.
  */
 const KEEPALIVE_S = 25
 /** The overhead in bytes that VXLAN over IPv6 adds to each packet of a task. */
@@ -106,8 +107,8 @@ export function planPaths(tables: readonly NetworkTable[], nodeId: string): Path
 
 /**
  * Chooses the UDP port for the new WireGuard link in a key rotation. Successive links alternate
- * between ports `first` and `first` + 1. If the preferred port is in use, the link gets another one
- * from the range. Returns undefined if no port is free.
+ * between ports `first` and `first + 1`. If the preferred port is in use, another port from the
+ * range starting at `first` is chosen. Returns undefined if none is free.
  */
 export function choosePathPort(
   first: number,
@@ -141,8 +142,8 @@ export function formatPathsRemoval(hash: string): readonly NetworkCommand[] {
 /**
  * Returns commands that configure a new WireGuard link and move it to the WireGuard namespace. The
  * link's UDP socket stays in the host's namespace, where the link was created. The last command
- * writes the key generation to the link's alias (`ip link … alias`). A link without an alias is
- * therefore incomplete.
+ * stores the key's generation number in the link's alias (`ip link … alias`). So a missing alias
+ * shows that the setup did not finish.
  */
 export function formatPathLink(
   hash: string,
@@ -152,9 +153,9 @@ export function formatPathLink(
   const namespace = pathsName(hash)
   const link = pathLinkName(hash, generation)
   return [
-    // Run `wg set` before moving the link. If WireGuard runs in userspace, it must take over the
-    // link while the link is still in the host's namespace. A successful `wg set` proves that it
-    // has done so.
+    // Run `wg set` before moving the link to the WireGuard namespace. A userspace WireGuard process
+    // must attach to the link while it is still in the host's namespace. `wg set` succeeds only
+    // after the process has attached.
     runWireGuard('', ['set', link, 'listen-port', String(port), 'private-key', STDIN], privateKey),
     run(['ip', 'link', 'set', link, 'netns', namespace]),
     run(['ip', '-n', namespace, 'link', 'set', link, 'addrgenmode', 'none']),
@@ -175,8 +176,9 @@ export function formatPathLinkRemoval(hash: string, name: string): readonly Netw
 }
 
 /**
- * Returns commands that update each WireGuard link's peers and add one route per remote node. A
- * link gets only the peer keys from the same rotation (generation) as its own key.
+ * Returns commands that update each WireGuard link's peers and add one route per remote node. Each
+ * key rotation starts a new generation of keys. A link gets only the peer keys of the same
+ * generation as its own key.
  */
 export function formatPathChanges(
   hash: string,
@@ -207,8 +209,8 @@ export function listIdleLinks(
 }
 
 /**
- * Whether a key rotation is still in progress, meaning that the route to at least one node uses the
- * old WireGuard link.
+ * Whether a key rotation is still in progress. This is true while the route to any node still uses
+ * a WireGuard link with an older key.
  */
 export function isMoving(found: FoundPaths, { nodes, generation }: Paths): boolean {
   const last = found.links.find((link) => link.generation === generation)
@@ -217,9 +219,10 @@ export function isMoving(found: FoundPaths, { nodes, generation }: Paths): boole
 }
 
 /**
- * Chooses the WireGuard link for the route to each node. The first choice is the newest link that
- * has carried packets to and from that node. The fallback is the newest link that has a key for the
- * node. WireGuard queues packets on that link until the handshake completes.
+ * Chooses the WireGuard link for the route to each node. Several links exist during a key rotation.
+ * The first choice is the newest link that has already exchanged packets with the node. If there is
+ * none, the newest link that has the node's key is used. WireGuard queues packets on that link
+ * until the handshake completes.
  */
 function planRoutes(
   { links }: FoundPaths,
@@ -285,9 +288,9 @@ PersistentKeepalive = ${KEEPALIVE_S}
 const STDIN = '/dev/stdin'
 
 /**
- * Returns a command that runs `wg` with `input` piped to it. A real pipe is needed because `wg`
- * opens /dev/stdin by path. That fails if stdin is a socket, which is what child processes get by
- * default.
+ * Returns a command that runs `wg` with `input` piped to it through `cat`. By default, a child
+ * process gets a socket as its stdin. `wg` opens /dev/stdin by path, which works for a pipe but not
+ * for a socket.
  */
 function runWireGuard(namespace: string, args: readonly string[], input: string): RunCommand {
   return run([...inNamespace(namespace), 'sh', '-c', 'cat | wg "$@"', 'wg', ...args], input)

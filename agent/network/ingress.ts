@@ -1,12 +1,12 @@
 /**
  * Ingress: forwards connections from a published port on any node to the service's tasks. The host
  * forwards each connection to the sandbox, a namespace that is attached to the ingress network like
- * a task. The sandbox then forwards it to a task that accepts connections. The sandbox exists
- * because the ingress subnet may overlap one of the host's LANs. In the host's own routing table, a
- * route to that subnet would hide the LAN.
+ * a task. The sandbox then forwards the connection to a task. The sandbox is needed because the
+ * ingress subnet may overlap one of the host's LANs. If the host itself had a route to that subnet,
+ * the LAN would become unreachable.
  *
- * The sandbox applies source NAT, so that replies return through it. A client's address may lie
- * inside the ingress subnet, so replies are routed by packet mark. If tasks must see the client's
+ * The sandbox applies source NAT, so that replies return through it. It routes replies by packet
+ * mark, because a client's address may be inside the ingress subnet. If tasks must see the client's
  * address, the host bypasses the sandbox and forwards the port only to local tasks.
  */
 import { findAddress, findSubnet, isInSubnet } from '../../lib/cidr.ts'
@@ -66,8 +66,9 @@ export function planIngress(tables: readonly NetworkTable[], nodeId: string): In
 
 /**
  * Returns the ingress ports (ports published on every node) that this host must open, keyed by port
- * reservation id. `addresses` holds the addresses of the local tasks and of the ingress sandbox, as
- * seen from the host. The sandbox is the namespace that forwards connections to tasks on any node.
+ * reservation id. `addresses` holds the addresses at which the host reaches its tasks and the
+ * ingress sandbox. The ingress sandbox is the network namespace that forwards connections to tasks
+ * on any node.
  */
 export function planIngressPorts(
   tables: readonly NetworkTable[],
@@ -143,8 +144,8 @@ ${chains.join('')}  chain postrouting {
 
 /**
  * Returns commands that turn on packet forwarding in the ingress sandbox, the network namespace
- * that forwards published ports. They also add a route so that each reply leaves through the
- * interface that received the request.
+ * that forwards published ports. The commands also set up routing, so that each reply leaves
+ * through the interface that received the request.
  */
 export function openSandbox(namespace: string, gateway: string): readonly NetworkCommand[] {
   const rule = ['fwmark', String(MARK), 'lookup', String(ROUTES)]

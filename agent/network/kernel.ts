@@ -53,8 +53,8 @@ export type KernelView = FirewallView & {
    */
   readonly segmentLinks: ReadonlyMap<string, readonly SegmentLink[]>
   /**
-   * For each task, the ids of the macvlan networks whose interface has disappeared from the task's
-   * namespace.
+   * Maps a task id to the ids of the task's macvlan networks that no longer have an interface in
+   * its namespace.
    */
   readonly lostLans: ReadonlyMap<string, readonly string[]>
   /**
@@ -65,7 +65,7 @@ export type KernelView = FirewallView & {
   readonly linkNames: readonly string[]
   /** The names of the host's bridges. `linkNames` contains them too. */
   readonly bridgeNames: readonly string[]
-  /** Cleanup changes that remove namespaces and links left half-created by an interruption. */
+  /** Changes that remove namespaces and links whose creation was interrupted. */
   readonly remains: readonly NetworkChange[]
   readonly segments: readonly Segment[]
   /**

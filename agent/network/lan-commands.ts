@@ -1,11 +1,11 @@
 /**
  * Creates the `ip` commands for macvlan links, which connect tasks directly to the host's LAN. A
- * macvlan link is created inside the task's namespace, so it is not visible from the host. Its
- * settings are therefore recorded on a link that is visible: in the alias of the task's link to the
- * host (`commands.ts`).
+ * macvlan link is created inside the task's namespace, so it is not visible from the host. To make
+ * its settings readable from the host, they are stored in the interface alias of the task's link to
+ * the host (`commands.ts`).
  *
- * Each macvlan link has a parent link on the host. If tsswarm creates a VLAN link as the parent, it
- * puts that link in a dedicated interface group. The group shows which VLAN links tsswarm can
+ * Each macvlan link has a parent interface on the host. If the parent is a VLAN link that tsswarm
+ * created, it is put in a dedicated interface group. The group shows which VLAN links tsswarm can
  * safely remove.
  */
 import { defined } from '../../lib/assert.ts'

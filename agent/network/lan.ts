@@ -1,8 +1,8 @@
 /**
  * Connects tasks directly to one of the host's physical networks (macvlan). Other machines on that
- * network see each task as a separate machine. A task's address comes from a range reserved for its
- * node. The range and the other settings are stored in a config-only network on the node
- * (docs/networking.md).
+ * network see each task as a separate machine. Each node gives its tasks addresses from its own
+ * range. The range and the other settings come from a network created on that node with
+ * `--config-only` (docs/networking.md).
  */
 import { defined } from '../../lib/assert.ts'
 import {
@@ -52,16 +52,17 @@ export function findVlan(name: string): Vlan | undefined {
 }
 
 /**
- * Whether a macvlan network's parent interface is in `linkNames` or can be created as a VLAN on one
- * of those interfaces.
+ * Whether a macvlan network's parent interface is available. It must either be in `linkNames`, or
+ * be a VLAN that can be created on one of those interfaces.
  */
 export function hasParent(linkNames: readonly string[], parent: string): boolean {
   return linkNames.includes(parent) || linkNames.includes(findVlan(parent)?.base ?? '')
 }
 
 /**
- * Whether a task's macvlan link still matches the network's settings. The settings live in the
- * node's config-only network and may have changed since the link was created.
+ * Whether a task's macvlan link still matches the network's settings. The settings come from a
+ * network created on this node with `--config-only`, and may have changed since the link was
+ * created.
  */
 export function isMadeFrom({ options, ipam }: ConfigNetwork, { lan, addresses }: LanLink): boolean {
   const subnet = getSubnet(ipam.subnet)

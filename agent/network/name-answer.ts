@@ -46,8 +46,8 @@ type NamedNetwork = {
   readonly name: string
   readonly subnets: readonly Subnet[]
   /**
-   * Maps each lower-case DNS name to its addresses. A service in a stack has two entries: one under
-   * its plain name, and one qualified by the stack (see `inStack`).
+   * Maps each lowercase DNS name to its addresses. A service in a stack is listed twice: under its
+   * plain name, and under a key that includes the stack's name (see `inStack`).
    */
   readonly addresses: ReadonlyMap<string, readonly AddressRecord[]>
   readonly services: ReadonlyMap<string, readonly ServiceNames[]>
@@ -61,8 +61,8 @@ type NamedNetwork = {
 type Found = { readonly network: NamedNetwork; readonly name: string }
 
 /**
- * Only this many addresses at the start of a DNS answer are shuffled. A UDP reply has no room for
- * more.
+ * The number of addresses at the start of a DNS answer that are chosen at random. Shuffling more
+ * would be pointless, because they would not fit in a UDP reply.
  */
 const DRAWN_MAX = 80
 /**
@@ -119,10 +119,12 @@ function answerHost(
 }
 
 /**
- * Resolves `tasks.web` and `started.web` for a service `web`. `tasks.web` normally returns only the
- * tasks that accept connections. `started.web` returns all started tasks, and so does `tasks.web`
- * if one of `web`'s own tasks asks. This lets the members of a database cluster find each other
- * before they are healthy.
+ * Resolves `tasks.web` and `started.web` for a service `web`:
+ * - `started.web` returns all started tasks.
+ * - `tasks.web` returns only the tasks that accept connections.
+ *
+ * If the query comes from one of `web`'s own tasks, `tasks.web` also returns all started tasks.
+ * This lets the members of a database cluster find each other before they are healthy.
  */
 function answerTasks(
   networks: readonly NamedNetwork[],
@@ -217,8 +219,9 @@ function inStack(stack: string, name: string): string {
 }
 
 /**
- * Finds the first network that has the DNS name. As a fallback, a name such as `web.front` is
- * looked up as `web` on the network "front".
+ * Returns the first network on which the DNS name is defined. If there is none, the last part of
+ * the name is treated as a network name. For example, `web.front` is looked up as `web` on the
+ * network `front`.
  */
 function findIn(
   networks: readonly NamedNetwork[],
@@ -307,8 +310,8 @@ function addressKey({ bits, value }: Address): string {
 }
 
 /**
- * Shuffles only the first entries of a list of DNS records, because many clients use only those.
- * The rest keep their order.
+ * Returns the DNS records with randomly chosen ones in the first positions, because many clients
+ * use only the first few. The remaining records keep their order.
  */
 function shuffle<T>(list: readonly T[], random: Random): readonly T[] {
   const mixed = [...list]

@@ -14,8 +14,8 @@ export type NameTable = {
 }
 
 /**
- * A task that sends DNS queries. It is identified by its address on its link to the host, which it
- * cannot spoof.
+ * A task that sends DNS queries. The resolver identifies the task by the source address of its
+ * queries. This is the task's address on its link to the host, and it cannot be spoofed.
  */
 export type Asker = {
   readonly address: string
@@ -151,9 +151,9 @@ function nameNetwork(
 }
 
 /**
- * Returns each service's ports by service id, merged across all network tables. A service accepts
- * connections to its ingress ports on all of its networks. But only the ingress network's table
- * lists these ports, so the tables must be merged.
+ * Returns each service's ports by service id, merged across all network tables. Merging is needed
+ * because ingress ports are listed only in the ingress network's table, although the service
+ * accepts connections to them on all of its networks.
  */
 function collectPorts(tables: readonly NetworkTable[]): ReadonlyMap<string, readonly NamedPort[]> {
   const found = new Map<string, readonly NamedPort[]>()

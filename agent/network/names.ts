@@ -62,8 +62,8 @@ export function pathsName(hash: string): string {
 
 /**
  * Returns the name of the WireGuard link for a key generation. Each key rotation starts a new
- * generation, and successive generations alternate between two names. Both names differ from the
- * name of any task link, because only task link names contain a hyphen.
+ * generation, and successive generations alternate between two names. These names contain no
+ * hyphen, so they cannot collide with the name of a task's link, which always does.
  */
 export function pathLinkName(hash: string, generation: number): string {
   return `${linkPrefix(hash)}w${generation % 2}`

@@ -48,9 +48,10 @@ export function readFirewalls(rulesets: Rulesets, linkPrefix: string): FirewallV
 }
 
 /**
- * Returns whether firewalld drops task traffic, and whether the tasks' interfaces are already in a
- * firewalld zone. Any zone counts, not only `trusted`, so that tsswarm does not override a zone
- * that a user chose. Works with both firewalld backends, nftables and iptables.
+ * Returns two flags: whether firewalld drops task traffic by default, and whether the tasks'
+ * interfaces are already in a firewalld zone. Any zone counts, not only `trusted`, so that tsswarm
+ * does not override a user's choice of zone. Supports both firewalld backends, nftables and
+ * iptables.
  */
 function readFirewalld(
   { iptables, firewalld }: Rulesets,
@@ -75,8 +76,8 @@ export function formatFirewallRules(
   if (firewall === 'firewalld') {
     const change = `--${isWanted ? 'add' : 'remove'}-interface=${linkPrefix}+`
     // Update both the runtime and the permanent configuration of firewalld. Ignore failures,
-    // because firewalld might not be running: it can leave its nftables table in the kernel when it
-    // stops.
+    // because firewalld might not be running. It is detected by its nftables table, which can
+    // remain in the kernel after firewalld stops.
     return [[], ['--permanent']].map((scope) =>
       tryRun(['firewall-cmd', ...scope, '--zone=trusted', change]),
     )
@@ -101,8 +102,8 @@ function listRules(firewall: IptablesFirewall, linkPrefix: string): readonly (re
   const forward = (chain: string): readonly (readonly string[])[] =>
     ['-i', '-o'].map((direction) => [chain, direction, links, '-j', 'ACCEPT'])
   if (firewall === 'docker') return forward('DOCKER-USER')
-  // The host redirects the tasks' DNS queries to one of its own ports. This rule accepts only
-  // redirected packets, so tasks cannot reach the host's other ports.
+  // Accept the tasks' DNS queries, which the host redirects to its resolver's port. The rule
+  // matches only redirected (DNAT) packets, so tasks still cannot reach the host's other ports.
   const names = ['-i', links, '-m', 'conntrack', '--ctstate', 'DNAT', '-j', 'ACCEPT']
   return [...forward('ufw-before-forward'), ['ufw-before-input', ...names]]
 }

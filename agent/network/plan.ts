@@ -45,8 +45,9 @@ export type NetworkPlan = {
    */
   readonly virtualIps: ReadonlyMap<string, readonly VirtualIp[]>
   /**
-   * The published ports that the ingress sandbox (a separate network namespace) forwards to tasks.
-   * Undefined until the managers have sent the ingress network's table.
+   * The published ports that are forwarded to tasks through the ingress sandbox, a separate network
+   * namespace. Undefined until the managers have sent the ingress network's list of services and
+   * tasks.
    */
   readonly ingressPorts: readonly IngressPort[] | undefined
   readonly hostTable: NftTable
@@ -82,8 +83,8 @@ export type TaskLink = {
    */
   readonly isOnBridge?: boolean
   /**
-   * The task's interfaces on its networks, starting with eth0. The task's link to the host is
-   * numbered after them.
+   * The task's interfaces on its networks, numbered from eth0. The interface for the task's link to
+   * the host gets the next number after these.
    */
   readonly networks: readonly SegmentLink[]
 }

@@ -25,9 +25,9 @@ export const POOL_SIZE: number = 2 ** (32 - POOL_PREFIX_LENGTH)
 const GATEWAY_INDEX = 1
 
 /**
- * The private ranges that are searched for a free address pool, in this order. Both ends of
- * 172.16.0.0/12 are left out: Docker uses the start for its own networks, and a cloud provider uses
- * the end.
+ * The private ranges that are searched for a free address pool, in this order. The search starts at
+ * 172.28.0.0 to stay away from two commonly used parts of 172.16.0.0/12. Docker uses the beginning
+ * of that range for its own networks, and a cloud provider uses the end.
  */
 const SEARCHED = ['172.28.0.0/14', '172.24.0.0/14', '192.168.0.0/16', '10.128.0.0/9'] as const
 

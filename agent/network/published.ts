@@ -1,12 +1,12 @@
 /**
- * Generates the rules for published ports in the host's nftables table. The rules use DNAT, which
- * preserves the client's address. They forward a port to local tasks or to the ingress sandbox, the
- * namespace that forwards to tasks on any node. If a port is open on all addresses and has one
- * backend, it goes into a shared nftables map. Every other port has its own rule.
+ * Generates the DNAT rules for published ports in the host's nftables table. A port is forwarded
+ * either to local tasks or to the ingress sandbox, a namespace that forwards to tasks on any node.
+ * Ports that are open on all addresses and have one backend share an nftables map. Every other port
+ * has its own rule.
  *
  * The kernel cannot forward connections that arrive on loopback or IPv6 addresses. The keeper, a
- * helper process, proxies those, which hides the client's address. If a port must preserve that
- * address, connections from other machines are rejected rather than proxied.
+ * helper process, proxies them instead. Unlike DNAT, the proxy hides the client's address. So if a
+ * port must preserve that address, such connections from other machines are rejected.
  */
 import { findAddress, isSameAddress } from '../../lib/cidr.ts'
 import { formatSet } from './nft-table.ts'
@@ -43,8 +43,9 @@ export type PublishedPort = {
  * Returns the host addresses to open a published port on, or undefined for all addresses.
  * `linkAddresses` holds the host's addresses by interface name.
  *
- * Connections to loopback and IPv6 addresses need a proxy. These addresses are left out for ports
- * that cannot be proxied: SCTP ports, and ports that preserve the client's address.
+ * Connections to loopback and IPv6 addresses can be forwarded only by a proxy. So these addresses
+ * are left out for ports that cannot use the proxy: SCTP ports, and ports that must preserve the
+ * client's address.
  */
 export function findOpenOn(
   port: Omit<PublishedPort, 'openOn'>,
@@ -99,10 +100,10 @@ export function formatLeads(ports: readonly PublishedPort[]): readonly string[] 
 }
 
 /**
- * Returns reject rules for the published ports that must preserve the client's address. A
- * connection to such a port is rejected unless an earlier rule forwarded it. There is one
- * exception: if the port has a backend, connections from the host itself pass. The keeper (a helper
- * process) proxies them.
+ * Returns reject rules for the published ports that must preserve the client's address. The rules
+ * reject any connection to such a port that an earlier rule did not forward. Connections from the
+ * host itself are exempt if the port has a backend, because the keeper (a helper process) proxies
+ * them.
  */
 export function formatRefusals(ports: readonly PublishedPort[]): readonly string[] {
   return ports

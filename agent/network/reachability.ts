@@ -1,8 +1,8 @@
 /**
  * Detects other nodes that have become unreachable on the overlay network. The managers take
- * several seconds to declare a silent node down. During that time, some new connections would still
- * go to its tasks. To avoid this, each node probes the nodes whose tasks it uses. It sends no new
- * connections to a node that stops answering.
+ * several seconds to declare an unresponsive node down. Until they do, some new connections would
+ * still go to that node's tasks. To avoid this, each node probes the nodes that it may send
+ * connections to, and stops using any that no longer answer.
  *
  * A node that has never answered counts as reachable, because a firewall might be dropping the
  * probes. This file schedules the probes, and `node/keeper/peer-probe.ts` sends them.
@@ -17,10 +17,10 @@ import type { NetworkTable } from '../../proto/network-table.ts'
  */
 const PERIOD_MS = 1_000
 /**
- * In a large swarm, the probe interval is this value times the number of nodes. So even if all
- * nodes probe the same host, it gets at most 770 probes per second. That is below Linux's limit of
- * 1,000 ICMP replies per second (`icmp_msgs_per_sec`). With 1,000 nodes, a silent node is still
- * noticed within 1.8 s.
+ * In a large swarm, the probe interval is this value times the number of nodes. Even if all nodes
+ * probe the same host, that host then gets at most 770 probes per second. This stays below Linux's
+ * limit of 1,000 ICMP replies per second (`icmp_msgs_per_sec`). With 1,000 nodes, an unresponsive
+ * node is still detected within 1.8 s.
  */
 const PERIOD_PER_NODE_MS = 1.3
 /** How long to wait for a reply before retrying a probe, in milliseconds. */
@@ -31,7 +31,10 @@ const MISSES_MAX = 4
 export type Peers = {
   /** The addresses of the nodes to probe. */
   readonly addresses: ReadonlySet<string>
-  /** How many nodes share a network with this node. Each of them may probe the same addresses. */
+  /**
+   * The number of nodes that share a network with this node. All of them may be probing the same
+   * peers, so the probe interval grows with this number.
+   */
   readonly nodeCount: number
 }
 
@@ -147,8 +150,8 @@ export function listPeers(tables: readonly NetworkTable[], nodeId: string): Peer
 
 /**
  * Returns copies of the network tables, with tasks on unreachable nodes removed from load
- * balancing. If that would remove all tasks of a service, the service keeps them. In that case, a
- * problem with the probes is more likely than an outage of all these nodes.
+ * balancing. If all of a service's tasks are on unreachable nodes, none of them is removed. Faulty
+ * probes are then more likely than an outage of all those nodes.
  */
 export function skipUnreachable(
   tables: readonly NetworkTable[],

@@ -1,13 +1,13 @@
 /**
  * Converts segment changes into `ip` and `bridge` commands. A segment is one network's namespace on
  * this host, with a bridge `br0` and a VXLAN device `vx0`. Unicast packets are routed instead of
- * bridged, so that both directions pass through the segment's nftables table (`segment-table.ts`).
- * Broadcasts and multicasts stay on the bridge and reach only local tasks.
+ * bridged, so that requests and replies both pass through the segment's nftables table
+ * (`segment-table.ts`). Broadcasts and multicasts reach only local tasks.
  *
- * The VXLAN device answers ARP and neighbor requests itself (`nolearning proxy`). Its entries come
- * only from the managers, so no task can hijack another task's traffic. VXLAN packets are normally
- * sent and received in the host's namespace. An encrypted network uses the WireGuard namespace
- * instead, so that unencrypted packets cannot enter the network.
+ * The VXLAN device answers ARP and neighbor requests itself (`nolearning proxy`). It uses only
+ * address data from the managers, so no task can hijack another task's traffic. VXLAN packets are
+ * normally sent and received in the host's namespace. An encrypted network uses the WireGuard
+ * namespace instead, so that unencrypted packets cannot enter the network.
  */
 import { defined } from '../../lib/assert.ts'
 import { macOf } from '../../lib/mac.ts'
@@ -28,8 +28,8 @@ import type { Tunnel } from './segment.ts'
 import { BRIDGE, SEGMENT_MAC, setUpSegment, TUNNEL } from './segment-setup.ts'
 
 /**
- * The two devices that need neighbor (ARP) entries. The VXLAN device needs the entries to answer
- * ARP requests, and the bridge needs them to send packets.
+ * The interfaces in a network's namespace that need neighbor (ARP) entries. The VXLAN device uses
+ * them to answer ARP requests, and the bridge uses them to send packets.
  */
 export const NEIGHBOUR_LINKS: readonly string[] = [TUNNEL, BRIDGE]
 

@@ -1,9 +1,10 @@
 /**
- * Sets up a segment, the namespace of one network on this host, before tasks are connected to it.
- * The setup covers sysctls and the bridge's firewall rules, address and routes. A digest of this
- * configuration is stored on the bridge. An unexpected digest means that another version of tsswarm
- * set up the segment. The daemon then repeats the setup. All commands are idempotent, so connected
- * tasks are not disturbed.
+ * Sets up a segment (one network's namespace on this host) before tasks are connected to it. The
+ * setup covers sysctls and the bridge's firewall rules, address and routes.
+ *
+ * A digest of this configuration is stored on the bridge. If the daemon finds a different digest,
+ * another version of tsswarm set up the segment, and the daemon repeats the setup. All commands are
+ * idempotent, so this does not disturb connected tasks.
  */
 import { sha256 } from '../../lib/crypto.ts'
 import type { IpamConfig } from '../../proto/gen/specs.ts'

@@ -1,10 +1,12 @@
 /**
- * Generates the nftables table that load-balances virtual IPs in a segment, the namespace of one
- * network on this host. All packets of the network's local tasks pass through this table
- * (`segment-commands.ts`). The table translates a service's virtual IP to the address of a backend,
- * a task that accepts connections. The client's address is preserved. Connections to a virtual IP
- * without backends are rejected at once. A task that is taken out of load balancing keeps its
- * existing connections.
+ * Generates the nftables table that load-balances virtual IPs in a segment (one network's namespace
+ * on this host). All traffic of the network's local tasks passes through this table
+ * (`segment-commands.ts`).
+ *
+ * The table translates a service's virtual IP to the address of a backend (a task that accepts
+ * connections), and preserves the client's address. If a virtual IP has no backends, connections to
+ * it are rejected immediately. A task that is removed from load balancing keeps its existing
+ * connections.
  */
 import { defined } from '../../lib/assert.ts'
 import { findAddress } from '../../lib/cidr.ts'

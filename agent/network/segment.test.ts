@@ -142,8 +142,8 @@ test('a node behind translation of IPv6 addresses still gets a tunnel for IPv6',
   // is not interrupted.
   const hostAddresses = [HERE, 'fd00:1::77', 'fd00:1::9']
   expect(planSegments({ ...input, known, hostAddresses })[0]).toBe(present)
-  // If the host has no IPv6 address, the VXLAN tunnel uses IPv4. The plan must then leave out the
-  // IPv6 nodes, because the kernel would refuse their forwarding entries.
+  // If the host has no IPv6 address, the VXLAN tunnel uses IPv4. The plan must then leave out nodes
+  // with IPv6 addresses, because the kernel would reject forwarding entries for them.
   expect(planOn()).toMatchObject({
     tunnel: { local: '' },
     forwards: new Map([['02:42:0a:00:01:08', '192.0.2.2']]),

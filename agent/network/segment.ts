@@ -1,9 +1,9 @@
 /**
- * Computes segments from the managers' network tables. A segment is the part of a swarm network
- * that lives on this host. It is a namespace with a bridge for local tasks and a VXLAN tunnel to
- * other nodes. MAC learning is not needed, because the network table gives the MAC and node for
- * each address. The segment is also a router, and its nftables rules translate virtual IPs
- * (`segment-table.ts`).
+ * Computes segments from the managers' network tables, which list each network's tasks and
+ * services. A segment is the part of a swarm network that lives on this host. It is a network
+ * namespace with a bridge for local tasks and a VXLAN tunnel to other nodes. MAC learning is not
+ * needed, because the network table gives the MAC and node for each address. The segment also acts
+ * as a router, and its nftables rules translate virtual IPs (`segment-table.ts`).
  */
 import { macOf } from '../../lib/mac.ts'
 import { isEncrypted, pathAddressOf } from '../../proto/encryption.ts'
@@ -16,8 +16,8 @@ import { findSetupVersion, SEGMENT_MAC, type SegmentSubnet } from './segment-set
 
 /**
  * The planned or actual state of a segment, which is one network's namespace on this host. On an
- * encrypted network, the segment addresses other nodes only by their WireGuard tunnel addresses
- * (`encryption.ts`). So every VXLAN packet goes through WireGuard.
+ * encrypted network, VXLAN packets are sent only to the other nodes' WireGuard tunnel addresses
+ * (`encryption.ts`). This ensures that they all go through WireGuard.
  */
 export type Segment = {
   readonly networkId: string
@@ -30,7 +30,8 @@ export type Segment = {
   /**
    * The neighbor (ARP) table, which maps every address on the network to a MAC. Local tasks are
    * included, because the VXLAN device answers ARP requests for them too. Virtual IPs map to the
-   * bridge's MAC. An empty MAC means that the kernel's entries for the address are incomplete.
+   * bridge's MAC. In a segment read from the kernel, an empty MAC means that the entries for that
+   * address are incomplete.
    */
   readonly neighbours: ReadonlyMap<string, string>
   /**
@@ -44,8 +45,8 @@ export type Segment = {
    */
   readonly subnets: readonly SegmentSubnet[]
   /**
-   * The inputs that produced this plan: the managers' network table and this node's address. Absent
-   * when the segment is read from the kernel.
+   * The inputs from which this segment was planned: the managers' network table and this node's
+   * address. Absent if the segment was read from the kernel.
    */
   readonly source?: { readonly table: NetworkTable; readonly nodeAddr: string }
 }
@@ -76,7 +77,8 @@ export type SegmentsInput = {
   readonly known: readonly Segment[]
   readonly vxlanPort: number
   /**
-   * This node's id, which is also the key of the node's own entry in the ingress network's table.
+   * This node's id. It is used to look up the node's own entry among the ingress network's
+   * endpoints.
    */
   readonly nodeId: string
   readonly hostAddresses: readonly string[]
@@ -144,12 +146,11 @@ export function findNodeAddr(network: Network, { nodeAddr, path }: Endpoint): st
 }
 
 /**
- * Chooses the VXLAN tunnel's source address. The first choice is `own`, the node's advertised
- * address. Behind NAT, the host does not have that address, and the result depends on the address
- * family:
+ * Chooses the VXLAN tunnel's source address. Normally this is `own`, the node's advertised address.
+ * Behind NAT, that address is not on any of the host's interfaces, so a fallback is used:
  * - IPv4: an empty string, which lets the kernel pick an address.
  * - IPv6: another IPv6 address of the host, because an empty address would create an IPv4 tunnel.
- *   The current address (`present`) is preferred, because a change interrupts traffic.
+ *   The tunnel's current address (`present`) is preferred, because changing it interrupts traffic.
  */
 function findTunnelAddress(
   own: string,

@@ -1,8 +1,8 @@
 /**
- * Selects the host's routes to the surrounding physical networks (the "site"), which the node
- * reports to the managers. The managers avoid these subnets when they choose subnets for swarm
- * networks. With an overlap, tasks could not reach outside machines whose addresses fall inside a
- * swarm network.
+ * Selects the host's routes to the surrounding physical networks (the "site"). The node reports
+ * these routes to the managers, which avoid them when choosing subnets for swarm networks. If a
+ * swarm network overlapped a physical one, tasks could not reach the outside machines in the
+ * overlapping range.
  */
 import { findSubnet, formatSubnet, isInSubnet, type Subnet } from '../../lib/cidr.ts'
 

@@ -1,8 +1,8 @@
 /**
- * Sanitises the network tables (addresses of tasks and services) from the managers before firewall
- * rules and commands are generated from them. One empty or malformed address would make `nft`
- * reject the whole ruleset, so that no new task could start on the host. Invalid entries are
- * therefore dropped. Addresses are normalised to the format in which the kernel prints them.
+ * Sanitizes the managers' network tables (addresses of tasks and services) before they are turned
+ * into firewall rules and commands. Invalid entries are dropped, because a single empty or
+ * malformed address would make `nft` reject the whole ruleset. No new task could then start on the
+ * host. Valid addresses are normalized to the format in which the kernel prints them.
  */
 import {
   findAddress,
@@ -63,8 +63,9 @@ function soundMap<T extends Endpoint | NetworkService>(
 }
 
 /**
- * Returns a task's network table entry with invalid addresses and keys removed. An empty node
- * address is valid. It occurs when the task's node was removed or has just joined.
+ * Returns a task's network table entry with invalid addresses and encryption keys removed. The
+ * entry is kept even if its node address is empty, which happens when the task's node was removed
+ * or has just joined.
  */
 function soundEndpoint(endpoint: Endpoint): Endpoint {
   const nodeAddr = findHostAddress(endpoint.nodeAddr) ?? ''

@@ -176,10 +176,10 @@ function formatUntracked({ segments, vxlanPort }: HostTableInput): string {
 }
 
 /**
- * Returns source NAT rules for UDP packets that go to tasks with a macvlan link. Such a task could
- * send its reply through the macvlan link, with a source address that the client does not expect.
- * The rules replace the client's address with the gateway address, which belongs to the host. The
- * task then replies through the host.
+ * Returns source NAT rules for UDP packets that the host forwards to tasks with a macvlan link. The
+ * rules replace the client's address with the host's gateway address, so that the task replies
+ * through the host. Otherwise the reply could leave through the macvlan link, with a source address
+ * that the client does not expect.
  */
 function hideCallers({ links, gateway }: HostTableInput): readonly string[] {
   const addresses = formatSet(

@@ -1,9 +1,9 @@
 /**
  * Attaches clients to a container's main process (`docker attach`). Clients read the output from
- * the container's log files, which the keeper (a helper process) writes. So any number of clients
- * can attach, and a slow client cannot block the container. Input goes through a named pipe (FIFO).
- * The containerd shim keeps the pipe open, so the container does not notice when clients come and
- * go.
+ * the container's log files, which the keeper (a helper process) writes. This allows any number of
+ * clients to attach, and keeps a slow client from blocking the container. Input goes through a
+ * named pipe (FIFO). The containerd shim keeps the pipe open, so the container does not see EOF
+ * when a client disconnects.
  */
 import type { Socket } from 'node:net'
 import { join } from 'node:path'
@@ -84,8 +84,8 @@ export class Attachment implements Session {
     const { client, taskId, attach } = this.#options
     if (attach.isInputOnce !== true) return
     this.#input?.destroy()
-    // The containerd shim also holds the container's stdin open. The container sees EOF only after
-    // the shim closes it too.
+    // The containerd shim also has the container's stdin pipe open for writing. Tell the shim to
+    // close it, or the container would never see EOF.
     const request = { containerId: taskId, execId: '', stdin: true }
     await client.tasks.closeIO(request, inNamespace()).catch(() => undefined)
   }

@@ -82,8 +82,8 @@ export class Cgroups {
 
   /**
    * Reads a cgroup file and splits it at whitespace. Returns an empty list if the file does not
-   * exist. The root cgroup lacks some files, and the containers' parent cgroup is missing until the
-   * first container starts.
+   * exist. Missing files are normal: the root cgroup lacks some, and the containers' parent cgroup
+   * does not exist until the first container starts.
    */
   #readWords(file: string): readonly string[] {
     try {

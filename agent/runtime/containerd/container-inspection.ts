@@ -75,9 +75,9 @@ export class ContainerdInspection implements ContainerInspection {
         `container ${taskId} takes no input: create its service with --interactive (ContainerSpec.OpenStdin)`,
       )
     const logFolder = join(host.facts.logDirectory, taskId)
-    // By default, an attached client gets only output written from now on. Take the timestamp here,
-    // before the client can send input. A later timestamp could miss the container's response to
-    // that input.
+    // By default, an attached client gets only the output written after it attaches. Record that
+    // time now, before the client can send input. With a later time, the client could miss the
+    // container's response to its input.
     const sinceMs = attach.sinceMs ?? (attach.isFromStart ? 0 : Date.now())
     return new Attachment({
       ...{ client, processes, lifecycle, taskId, pid: pid ?? 0, logFolder, input },

@@ -1,7 +1,7 @@
 /**
- * Lists containerd's container records through a streaming call. A non-streaming call would fail
- * beyond about 1,400 containers. Each record holds the container's full spec, and containerd limits
- * a message to 16 MiB.
+ * Lists containerd's container records through a streaming call. containerd limits a message to 16
+ * MiB, and each record holds the container's full spec. So a non-streaming call would fail with
+ * more than about 1,400 containers.
  */
 import type { Container } from '../../../proto/gen/containerd/containers.ts'
 import { type ContainerdClient, inNamespace } from './client.ts'

@@ -48,9 +48,9 @@ export class ContainerRoot {
     const request = { snapshotter: host.facts.snapshotter, key }
     const { info } = await client.snapshots.stat(request, inNamespace())
     const { mounts } = await client.snapshots.mounts(request, inNamespace())
-    // Normally only the container's writable layer is scanned for changes. With a disk quota, that
-    // layer is on a separate file system, which is not always mounted. In that case, compare all of
-    // the container's files with the image.
+    // Normally only the container's writable layer is scanned for changes. If the container has a
+    // disk quota, that layer is on a separate file system that is not always mounted. So for such a
+    // container, compare all of its files with the image instead.
     const written = (await roots.has(taskId)) ? undefined : findWritten(mounts)
     return this.#look(taskId, key, (whole) =>
       rootfs.look(info?.parent ?? '', (image) => listChanges({ whole, image, written })),

@@ -148,8 +148,8 @@ export class ContainerdRuntime implements Runtime {
   readonly #pruner: Pruner
 
   /**
-   * Call `openContainerd` instead, which first creates the necessary folders and the containerd
-   * namespace.
+   * Do not call this constructor directly. Use `openContainerd`, which first creates the necessary
+   * folders and the containerd namespace.
    */
   constructor(
     options: ContainerdOptions,
@@ -186,8 +186,8 @@ export class ContainerdRuntime implements Runtime {
     const engine = engineSocket === undefined ? undefined : new DockerEngine(engineSocket)
     const engineImages: EngineImages | undefined =
       engine && new EngineImages({ client, engine, store: imageStore, log })
-    // The content store of the node's own containerd, which holds image data. It does not exist if
-    // the node uses an external containerd.
+    // The folder in which tsswarm's own containerd instance stores image data (its content store).
+    // The folder does not exist if the node uses an external containerd.
     const content = join(stateDirectory, 'containerd', 'io.containerd.content.v1.content')
     this.sharing = new SharedImages(client, images, content)
     const views = join(stateDirectory, 'views')
@@ -313,8 +313,9 @@ export class ContainerdRuntime implements Runtime {
   ): Promise<void> {
     return refusing(`prepare task ${task.id}`, async () => {
       requireTaskId(task.id)
-      // Wait for the import of the image archives in the airgap folder, because the task may need
-      // one of these images. That folder supplies images to nodes without a registry.
+      // Wait until the image archives in the airgap folder are imported, because the task may need
+      // one of these images. The airgap folder supplies images to nodes that cannot reach a
+      // registry.
       await this.#airgap?.imported(signal)
       await this.#preparation.prepare(task, signal, { onPull })
     })
@@ -345,8 +346,8 @@ export class ContainerdRuntime implements Runtime {
     try {
       await this.#execs.endLeftovers()
     } catch (error) {
-      // A warning is enough if leftover `docker exec` processes cannot be killed, because they exit
-      // with their containers anyway.
+      // Only log a warning if leftover `docker exec` processes cannot be killed. They will end when
+      // their containers do.
       this.#options.log.warn({ error }, 'commands of an earlier daemon not ended')
     }
   }
@@ -405,8 +406,8 @@ export async function openContainerd(options: ContainerdOptions): Promise<Contai
   await rm(join(stateDirectory, 'loading'), { recursive: true, force: true })
   await mkdir(join(stateDirectory, 'loading'), { recursive: true, mode: 0o700 })
   for (const name of ['tasks', 'views', 'volumes']) {
-    // Use mode 0711, because a container's processes can run as any user. They must be able to
-    // reach their own files below these folders, but must not be able to list the folders.
+    // Mode 0711 lets any user traverse these folders, but not list them. A container's processes
+    // can run as any user, and must be able to reach their own files below these folders.
     await mkdir(join(stateDirectory, name), { recursive: true, mode: 0o711 })
   }
   const client = newContainerdClient(options.host.facts.containerdAddress)

@@ -49,9 +49,9 @@ export class DockerEngine {
         `volume ${name} of the Docker Engine has the driver "${driver}", and only "local" can be mounted: use another name`,
       )
     const own = labelsAt(volume, 'Options')
-    // If the volume is backed by a device or a server, mount that source directly. Docker mounts it
-    // on the volume's folder only while a Docker container uses the volume. At other times, the
-    // folder is empty.
+    // If the Docker volume is backed by a device or a server, mount that source directly instead of
+    // the volume's folder. The folder is empty unless a Docker container is currently using the
+    // volume.
     const options = own.has('device')
       ? own
       : new Map(Object.entries({ type: 'none', o: 'bind', device: textAt(volume, 'Mountpoint') }))

@@ -84,8 +84,8 @@ test.each([
   ['/data/deep', { 'it/row': 'in a volume' }],
   ['/srv/page', { it: 'of the node' }],
   ['/etc/hosts', { it: 'names' }],
-  // These paths go through symbolic links that the container created. The first link points to a
-  // mount point, and the second leads out of the mount that contains it.
+  // The next two paths go through symbolic links that the container created. The first link points
+  // to a mount point. The second link is inside a mount and points outside of it.
   ['/run/app', { 'it/pid': '7' }],
   ['/data/out', { it: 'of the node' }],
   ['/data/../data/../../data/deep/row', { it: 'in a volume' }],

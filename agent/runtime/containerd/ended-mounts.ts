@@ -71,9 +71,8 @@ export class EndedMounts {
   }
 
   async #open({ type, source, options }: OciMount): Promise<FileHandle | undefined> {
-    // Treat a non-recursive bind mount (`bind` instead of `rbind`) as unreadable. The container
-    // could not see the submounts of the source, but opening the source on the node would expose
-    // them.
+    // Treat a non-recursive bind mount (`bind` instead of `rbind`) as unreadable. Opening its
+    // source on the node would expose submounts that the container itself could never see.
     if (type !== 'bind' || !options.includes('rbind')) return undefined
     const { store, taskDirectory } = this.#options
     const isOwn = isWithin(source, taskDirectory)
@@ -83,8 +82,9 @@ export class EndedMounts {
 
 /**
  * Opens the source of a bind mount on the node. Returns undefined if the path goes through a
- * symbolic link. A container that can write to the parent folder could have planted that link.
- * Paths in the node's own task directory (`isOwn`) are exempt from this check.
+ * symbolic link, because a container with write access to the parent folder could have planted it.
+ * The check is skipped if `isOwn` is true, meaning that the path is in tsswarm's own directory for
+ * task files.
  */
 async function openSource(path: string, isOwn: boolean): Promise<FileHandle | undefined> {
   const handle = await open(path, O_PATH).catch(() => undefined)

@@ -214,8 +214,8 @@ function newProcess(base: OciProcess, exec: Exec): OciProcess {
 }
 
 /**
- * Trims a runc error message to the part that Docker shows. The type of error determines the exit
- * code that the client gets.
+ * Converts a runc error to a SwarmError, keeping only the part of the message that Docker shows.
+ * The SwarmError's code determines the exit code that the client gets.
  */
 function translate(error: unknown): unknown {
   if (!(error instanceof SwarmError)) return error

@@ -1,8 +1,9 @@
 /**
  * The `Host` interface: operations that the container runtime delegates to the keeper, a separate
  * process. The keeper client in `node/keeper/` implements it. The keeper is needed for two reasons
- * (docs/containers.md): the daemon starts no processes itself, and a container's output pipes must
- * outlive the daemon.
+ * (docs/containers.md):
+ * - The daemon does not spawn processes itself.
+ * - A container's output pipes must stay open when the daemon exits.
  *
  * Most calls apply to one task and are idempotent, even across a daemon or keeper restart. The
  * keeper uses the task ID to recognize work that is already done.
@@ -51,8 +52,10 @@ export interface Host {
    */
   changeNetwork(taskId: string, options: NetworkOptions): Promise<NetworkAttachment | undefined>
   /**
-   * Registers a callback for changes to the node's WireGuard keys (`describePaths`), its published
-   * ports that failed to open (`listClosedPorts`) or its routes (`readSiteRoutes`).
+   * Registers a callback that runs when any of the following changes:
+   * - The node's WireGuard keys (`describePaths`).
+   * - The published ports that could not be opened (`listClosedPorts`).
+   * - The host's routes (`readSiteRoutes`).
    */
   watchNetworks(onChange: () => void): void
   /** Returns the keys that other nodes need to reach this one on encrypted networks. */
@@ -88,8 +91,8 @@ export type HostFacts = {
   /** The runc state directory, under `/run/tsswarm/HASH`. */
   readonly runtimeRoot: string
   /**
-   * A program that the containerd shim runs instead of runc. It lets containers write their output
-   * directly to their log FIFOs. If undefined, the shim runs runc.
+   * A program that the containerd shim runs in place of runc, so that containers can write their
+   * output directly to their log FIFOs. If undefined, the shim runs runc.
    */
   readonly runtimeProgram: string | undefined
   /**
@@ -133,8 +136,8 @@ export type HostFacts = {
 
 /**
  * This node's encryption status. `keys` holds the public keys that other nodes need to reach this
- * node on encrypted networks. `warnings` has an entry if encryption is slow on this node. Both
- * lists are empty if the node is not on any encrypted network.
+ * node on encrypted networks. `warnings` contains a message if encryption is slow on this node. If
+ * the node is not on any encrypted network, both lists are empty.
  */
 export type PathsDescription = {
   readonly keys: readonly PathKey[]
@@ -152,9 +155,8 @@ export type NetworkOptions = {
    */
   readonly mode: 'host' | 'link' | 'none'
   /**
-   * Whether the container is on the default network for standalone containers, where all containers
-   * can reach each other directly. Used only if the container has its own link to the host (mode
-   * `link`).
+   * Whether the container is on the default network for standalone containers. All containers on
+   * that network can reach each other directly. Applies only if `mode` is `link`.
    */
   readonly isOnBridge?: boolean
   readonly hostname: string
@@ -178,8 +180,8 @@ export type NetworkAttachment = {
    */
   readonly address: string | undefined
   /**
-   * The container's address in its own /etc/hosts. This is its address on its first network, or
-   * `address` if it has no networks.
+   * The address that the container's /etc/hosts lists for the container itself. This is its address
+   * on its first network. If it has no networks, the `address` field is used.
    */
   readonly ownAddress: string | undefined
   /**

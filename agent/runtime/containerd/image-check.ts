@@ -18,7 +18,10 @@ export const IMAGE_CHECK_EXTENSION = 'io.tsswarm.image-check'
 
 const SHELL_DEFAULT = ['/bin/sh', '-c']
 
-/** Returns the part of the container's record that contains the image's health check and shell. */
+/**
+ * Encodes the image's health check and shell so that they can be stored in containerd's record of
+ * the container.
+ */
 export function formatImageCheck({ shell, healthcheck }: ImageConfig): Any {
   const check = Buffer.from(encodeHealthcheck(healthcheck ?? emptyHealthcheck)).toString('base64')
   const value = new TextEncoder().encode(JSON.stringify({ shell, check }))

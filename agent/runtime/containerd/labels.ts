@@ -1,6 +1,7 @@
 /**
- * Reads and writes the labels on containerd's container records. The Docker Swarm labels are for
- * people and tools. tsswarm's own labels tell a restarted daemon what state the container is in.
+ * Reads and writes the labels on containerd's container records. The Docker Swarm labels are
+ * informational, for users and external tools. tsswarm's own labels tell a restarted daemon what
+ * state the container is in.
  */
 
 import { integerAt, objectsAt, parseJsonObject, textAt, textsAt } from '../../../lib/json.ts'
@@ -12,8 +13,8 @@ import type { Exit } from '../runtime.ts'
 
 export const TASK_ID_LABEL = 'com.docker.swarm.task.id'
 /**
- * The label that marks a standalone container. Such a container must not have task labels. An older
- * daemon would mistake it for an unknown task and remove it.
+ * The label that marks a standalone container. Standalone containers must not have task labels. If
+ * they did, an older version of the daemon would mistake them for unknown tasks and remove them.
  */
 const STANDALONE_LABEL = 'io.tsswarm.standalone'
 /** The containerd filters that match all of this node's containers. */
@@ -115,8 +116,8 @@ function listSwarmLabels(task: Task): readonly (readonly [string, string])[] {
 }
 
 /**
- * Returns the labels to also store as native containerd labels, so that other tools can read them.
- * Empty and oversized labels are left out, because containerd does not store them.
+ * Returns the labels that can be copied to containerd's own label field, where other tools can read
+ * them. Empty and oversized labels are left out, because containerd does not store them.
  */
 export function selectStorable(labels: ReadonlyMap<string, string>): ReadonlyMap<string, string> {
   const length = (text: string): number => Buffer.byteLength(text)

@@ -1,10 +1,9 @@
 /**
- * Tracks which containers are running and how they exited. It subscribes to containerd's events.
- * containerd does not replay events, so it also lists all containers whenever some events may have
- * been missed. When a container exits, its exit code and cause are first saved in its labels, so
- * that a crash cannot lose them. Then containerd's process record, the log pipes and the network
- * are removed. If the containerd shim died too, there is no exit code, and the error is
- * `runtime lost`.
+ * Tracks which containers are running and how they exited, using containerd's events. Missed
+ * events are not replayed, so after any possible gap this code lists all containers. When a
+ * container exits, its exit code and cause are first saved in its labels, so that a crash cannot
+ * lose them. Then containerd's process record, the log pipes and the network are removed. If the
+ * containerd shim died too, there is no exit code, and the error is `runtime lost`.
  *
  *   created ──start──▶ starting ──▶ running ──exit, or shim lost──▶ winding up ──▶ exited
  */
@@ -83,8 +82,8 @@ export class Lifecycle {
   /** Containers that are being started. They have no process yet. */
   readonly #starting = new Map<string, Promise<unknown>>()
   /**
-   * Exited containers that are being cleaned up. Concurrent calls for the same container share one
-   * cleanup.
+   * The cleanups in progress for exited containers, by task id. Concurrent callers wait for the
+   * same cleanup instead of starting another.
    */
   readonly #ending = new Map<string, Promise<Exit | undefined>>()
   #onExit: ((exit: Exit) => void) | undefined
@@ -130,9 +129,8 @@ export class Lifecycle {
 
   /**
    * Waits for the container to exit and returns its exit status, or undefined if it is still
-   * running after `timeoutMs`. Call this only for a container that was started, because the method
-   * records it as running without checking. This lets a restarted daemon wait for a container that
-   * it has not discovered yet.
+   * running after `timeoutMs`. The container must have been started. The method assumes that it is
+   * running, so that a restarted daemon can wait for a container before rediscovering it.
    */
   async waitForExit(taskId: string, timeoutMs: number): Promise<Exit | undefined> {
     const running = this.#markRunning(taskId)
@@ -152,8 +150,8 @@ export class Lifecycle {
       await this.#starting.get(taskId)?.catch(() => undefined)
       await this.#windUp(taskId)
     } catch (error) {
-      // A failed cleanup is retried later: by the next periodic poll, or by the next daemon if this
-      // one is shutting down.
+      // If the cleanup fails, the next periodic poll retries it. If the daemon is shutting down,
+      // the cleanup is retried after the restart.
       if (this.#closed.signal.aborted) return
       this.#options.log.warn({ task: taskId, error }, 'ended container could not be cleaned up')
     }
@@ -208,8 +206,9 @@ export class Lifecycle {
   }
 
   /**
-   * Deletes containerd's record of the process once all of its output has been copied. The deletion
-   * is retried, because the containerd shim takes a moment to notice that a process was killed.
+   * Deletes containerd's record of the process once all of its output has been copied. The
+   * containerd shim takes a moment to notice that a process was killed, so the deletion is retried
+   * if it comes too early.
    */
   async #deleteProcess(client: ContainerdClient, taskId: string): Promise<void> {
     for (let attempt = 1; ; attempt++) {
@@ -238,8 +237,8 @@ export class Lifecycle {
       this.#markRunning(id)
       return { ...known, state: 'running', exit: undefined }
     }
-    // A container that is still starting has no process yet. Do not mistake it for one whose
-    // process was lost.
+    // A container that is still starting has no process yet. Report it as created, so that it is
+    // not mistaken for a container whose process has disappeared.
     if (!labels.has(STARTED_LABEL) || this.#starting.has(id)) {
       return { ...known, state: 'created', exit: undefined }
     }
@@ -290,8 +289,8 @@ export class Lifecycle {
     if (record === undefined || !record.labels.has(STARTED_LABEL)) return undefined
     const known = findExit(taskId, record.labels)
     const process = await this.#findSettledProcess(taskId)
-    // Do not treat a container that is starting as exited. A standalone container that is being
-    // restarted looks exited until its new process exists.
+    // A standalone container that is being restarted looks exited until its new process exists. Do
+    // not treat it as exited while it is starting.
     if (this.#starting.has(taskId)) return undefined
     if (known !== undefined) {
       if (process !== undefined) await this.#releaseQuietly(taskId)
@@ -321,8 +320,8 @@ export class Lifecycle {
   }
 
   /**
-   * Returns the container's process, waiting until containerd reports a stable state for it. After
-   * a shim dies, containerd keeps listing the process for a moment but returns errors for it.
+   * Returns the container's process, retrying until containerd reports a definite state for it.
+   * Right after a shim dies, containerd still lists the process, but queries about it fail.
    */
   async #findSettledProcess(taskId: string): Promise<Process | undefined> {
     for (let attempt = 1; ; attempt++) {
@@ -392,8 +391,8 @@ export class Lifecycle {
   }
 
   /**
-   * Polls the state of the containers periodically. The first poll waits until the subscription to
-   * containerd's events is active, so that an exit during the poll is not missed.
+   * Polls the state of the containers periodically. Call this after subscribing to containerd's
+   * events, so that an exit during the first poll is not missed.
    */
   async #lookAgainAndAgain(signal: AbortSignal): Promise<void> {
     await this.#try(() => this.list())

@@ -1,9 +1,9 @@
 /**
  * Limits how much a container can write outside its volumes. containerd has no disk quotas, and the
- * host's own quotas work only with certain file systems and mount options. So a container with a
- * limit writes to its own ext4 file system. Its backing file is a sparse file in the state
- * directory, and is as large as the limit. The file system stays mounted until the container exits,
- * and is deleted with the container.
+ * host's own quotas work only with certain file systems and mount options. So each container with a
+ * limit gets its own ext4 file system, sized to the limit. The file system is backed by a sparse
+ * file in the state directory. It stays mounted until the container exits, and is deleted with the
+ * container.
  */
 import { chmod, chown, mkdir, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -29,8 +29,9 @@ export class LimitedRoots {
   readonly #host: Host
   readonly #directory: string
   /**
-   * A per-task lock that serialises calls to `lend`. Each call unmounts the container's file system
-   * when it finishes, which would break a concurrent call.
+   * A per-task lock that serializes calls to `lend`, which temporarily mounts a container's file
+   * system. Without the lock, one call could unmount the file system while another is still using
+   * it.
    */
   readonly #lock = new KeyedLock()
 
@@ -89,9 +90,10 @@ export class LimitedRoots {
   }
 
   /**
-   * Mounts an exited container's size-limited file system, runs the `mount` callback, and then
-   * unmounts the file system. Any mounts that the callback created keep working afterwards. Calls
-   * for the same task run one at a time, so that one call cannot unmount what another is using.
+   * Temporarily mounts an exited container's size-limited file system while the `mount` callback
+   * runs. Mounts that the callback creates on top of it keep working afterward. Calls for the same
+   * task run one at a time, so that one call cannot unmount the file system while another is using
+   * it.
    */
   async lend(
     taskId: string,

@@ -158,8 +158,8 @@ export async function findStart(
       if (found.start !== undefined) return { index, ...found.start }
       missing = found.missing
     } else if (sinceMs > 0) {
-      // Records are sorted by time, so start in the last file whose first record is older than the
-      // requested time.
+      // Records are sorted by time. So the requested output starts in the newest file that begins
+      // before the requested time.
       const head = readLogPiece(await readAt(opened, 0, READ_BYTES), 0)
       if (head !== undefined && head.piece.timestampMs < sinceMs)
         return { index, offset: 0, skipBytes: 0 }
@@ -179,8 +179,8 @@ export function isWanted(
 type FoundLines = {
   readonly start: Omit<LogStart, 'index'> | undefined
   /**
-   * The number of requested tail lines that must still be found in older log files. Used only if
-   * `start` is undefined, which means that this file has too few lines.
+   * If this log file has fewer lines than requested, the number of lines that must come from older
+   * files. Meaningful only if `start` is undefined.
    */
   readonly missing: number
 }
@@ -210,8 +210,8 @@ async function findLines(
       }
       at = start
     }
-    // No valid record ends at this position, so the log file is damaged. The search cannot go back
-    // any further, and all earlier records of this file are ignored.
+    // The log file is damaged: no valid record ends at this position. The backward search has to
+    // stop here, so it ignores all earlier records in this file.
     if (at === bytes.length) return { start: { offset: end, skipBytes: 0 }, missing }
     end = begin + at
   }

@@ -34,8 +34,8 @@ export async function* readLogs(
   source: LogSource,
   given: LogOptions,
 ): AsyncGenerator<LogPiece, void> {
-  // Without `follow`, stop at the current time. Otherwise a busy container could keep the reader
-  // going forever.
+  // Without `follow`, return only the output written up to now. Otherwise the read might never end
+  // if the container keeps writing.
   const nowMs = given.follow ? 0 : Date.now() + CLOCK_MS
   const options = given.untilMs === 0 ? { ...given, untilMs: nowMs } : given
   const files = new LogFiles(source.folder)
@@ -83,8 +83,8 @@ async function* readOn(
   const { follow, signal, untilMs } = options
   let readMs = 0
   while (!signal.aborted) {
-    // Check whether the log is complete before reading, not after. This guarantees that the final
-    // read returns all remaining output.
+    // Check whether the log is complete before reading it. If the check came after the read, output
+    // written between the two would be missed.
     const isLast = !follow || (await source.isOver())
     if (!files.isOpen) await files.begin(await findStart(source.folder, { ...options, tail: -1 }))
     for (let read = await files.read(); read !== undefined; read = await files.read()) {

@@ -28,8 +28,9 @@ export async function removeMountTraces(
 }
 
 /**
- * Removes the empty, unchanged parent folders of a mount point from the container's writable layer.
- * overlayfs copied them up from the image when the mount point was created.
+ * Removes a mount point's parent folders from the container's writable layer if they are empty and
+ * unchanged. They are in that layer only because overlayfs copied them up when the mount point was
+ * created.
  */
 async function removeCopiedFolders(
   written: string,

@@ -188,8 +188,8 @@ export class Preparation {
       return (await prepare()).mounts
     } catch (error) {
       if (!isCode(error, 'already-exists')) throw error
-      // Remove the root snapshot left by an earlier attempt. It may be based on a different image,
-      // because the tag may have moved since.
+      // Remove the root snapshot left by an earlier attempt. The image's tag may have moved since
+      // then, so the snapshot may be based on a different image.
       await client.snapshots.remove(snapshot, inNamespace())
       return (await prepare()).mounts
     }
@@ -282,8 +282,8 @@ function newNetworkOptions(
     case 'host':
     case 'none':
       return { ...options, mode: standalone.network }
-    // This container shares another container's network. Use mode `none` for now, because the other
-    // container's namespace is not known until start time.
+    // This container shares another container's network. Prepare it with mode `none`, because the
+    // other container's network namespace can be looked up only when this container starts.
     case 'container':
       return { ...options, mode: 'none' }
     case 'bridge':
@@ -314,8 +314,8 @@ function hostnameOf(task: Task, container: ContainerSpec): string {
  */
 async function markRoot(mounts: readonly Mount[]): Promise<void> {
   const folder = findWritten(mounts) ?? mounts[0]?.source ?? ''
-  // The flag `wx` makes the open fail if the image already has a `.dockerenv`, even a symbolic
-  // link, so nothing is overwritten.
+  // With the flag `wx`, `open` fails if the image already has a `.dockerenv`. So an existing file
+  // is never overwritten, and a symbolic link is never followed.
   const mark = await open(join(folder, '.dockerenv'), 'wx', 0o755).catch(() => undefined)
   await mark?.close()
 }

@@ -18,7 +18,10 @@ export class ProbeOutput {
   readonly #socket: Socket
   readonly #output = new LimitedOutput()
 
-  /** Call `openProbeOutput` instead, which first creates the named pipe. */
+  /**
+   * Do not call this constructor directly. Use `openProbeOutput`, which creates the named pipe
+   * first.
+   */
   constructor(path: string) {
     this.#file = openSync(path, fileConstants.O_RDWR | fileConstants.O_NONBLOCK)
     this.#drain(new LimitedOutput())

@@ -27,8 +27,9 @@ export type ProbesOptions = {
 }
 
 /**
- * The containerd exec ID of every health check. One fixed ID is enough, because only one check runs
- * in a container at a time. It also lets a restarted daemon find a check that is still running.
+ * The containerd exec ID that all health checks use. One ID is enough, because a container runs
+ * only one check at a time. A fixed ID also lets a restarted daemon find a check that is still
+ * running.
  */
 const EXEC_ID = 'health'
 const FIFO = 'health'
@@ -63,9 +64,9 @@ export class Probes {
   }
 
   /**
-   * Throws if the container has exited, so that a health check that died with its container does
-   * not count as failed. When a container exits, the kernel kills the check shortly before the main
-   * process disappears. So after a check was killed, this method polls the container's state
+   * Throws if the container has exited, so that a health check that was killed along with its
+   * container does not count as failed. The kernel kills the check slightly before the container's
+   * exit becomes visible. So if the check died of SIGKILL, this method polls the container's state
    * several times.
    */
   async #refuseEnded(taskId: string, exitCode: number | undefined): Promise<void> {
@@ -115,8 +116,9 @@ export class Probes {
   }
 
   /**
-   * Runs a previously created health check process and returns its exit code, or undefined if it
-   * timed out or was aborted. All of the check's processes are always killed afterwards.
+   * Starts a health check process that has already been created, and returns its exit code. Returns
+   * undefined if the check times out or is aborted. In every case, any remaining processes of the
+   * check are killed afterward.
    */
   async #runMade(
     taskId: string,

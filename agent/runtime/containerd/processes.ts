@@ -240,9 +240,9 @@ export class Processes {
 }
 
 /**
- * Returns the size limits for the container's log files. Attached clients read a container's output
- * from these files. So a standalone container gets small log files even if its log driver stores
- * nothing.
+ * Returns the size limits for the container's log files. A standalone container gets small log
+ * files even if its log driver stores nothing, because `docker attach` reads the output from these
+ * files.
  */
 function newLimits(taskId: string, driver: LogDriver | undefined): LogLimits {
   const limits = parseLogDriver(driver)

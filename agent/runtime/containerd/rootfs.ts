@@ -32,7 +32,7 @@ export type WrittenFiles = {
 
 /**
  * Mount options for images. They prevent the host from executing an image's programs or opening its
- * device nodes. `ro` is left out if files must be written.
+ * device nodes. Writable mounts use the same options without `ro`.
  */
 const SAFE_OPTIONS = ['ro', 'nosuid', 'nodev', 'noexec']
 const UPPER = 'upperdir='
@@ -204,7 +204,7 @@ export function withoutWriting(mount: Mount): Mount {
 
 /**
  * Returns the command that mounts an overlay file system. The kernel limits the length of mount
- * options, so the layer paths are made relative to their common parent folder.
+ * options, so the command shortens the layer paths by making them relative to their common parent.
  */
 export function mountCommand(
   mount: Mount,
@@ -214,9 +214,9 @@ export function mountCommand(
   const lower = mount.options.find((option) => option.startsWith('lowerdir='))
   const layers = lower?.slice('lowerdir='.length).split(':') ?? []
   const snapshots = posix.dirname(posix.dirname(layers.at(-1) ?? '/'))
-  // Only layers in containerd's snapshot directory count when finding the common parent folder. A
-  // container with a disk quota has its writable layer elsewhere (`limited-roots.ts`). That layer
-  // keeps its absolute path.
+  // Find the common parent of the layers in containerd's snapshot directory only. If a container
+  // has a disk quota, its writable layer is elsewhere (`limited-roots.ts`) and keeps its absolute
+  // path.
   const shared = sharedFolder(layers.filter((layer) => layer.startsWith(`${snapshots}/`)))
   const relative = layers
     .map((layer) => (layer.startsWith(`${shared}/`) ? layer.slice(shared.length + 1) : layer))
@@ -224,9 +224,9 @@ export function mountCommand(
   const others = mount.options.filter((option) => option !== lower)
   const options = [...safeOptions, ...others, `lowerdir=${relative}`].join(',')
   return [
-    // Set `LIBMOUNT_FORCE_MOUNT2` so that `mount` passes all options to the kernel at once.
-    // Otherwise newer versions of `mount` pass them one by one, and the kernel then limits each
-    // option to 256 bytes.
+    // Set `LIBMOUNT_FORCE_MOUNT2` so that `mount` passes all options to the kernel in one call. By
+    // default, newer versions of `mount` pass options one at a time, through an API that limits
+    // each option to 256 bytes.
     ...['env', '-C', shared, 'LIBMOUNT_FORCE_MOUNT2=always'],
     ...['mount', '-t', mount.type, '-o', options, 'overlay', target],
   ]

@@ -14,9 +14,9 @@ import type { OutputPiece } from '../runtime.ts'
 import type { Host } from './host.ts'
 
 /**
- * The idle timeout for a command's output after the command exits, in milliseconds. Its background
- * processes may still be writing. As in Docker, the output ends once they have been silent for this
- * long.
+ * How long to wait for more output after a command exits, in milliseconds. The command's background
+ * processes may still be writing. As in Docker, the output stream ends once nothing has been
+ * written for this long.
  */
 const LINGER_MS = 2_000
 
@@ -38,7 +38,10 @@ export class SessionPipes {
   readonly #input: Socket | undefined
   readonly #outputs: readonly Output[]
 
-  /** Call `openSessionPipes` instead, which first creates the named pipes. */
+  /**
+   * Do not call this constructor directly. Use `openSessionPipes`, which creates the named pipes
+   * first.
+   */
   constructor(folder: string, names: PipeNames) {
     this.#folder = folder
     this.names = names
@@ -59,8 +62,8 @@ export class SessionPipes {
 
   /**
    * Copies the process's output to the client, and resolves at EOF. The caller aborts the `exited`
-   * signal when the process exits. Background processes may still hold the output open. So after
-   * the exit, the output also ends once it has been idle for `LINGER_MS`.
+   * signal when the process exits. EOF may never come if background processes keep the output open.
+   * So after the exit, copying also stops once there has been no output for `LINGER_MS`.
    */
   async copyOutput(
     take: (piece: OutputPiece) => Promise<void>,
@@ -137,8 +140,8 @@ class Output {
   #holder: number | undefined
   readonly #socket: Socket
   /**
-   * The number of output chunks read so far. `#isWaiting` says whether the reader is waiting for
-   * the next chunk.
+   * The number of output chunks read so far. `#isWaiting` is true while a read of the next chunk is
+   * pending.
    */
   #count = 0
   #isWaiting = false

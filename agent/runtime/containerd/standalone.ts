@@ -46,8 +46,8 @@ export type ContainerdStandaloneOptions = {
 
 const LIMITS_TYPE = 'types.containerd.io/opencontainers/runtime-spec/1/LinuxResources'
 /**
- * The names of a container's network configuration files. If container A shares the network of
- * container B, then A gets copies of B's files.
+ * The names of a container's network configuration files. A container that shares another
+ * container's network gets copies of these files from that container.
  */
 const NETWORK_FILES = ['hosts', 'resolv.conf']
 const FOREVER: AbortSignal = new AbortController().signal
@@ -82,8 +82,8 @@ export class ContainerdStandalone implements StandaloneRuntime {
   async connect(task: Task, options: StandaloneOptions): Promise<void> {
     const { lifecycle, host, preparation } = this.#options
     const isRunning = (await lifecycle.findProcess(task.id)) !== undefined
-    // A running container keeps its network links, which are only updated. For a stopped container,
-    // all links are recreated, which also repairs damaged ones.
+    // If the container is running, update its network links in place. If it is stopped, recreate
+    // all of its links, which also repairs any damaged ones.
     if (isRunning) await preparation.reconnect(task, options)
     else {
       await host.detachNetwork(task.id)
@@ -167,8 +167,9 @@ export class ContainerdStandalone implements StandaloneRuntime {
   }
 
   /**
-   * Refreshes the container's environment variables before it starts. Some of them describe linked
-   * containers (`docker run --link`), which may have changed.
+   * Refreshes the container's environment variables before it starts. Some variables describe
+   * linked containers (`docker run --link`), and those containers may have changed since the last
+   * start.
    */
   async #setVariables({ id, spec }: Task): Promise<void> {
     await this.#changeSpec(id, (known) => {

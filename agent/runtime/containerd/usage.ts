@@ -74,8 +74,8 @@ function parseFirst(cgroup: UsageTexts['cgroup']): Own {
   const times = cgroup('cpuacct', 'cpuacct.stat')
   const disks = cgroup('blkio', 'blkio.throttle.io_service_bytes')
   return {
-    // Parse the nanoseconds in `cpuacct.usage` with `Number`. The helper `count` would return 0
-    // once the value exceeds JavaScript's largest safe integer.
+    // Use `Number` instead of the `count` helper here. `cpuacct.usage` is in nanoseconds and can
+    // exceed JavaScript's largest safe integer, in which case `count` would return 0.
     cpuUs: Math.floor(Number(cgroup('cpuacct', 'cpuacct.usage')) / 1_000),
     cpuUserUs: field(times, 'user') * TICK_US,
     cpuSystemUs: field(times, 'system') * TICK_US,

@@ -36,14 +36,14 @@ export type FindMounted = (place: string) => Promise<FileHandle | undefined>
 export type Rules = {
   readonly isLastFollowed: boolean
   /**
-   * Creates the error to throw if a path tries to escape the container's root. Without this
-   * function, such a path is not an error. `..` then stops at the root, as it does for the
-   * container's own processes.
+   * If set, a path that tries to escape the container's root is rejected with the error that this
+   * function returns. If not set, `..` stops at the root, as it does for the container's own
+   * processes.
    */
   readonly leadsOut?: () => SwarmError
   /**
-   * Looks up the contents of the container's mounts. Needed only for an exited container, whose
-   * root folder no longer includes them.
+   * Opens the contents of the container's mounts. Needed only for an exited container, because
+   * nothing is mounted in its root folder anymore.
    */
   readonly findMounted?: FindMounted
 }
@@ -84,8 +84,8 @@ export async function followPath(
       const entry = entryOf(way.at(-1)?.handle, name)
       const handle = await open(entry, O_PATH | constants.O_NOFOLLOW).catch(
         async (error: unknown) => {
-          // Check the container's mounts before failing. The missing folder may be a volume's mount
-          // point, which might not be created until the container first starts.
+          // Before failing, check whether the missing path is one of the container's mount points.
+          // A volume's mount point may not exist until the container first starts.
           const place = [...way.map((step) => step.name), name].join('/')
           const mounted = await findMounted?.(place)
           if (mounted === undefined) throw error

@@ -116,8 +116,8 @@ async function makeFolder(path: string, entry: TarEntry): Promise<undefined> {
     if (!isCode(error, 'EEXIST')) throw error
     await using there = await open(path, O_PATH | O_NOFOLLOW)
     const stat = await there.stat()
-    // An existing folder keeps its owner and contents. A symbolic link with the same name is
-    // accepted too, because it may lead to a folder.
+    // If the folder already exists, leave its owner and contents unchanged. Also accept an existing
+    // symbolic link with this name, because it may point to a folder.
     if (stat.isDirectory() || stat.isSymbolicLink()) return
     const message = `cannot overwrite non-directory "${entry.name}" with directory`
     throw new SwarmError('invalid-argument', message, { cause: error })
@@ -128,8 +128,8 @@ async function makeFolder(path: string, entry: TarEntry): Promise<undefined> {
 }
 
 /**
- * Removes an existing file or link to make room for a new one. As in Docker, an existing folder is
- * not removed, because a non-empty folder cannot be replaced atomically.
+ * Removes an existing file or link to make room for an archive entry. As in Docker, this throws if
+ * the path is a folder, because a non-empty folder cannot be replaced atomically.
  */
 async function makeRoom(path: string, { name }: TarEntry): Promise<void> {
   try {

@@ -83,7 +83,8 @@ export class AirgapFolder {
 
   /**
    * Scans the folder for new archives. The first scan imports all files immediately. Later scans
-   * defer files that might not be fully written yet.
+   * import a file only if it is unchanged since the previous scan, because otherwise it may still
+   * be incomplete.
    */
   async #look(isFirst: boolean): Promise<void> {
     const stamps = await this.#listStamps()
@@ -107,8 +108,9 @@ export class AirgapFolder {
   }
 
   /**
-   * Whether an archive was already imported and has not changed since. The first scan after startup
-   * also checks that its images still exist, because containerd's data may have been replaced.
+   * Whether an archive was already imported and has not changed since. On the first scan after
+   * startup, the archive's images must also still exist in containerd, whose data may have been
+   * replaced.
    */
   async #isKnown(name: string, stamp: string, isFirst: boolean): Promise<boolean> {
     const known = this.#known.get(name)

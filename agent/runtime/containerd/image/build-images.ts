@@ -1,7 +1,7 @@
 /**
  * Stores the result of each `docker build` step as an untagged image. The image's labels hold its
- * build cache key and its parent. The step has already written its files to a containerd snapshot,
- * so that snapshot is reused as the image's unpacked layer.
+ * build cache key and its parent image. The step's files are already in a containerd snapshot, so
+ * the image reuses that snapshot instead of unpacking its new layer.
  */
 import { randomUUID } from 'node:crypto'
 import { createReadStream } from 'node:fs'
@@ -62,8 +62,8 @@ type Snapshot = {
   readonly parent: string
   readonly mounts: readonly Mount[]
   /**
-   * Whether the build step's container is still needed after the step. If it is not needed, its
-   * containerd snapshot is reused as the new image's unpacked layer. This avoids copying the files.
+   * Whether the build step's container is kept after the step. If it is not kept, its containerd
+   * snapshot is reused as the new image's unpacked layer, which avoids copying the files.
    */
   readonly isKept?: boolean
 }
@@ -217,8 +217,9 @@ class Build implements ImageBuild {
       [STEP_LABEL, `${key} ${descriptor.digest} ${Date.parse(created)}`],
       ...(step.parent === undefined ? [] : [[PARENT_LABEL, step.parent.id] as const]),
     ])
-    // A container that is kept still needs its snapshot, so the new layer must be unpacked
-    // separately. In the normal case, the container's snapshot is reused as the unpacked layer.
+    // Normally the container's snapshot is reused as the new image's unpacked layer. If the
+    // container is kept after the build step, it still needs its snapshot, so the layer is unpacked
+    // separately.
     if (step.files.kind === 'container' && step.files.isKept)
       await images.adopt(name, target, { ...work, labels })
     else await images.addRecord(name, target, labels)

@@ -278,8 +278,8 @@ class WriteSession {
     { descriptor, onOffset }: Pick<BlobWrite, 'descriptor' | 'onOffset'>,
   ): Promise<void> {
     const { sizeBytes } = descriptor
-    // Continue writing at the stream's offset. The offset is 0 if the source sends the blob again
-    // from the beginning. containerd then discards the data that it has already stored.
+    // Continue writing at the offset where the stream starts. If the source restarts the blob from
+    // the beginning, this offset is 0, and containerd discards the data stored so far.
     this.#end = stream.offset
     try {
       for await (const piece of gather(stream.chunks)) {

@@ -96,15 +96,15 @@ export class Downloads {
         })
         break
       } catch (error) {
-        // Images that need the same blob share one download. If another image started the download
-        // and it failed, try again for this image. This image may have different credentials, so
-        // the retry could succeed.
+        // Images that need the same blob share one download. If the failed download was started for
+        // another image, retry it for this image. The retry could succeed, because this image may
+        // use different credentials.
         if (isOurs || fetch.signal.aborted) throw error
       }
     }
     // Add the blob to this image's containerd lease, which protects it from garbage collection. If
-    // the blob was downloaded for another image, only that image's lease holds it so far. That
-    // lease could end too early.
+    // the blob was downloaded for another image, only that image's lease protects it, and that
+    // lease may end while this image still needs the blob.
     const resource = { id: digest, type: 'content' }
     await this.#client.leases.addResource({ id: leaseId, resource }, inNamespace())
   }

@@ -44,8 +44,8 @@ export type Endpoint = Pick<
   readonly insecure: boolean
   /**
    * Whether this endpoint is the registry itself rather than a mirror. Only the registry gets the
-   * user's credentials. An entry in the mirror list of `hosts.toml` also counts as the registry if
-   * it has the same host.
+   * user's credentials. A mirror listed in `hosts.toml` counts as the registry if both have the
+   * same host.
    */
   readonly isOrigin: boolean
 }

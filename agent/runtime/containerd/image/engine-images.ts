@@ -1,7 +1,7 @@
 /**
- * Imports missing images from a Docker Engine on the same host before falling back to a registry.
- * If a tag in the Engine moves to a new image, the node imports that image the next time it needs
- * the tag. An image that did not come from the Engine is never replaced.
+ * Imports missing images from a Docker Engine on the same host, before any registry is tried. If a
+ * tag in the Engine later points to a new image, the node imports the new image the next time the
+ * tag is needed. An import never replaces an image that came from another source.
  */
 import {
   formatReference,
@@ -56,9 +56,10 @@ export class EngineImages {
     const id = await engine.findImageId(nameInEngine(reference))
     if (id === undefined || id === knownId) return false
     const labels = new Map([[ENGINE_LABEL, id]])
-    // If the image was requested by tag, the Docker Engine may have the only copy. Label it as a
-    // loaded image, so that it is never pruned and other nodes can fetch it from here. If it was
-    // requested by digest, a registry has it too, so it can be pruned when unused.
+    // If the image was requested by tag, the Docker Engine may have the only copy. In that case,
+    // label it like an image from `docker load`, so that it is never pruned and other nodes can
+    // fetch it from this node. An image requested by digest is also in a registry, so it can be
+    // pruned.
     if (digest === undefined) labels.set(AIRGAP_LABEL, name)
     await store.load(await engine.saveImage(id, signal), signal, { name, labels })
     log.info({ image: name, id }, 'image taken from Docker')

@@ -202,8 +202,8 @@ function explain(cause: unknown): string {
 }
 
 /**
- * Returns a lookup function for the settings in one section of `hosts.toml`. Settings that are not
- * in `names` are dropped first, so that unknown settings cause no error.
+ * Returns a function that looks up settings in one section of `hosts.toml`. Settings that are not
+ * listed in `names` are ignored instead of causing an error.
  */
 function knownMembersOf(place: JsonPlace, names: readonly string[]): (name: string) => JsonPlace {
   const json = place.json ?? {}

@@ -147,8 +147,8 @@ export class ContainerdImageStore implements LocalImages {
   }> {
     const image = getNodeImage(await this.list(), reference)
     const bytes = await this.#images.content.find(image.id, DOCUMENT_BYTES_MAX)
-    // If the image is removed after it was listed, the client gets the same error as for an unknown
-    // image.
+    // The image may have been removed since it was listed above. Report that with the usual error
+    // for an unknown image.
     if (bytes === undefined) throw new SwarmError('not-found', `No such image: ${reference}`)
     return { image, details: parseImageDetails(bytes, `the config of ${reference}`) }
   }
@@ -196,9 +196,8 @@ export class ContainerdImageStore implements LocalImages {
   }
 
   /**
-   * Loads the images in an archive. The archive is first saved to a file, because its parts can be
-   * in any order. If `record` is given, the image gets that name and those labels instead of the
-   * usual ones.
+   * Loads the images in an archive. The archive is first saved to a file, because its parts can
+   * come in any order. If `record` is given, it overrides the image's name and labels.
    */
   async load(
     archive: AsyncIterable<Uint8Array>,
@@ -335,9 +334,9 @@ export class ContainerdImageStore implements LocalImages {
    * created has no layers yet, so it is matched by image name.
    */
   async #listUsers(): Promise<ReadonlyMap<string, readonly KnownUser[]>> {
-    // List the containers being created first, then the existing ones. That way, a container that
-    // finishes creation in between appears in both lists. In the opposite order, it could be
-    // missing from both.
+    // List the containers that are being created before listing the existing ones. If a container's
+    // creation finishes between the two calls, it then appears in both lists. In the opposite
+    // order, it would appear in neither.
     const claims = [...this.#options.pruner.listClaims()]
     const containers = await listRecords(this.#client)
     const known = new Set(containers.map(({ id }) => id))
@@ -415,7 +414,8 @@ export class ContainerdImageStore implements LocalImages {
 
   /**
    * Returns the disk usage of a snapshot (the files of a layer or container), or 0 if it does not
-   * exist. For a container this takes longer, because containerd has to measure it.
+   * exist. The call is slower for a container than for a layer, because containerd has to scan the
+   * container's files.
    */
   async #sizeOf(key: string): Promise<number> {
     const request = { snapshotter: this.#options.snapshotter, key }
@@ -430,9 +430,9 @@ export class ContainerdImageStore implements LocalImages {
 }
 
 /**
- * Decides which image a container uses when several images have identical layers. The container's
- * record holds the name of the image it was created from. If one of the images has that name, the
- * container counts as a user of only that image. Otherwise it counts as a user of all of them.
+ * Decides which image a container uses when several images have identical layers. containerd
+ * records the image name that the container was created from. If one of the images still has that
+ * name, the container is attributed to that image only. Otherwise it is attributed to all of them.
  */
 function withOwnUsers(
   images: readonly NodeImage[],
@@ -455,8 +455,8 @@ function withOwnUsers(
 }
 
 /**
- * Merges two images with the same config and files into one entry of the image list. Their
- * manifests can still differ, for example if the layers were recompressed.
+ * Merges two images with the same config and files into one entry of the image list. Such
+ * duplicates occur when the manifests differ, for example because the layers were recompressed.
  */
 function merge(left: NodeImage | undefined, right: NodeImage): NodeImage {
   if (left === undefined) return right

@@ -38,8 +38,8 @@ function record(name: string, digest: string, ...labels: readonly string[]): Ima
 
 /**
  * Creates the image service under test, with a fake containerd that holds these image records.
- * Images are pruned early if the free fraction of the disk is below `freeRatioMin`. That fraction
- * never exceeds 1, so a test can pass 2 to force early pruning.
+ * Images are pruned early if the fraction of free disk space is below `freeRatioMin`. Pass a value
+ * above 1 to force early pruning.
  */
 function newImages(records: readonly ImageRecord[], freeRatioMin = 0) {
   const known = new Map(records.map((each) => [each.name, each]))

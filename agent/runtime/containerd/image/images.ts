@@ -57,7 +57,7 @@ import type { Unpacker, UnpackOptions } from './unpack.ts'
 
 export type Image = {
   /**
-   * The name of the image's record in containerd. If the image has a name, this is the full image
+   * The name of the image's record in containerd. For a named image, this is the full image
    * reference.
    */
   readonly name: string
@@ -80,7 +80,10 @@ export type ImageRequest = {
 
 export type PulledImage = {
   readonly digest: string
-  /** Whether the pull created the name or moved it to a different image. */
+  /**
+   * Whether the image name is new on this node, or points to a different image than it did before
+   * the pull.
+   */
   readonly isNew: boolean
 }
 
@@ -118,8 +121,8 @@ const NO_LABELS: ReadonlyMap<string, string> = new Map()
 const PUBLIC: ReadonlyMap<string, string> = new Map([[PUBLIC_LABEL, 'yes']])
 
 /**
- * The image that was found or pulled for a request. If the registry failed and a stored image is
- * used instead, `failure` is the reason.
+ * The result of finding or pulling an image. If the pull failed and a locally stored image is used
+ * instead, `failure` holds the pull's error.
  */
 type Ensured = { readonly image: Image; readonly failure?: unknown }
 type ImageRecord = {
@@ -197,8 +200,8 @@ export class Images {
     }, PROGRESS_MS)
     try {
       const { image } = await this.#ensureOnce(key, fetch)
-      // Record the use of the image again, because the pull may have taken so long that the image
-      // would look unused and be pruned.
+      // Update the image's last-used time again. After a long pull, the time recorded at the start
+      // could be old enough for the image to be pruned.
       await pruner.note(name, request.serviceId)
       return image
     } finally {
@@ -229,11 +232,11 @@ export class Images {
   }
 
   /**
-   * Resolves an image name to its digest and platforms in the registry. An image has no registry
-   * digest if it was built or loaded on this node and never pushed. The result for such an image
-   * depends on whether nodes share images with each other:
-   * - With sharing, returns the local digest.
-   * - Without sharing, throws SwarmError `already-exists`, because other nodes may have a different
+   * Resolves an image name to its digest and platforms in the registry. An image that was built or
+   * loaded on this node and never pushed has no registry digest. For such an image, the result
+   * depends on whether image sharing between nodes is on:
+   * - If it is on, the local digest is returned.
+   * - If it is off, SwarmError `already-exists` is thrown, because other nodes may have a different
    *   image with the same name.
    */
   async resolve({ image, registryAuth }: PullRequest): Promise<ResolvedImage> {
@@ -322,8 +325,8 @@ export class Images {
    * the data. It expires within a day.
    */
   async openLease(key: string): Promise<string> {
-    // A lease lasts 24 hours, but its ID contains a counter that advances every 12 hours. So a
-    // retry reuses a lease only while it has at least 12 hours left.
+    // Put a counter in the lease ID that advances every 12 hours. Leases expire after 24 hours, so
+    // a retry that gets the same ID reuses a lease with at least 12 hours left.
     const period = Math.floor(Date.now() / (LEASE_LIFE_MS / 2))
     const id = `tsswarm-${key}-${period}`
     const expires = new Date(Date.now() + LEASE_LIFE_MS).toISOString()
@@ -372,28 +375,29 @@ export class Images {
   }
 
   /**
-   * Adds a second name to a stored image. The new name is protected from automatic removal in the
-   * same way as the first one.
+   * Adds another name to a stored image. If the image is exempt from automatic pruning, the
+   * exemption applies to the new name too.
    */
   async tag(from: string, to: string): Promise<void> {
     const name = formatReference(parseReference(to))
-    // If an image with the same name is being removed, this waits for the removal to finish.
+    // Mark the name as in use. If an image with this name is being removed, the call waits for the
+    // removal to finish.
     await this.#options.pruner.note(name, undefined)
     const record = await this.#findRecord(from)
     if (record === undefined) throw new SwarmError('not-found', `No such image: ${from}`)
     const labels = new Map<string, string>(record.isPublic ? PUBLIC : NO_LABELS)
-    // Find out whether the image was built or loaded on this node. Only some of its names carry
-    // that label, and `from` may be a service's digest reference, which does not. So check all of
-    // the image's names.
+    // Check whether the image was built or loaded on this node, which is recorded in a label on
+    // some of its names. `from` may lack that label, for example if it is a reference by digest. So
+    // check all of the image's names.
     const same = await this.#listByDigest(record.target.digest)
     if (same.some(isOwnImage)) labels.set(AIRGAP_LABEL, to)
     await this.#record(name, record.target, labels)
   }
 
   /**
-   * Records that the image was pushed to a registry under this name. From then on, services are
-   * pinned to the registry's digest instead of the local one. The two digests differ if the push
-   * compressed any layers.
+   * Records that the image was pushed to a registry under this name. From then on, services that
+   * use the name are pinned to the image's digest in the registry, not to its local digest. The two
+   * digests differ if the push compressed any layers.
    */
   async notePushed(image: string): Promise<void> {
     const name = formatReference(parseReference(image))
@@ -410,9 +414,9 @@ export class Images {
   }
 
   /**
-   * Returns the manifest of the image with exactly this name, or undefined if there is no such
-   * image. `target` is what the name points to: either the manifest itself or an index that
-   * contains it.
+   * Returns the manifest of the stored image with exactly this name, or undefined if there is none.
+   * The returned `target` is the descriptor that the name points to. It describes either the
+   * manifest or an index that lists the manifest.
    */
   async findStored(
     name: string,
@@ -471,8 +475,8 @@ export class Images {
   }
 
   /**
-   * Finds a stored image by digest, whatever its name. The image then gets `name` as an additional
-   * name, which protects it from pruning.
+   * Finds a stored image by digest, regardless of its name. If the image is found, it is also
+   * recorded under `name`, which protects it from pruning.
    */
   async #findByDigest(name: string, digest: string | undefined): Promise<Image | undefined> {
     if (digest === undefined) return undefined
@@ -518,8 +522,8 @@ export class Images {
     const unchanged =
       known?.target.digest === top.digest ? await this.#findUnpacked(name, known.target) : undefined
     if (unchanged !== undefined) {
-      // Mark the image as public, because it was just pulled without credentials. The label may be
-      // missing if an older tsswarm version pulled the image.
+      // The image was just pulled without credentials, so label it as public. It may lack this
+      // label if an older tsswarm version first pulled it.
       if (fetch.credentials === undefined && known?.isPublic === false)
         await this.#record(name, known.target, PUBLIC)
       return unchanged
@@ -591,8 +595,8 @@ export class Images {
     const { fetched, progress } = this.#downloads.fetchLayers(pulled.manifest.layers, download)
     const asked: string[] = []
     pull.findProgress = () => {
-      // The unpacker requests one layer at a time, in order. So it has finished all layers in
-      // `asked` except the last one.
+      // `asked` lists the layers that the unpacker has requested. It requests the next layer only
+      // after finishing the previous one, so all but the last are already unpacked.
       const unpacked = new Set(asked.slice(0, -1))
       return progress().map((layer) => ({ ...layer, isUnpacked: unpacked.has(layer.digest) }))
     }
@@ -727,7 +731,7 @@ export class Images {
   }
 
   /**
-   * Keeps the old image when its name moves to a new one. As in Docker, the old image becomes
+   * Keeps the old image when a tag is moved to a new image. As in Docker, the old image becomes
    * untagged, and is later pruned like any other unused image.
    */
   async #keepPrevious(name: string, digest: string): Promise<void> {
@@ -735,8 +739,9 @@ export class Images {
     if (previous === undefined || previous.target.digest === digest) return
     const { registry, repository } = parseReference(name)
     const { target, isAirgap, isPublic } = previous
-    // Keep the replaced image under the name `repository@digest`. An image that was imported from
-    // an archive has no repository, so it gets the placeholder `UNNAMED`.
+    // The tag is moving to a new image, so keep the old image under the name `repository@digest`.
+    // An image imported from an archive has no repository, and uses the placeholder `UNNAMED`
+    // instead.
     const repositoryOf = isAirgap ? UNNAMED : `${registry}/${repository}`
     if ((await this.#listByDigest(target.digest)).length > 1) return
     const labels = isPublic ? PUBLIC : NO_LABELS
@@ -787,9 +792,8 @@ function sumUp(layers: readonly LayerProgress[]): PullProgress {
 }
 
 /**
- * Rejects an oversized image early. Throws if the compressed layers alone exceed the limit for the
- * unpacked size. Unpacking rarely shrinks a layer, so the unpacked image would almost certainly
- * exceed the limit too.
+ * Throws if the image's compressed layers already exceed the limit for its unpacked size. Unpacking
+ * rarely shrinks a layer, so such an image can be rejected before it is downloaded.
  */
 function requireSize(name: string, { layers }: Manifest, { unpackedBytesMax }: ImageLimits): void {
   const bytes = layers.reduce((sum, layer) => sum + layer.sizeBytes, 0)
@@ -810,8 +814,8 @@ export function manifestReferences(manifest: Manifest): ReadonlyMap<string, stri
 }
 
 /**
- * Returns the containerd lease key for an import. It is a digest of `text`, so a retried import
- * finds the data from the earlier attempt.
+ * Returns the containerd lease key for an import. The key is a digest of `text`, so a retry gets
+ * the same lease and can reuse the data from the earlier attempt.
  */
 export function leaseKey(text: string): string {
   return digestOf(new TextEncoder().encode(text)).replace(':', '-')

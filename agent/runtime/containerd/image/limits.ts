@@ -40,8 +40,9 @@ export async function refuseFullDisk(
 }
 
 /**
- * Runs `work` and returns its result, polling the `refuse` check before, during and after. If the
- * check returns an error, such as a full disk, the work is cancelled and that error is thrown.
+ * Runs `work` and returns its result. Calls `refuse` before, during and after the work to check for
+ * problems such as a full disk. If `refuse` returns an error, the work is cancelled and the error
+ * is thrown.
  */
 export async function unlessRefused<T>(
   refuse: () => Promise<SwarmError | undefined>,

@@ -189,8 +189,8 @@ export function findManifest(
     const found = entries.find(({ platform }) => platform !== undefined && equals(platform, wanted))
     if (found !== undefined) return found
   }
-  // An index with a single image often declares no platform. Accept that image here, because its
-  // platform is checked later against the image's config.
+  // An index with a single image often declares no platform. Accept such an image for now. A later
+  // check reads its platform from the image's config.
   return entries.length === 1 && entries[0]?.platform === undefined ? entries[0] : undefined
 }
 

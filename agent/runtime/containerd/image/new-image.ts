@@ -63,8 +63,8 @@ export async function importRoot(
 }
 
 /**
- * Stores an archive as a layer. The archive is first written to a file in `directory`, because a
- * compressed archive must be unpacked before its digest can be computed.
+ * Stores an archive as a layer. The archive is first saved to a file in `directory`, and
+ * decompressed if necessary, because the digest of the uncompressed data is needed.
  */
 async function writeArchive(
   images: Images,
@@ -149,8 +149,8 @@ export async function storeImage(
   const isNamed = image.name !== ''
   await images.adopt(isNamed ? image.name : `${UNNAMED}@${target.digest}`, target, {
     ...work,
-    // The label exempts a named image from automatic pruning. No registry has the image, so it
-    // could not be pulled again. An unnamed image does not get the label and is pruned when unused.
+    // Label a named image so that it is never pruned automatically. It exists in no registry, so it
+    // could not be pulled again. Unnamed images get no label and are pruned when unused.
     labels: isNamed ? new Map([[AIRGAP_LABEL, image.name]]) : NO_LABELS,
   })
   return id

@@ -95,7 +95,10 @@ function splitRecords(data: Buffer): readonly Buffer[] {
   return records
 }
 
-/** Returns only the start of a pax record as text, because the record's value may be binary. */
+/**
+ * Decodes just the first bytes of a pax record, enough to identify its key. The rest is not
+ * decoded, because the value may be binary.
+ */
 function textOf(record: Buffer): string {
   return record.toString('latin1', 0, OPAQUE.length)
 }

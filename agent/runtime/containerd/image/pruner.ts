@@ -26,8 +26,8 @@ export type Retention = {
    */
   readonly settledMs: number
   /**
-   * Thresholds for free disk space, as fractions from 0 to 1. If less than `freeRatioMin` is free,
-   * images are removed early until `freeRatioWanted` is free.
+   * Thresholds for free disk space, as fractions from 0 to 1. When free space drops below
+   * `freeRatioMin`, unused images are removed early, until free space reaches `freeRatioWanted`.
    */
   readonly freeRatioMin: number
   readonly freeRatioWanted: number
@@ -60,7 +60,10 @@ export class Pruner {
    * time.
    */
   #saving: Promise<void> = Promise.resolve()
-  /** The queued write of `images.json`. It will include all changes made before it starts. */
+  /**
+   * The next write of `images.json`, which is queued behind the current one. Changes made before it
+   * starts are included, so they need no separate write.
+   */
   #nextSave: Promise<void> | undefined
 
   constructor(client: ContainerdClient, options: PrunerOptions) {
@@ -128,7 +131,7 @@ export class Pruner {
 
   /**
    * Removes an image at a user's request. Throws SwarmError `already-exists` if a container is
-   * being created from it.
+   * currently being created from the image.
    */
   async remove(name: string): Promise<void> {
     for (const [taskId, claimed] of this.#claims)
@@ -224,9 +227,9 @@ export class Pruner {
   }
 
   /**
-   * Drops the usage records of images that no longer exist. For the remaining images, drops
-   * outdated entries about services. An entry is outdated if the service last used the image long
-   * ago and has no container on this node.
+   * Drops the usage records of images that no longer exist. Each remaining record lists the
+   * services that have used the image. A service is dropped from that list if its last use was long
+   * ago and it has no container on this node.
    */
   #forget(names: ReadonlySet<string>, users: readonly ImageUser[]): void {
     const { settledMs, unusedMsMax } = this.#options.retention
@@ -240,8 +243,8 @@ export class Pruner {
   }
 
   /**
-   * Removes the image. If a task needs the image at the same time, it waits until the removal is
-   * complete and then pulls the image again.
+   * Removes the image. A task that requests the image in the meantime waits for the removal to
+   * finish, and then pulls the image again.
    */
   async #remove(name: string, message: string): Promise<void> {
     const removal = this.#client.images

@@ -1,7 +1,9 @@
 /**
- * Pushes one of this node's images to a registry. This file gathers what `push.ts` needs for the
- * upload: the manifest, the compressed layers, and other repositories that the registry can mount
- * layers from.
+ * Pushes one of this node's images to a registry. `push.ts` does the upload, and this file gathers
+ * its inputs:
+ * - The manifest.
+ * - The compressed layers.
+ * - Other repositories in the registry that may already have the layers.
  */
 import { randomUUID } from 'node:crypto'
 import { Readable } from 'node:stream'
@@ -127,9 +129,9 @@ async function compress(images: Images, manifest: Manifest, work: Work): Promise
 }
 
 /**
- * Finds layers that the registry can mount from another repository, so that they need no upload.
- * The candidates are the layers of this node's images from other repositories in the same registry.
- * Returns a repository name for each layer digest.
+ * Finds layers that may not need uploading, because the registry can mount them from another
+ * repository. It looks at this node's images that belong to other repositories in the same
+ * registry. Returns a map from layer digest to repository name.
  */
 async function listMounts(
   client: ContainerdClient,

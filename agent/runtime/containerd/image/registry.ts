@@ -31,8 +31,9 @@ export type Fetch = {
    */
   readonly limits?: { readonly dialMs: number; readonly stepMs: number }
   /**
-   * Set only for uploads. `from` lists other repositories in the same registry. If one of them has
-   * a layer, the registry can reuse it without an upload (a cross-repository mount).
+   * Set only for uploads. `from` lists other repositories in the same registry. If one of them
+   * already has a layer of the image, the registry can reuse that layer without an upload (a
+   * cross-repository mount).
    */
   readonly push?: { readonly from: readonly string[] }
 }
@@ -54,8 +55,8 @@ export type FetchedManifest = {
 
 export type BlobStream = {
   /**
-   * The blob offset of the first byte received. It is the requested offset, or 0 if the registry
-   * ignores range requests.
+   * The position in the blob at which the stream starts. This is the requested offset, or 0 if the
+   * registry ignores range requests.
    */
   readonly offset: number
   readonly chunks: AsyncGenerator<Uint8Array, void>
@@ -87,8 +88,8 @@ const BACKOFF_MS = 500
 /** HTTP status "Too Many Requests": the registry's rate limit was exceeded. */
 const TOO_MANY = 429
 /**
- * The maximum number of attempts for an upload. It is higher than for downloads, because a user is
- * waiting for the push to succeed.
+ * The maximum number of attempts for an upload request that the registry rate-limits. It is higher
+ * than for downloads, because a user is waiting for the push to succeed.
  */
 const UPLOAD_ATTEMPTS_MAX = 8
 const RETRY_AFTER_MAX_MS = 20_000
@@ -205,8 +206,8 @@ export class Registry {
   }
 
   /**
-   * Sends an upload request to the registry itself, never to a mirror. Returns the response even if
-   * its status is unexpected. Throws only if the credentials are rejected or the server fails.
+   * Sends an upload request to the registry itself, never to a mirror. Throws on HTTP status 401,
+   * 403 or 5xx. All other responses are returned for the caller to check.
    */
   async write(fetch: Fetch, { to, ...request }: RegistryWrite): Promise<HttpResponse> {
     let last: unknown
@@ -325,8 +326,8 @@ export class Registry {
   }
 
   /**
-   * Returns the endpoints of a registry and its mirrors in the configured order, with one
-   * exception. The endpoint that worked last moves ahead of the other endpoints on the same host.
+   * Returns the endpoints of a registry and its mirrors in the configured order. As an exception,
+   * the most recently successful endpoint moves ahead of other endpoints on the same host.
    */
   async #findEndpoints(registry: string): Promise<readonly Endpoint[]> {
     const config = await readHostConfig(registry, this.#options.registryFolders)

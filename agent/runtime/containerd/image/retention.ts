@@ -1,8 +1,8 @@
 /**
- * Selects the images that a node can remove. Images used by containers are kept. So are the last
- * two images of each service that has a container on this node, in case of a rollback. Other images
- * are removed after a long period without use, or sooner if the disk fills up. `pruner.ts` does the
- * removal.
+ * Selects the images that a node can remove. Images used by containers are kept. For each service
+ * with a container on this node, its two most recent images are also kept, to allow a rollback.
+ * Other images are removed after a long period without use, or sooner if the disk fills up.
+ * `pruner.ts` does the removal.
  */
 
 /** An image and its last-used times. */

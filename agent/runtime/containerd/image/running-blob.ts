@@ -57,8 +57,8 @@ export class RunningBlob {
     const file = this.#offset > from ? await openIngest(store, this.#digest) : undefined
     if (file === undefined) return undefined
     const chunks = this.#read(file, from, signal)
-    // Advance the generator to its first `yield`, so that closing the generator also closes the
-    // file. A generator that has not started yet does not run its cleanup code.
+    // Advance the generator to its first `yield`. A generator that is closed before it starts skips
+    // its cleanup code, which would leave the file open.
     await chunks.next()
     return chunks
   }

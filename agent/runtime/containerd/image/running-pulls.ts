@@ -8,8 +8,8 @@ import type { FetchedManifest } from './registry.ts'
 
 export class RunningPull {
   /**
-   * Whether the image is being pulled with credentials. If so, only nodes with credentials may
-   * fetch its blobs.
+   * Whether the image is being pulled with registry credentials. If so, other nodes may fetch its
+   * blobs from this node only if they have credentials too.
    */
   readonly isPrivate: boolean
   /**
@@ -20,8 +20,8 @@ export class RunningPull {
   /** The digests of the image's config and layers. Undefined until the manifest arrives. */
   parts: ReadonlySet<string> | undefined
   /**
-   * Returns the progress of each layer of the image. The function is undefined until the layers are
-   * known.
+   * Returns the progress of each layer of the image. This field is undefined until the image's
+   * layers are known.
    */
   findProgress: (() => readonly LayerProgress[]) | undefined
 
@@ -66,7 +66,7 @@ export class RunningPulls {
     }
   }
 
-  /** Returns the in-progress pulls that match either the image name or the digest. */
+  /** Returns the in-progress pulls of images that have this name or this digest. */
   list(name: string, digest: string | undefined): readonly RunningPull[] {
     if (digest === undefined) return [...(this.#pulls.get(name) ?? [])]
     return [...this.#pulls]

@@ -25,9 +25,9 @@ type Stored = { readonly name: string; readonly digest: string; readonly mediaTy
 
 const LOOK_MS = 100
 /**
- * How long a request from another node waits for an image that this node does not have yet, in
- * milliseconds. The other node may have received its task first, and this node may be about to pull
- * the image.
+ * How long to wait, in milliseconds, when another node requests an image that this node does not
+ * have yet. This node may be about to pull the image, because its own task may arrive slightly
+ * later than the other node's.
  */
 const BEGIN_MS = 5_000
 
@@ -63,9 +63,9 @@ export class SharedImages implements ImageSharing {
         yield found
         return
       }
-      // `other` means that this node has a different image under the requested name. A pull may be
-      // about to replace that image. So refuse the request only if two lookups in a row return
-      // `other`.
+      // The result `other` means that this node has a different image under the requested name. A
+      // pull may be about to replace that image, so refuse the request only after getting `other`
+      // twice in a row.
       const isOther = result === 'other' && wasOther
       wasOther = result === 'other'
       if (isOther || (found === undefined && performance.now() - sinceMs >= beginMs))

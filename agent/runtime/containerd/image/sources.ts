@@ -1,14 +1,14 @@
 /**
- * Downloads image blobs from other nodes in the swarm, falling back to the registry. So the
- * registry serves an image only about once, and tasks can start while the registry is down. Every
+ * Downloads image blobs from other nodes in the swarm, falling back to the registry. As a result,
+ * the registry usually serves an image only once, and tasks can start while it is down. Every
  * digest is verified, so other nodes cannot tamper with an image.
  *
- * The registry comes first in two cases:
- * - Resolving a tag, because the tag may have moved since other nodes pulled the image.
- * - A pull with credentials, because only the registry can validate them.
+ * The registry is tried first in two cases:
+ * - When resolving a tag, because the tag may have moved since other nodes pulled the image.
+ * - When pulling with credentials, because only the registry can validate them.
  *
- * Unresponsive nodes must not delay a task for long. After a few nodes have been slow to fail, the
- * registry is tried next. The remaining nodes are used only if the registry fails too.
+ * To limit delays, the registry is also tried once a few nodes have been slow to fail. The
+ * remaining nodes are then used only if the registry fails too.
  */
 
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -32,7 +32,8 @@ export type SharedFetch = Fetch & { readonly peers?: PeerReader | undefined }
  */
 const SLOW_MS = 2_000
 /**
- * After this many slow failures from other nodes, the registry is tried before the remaining nodes.
+ * Once this many nodes have been slow to fail a request for an image, the registry is tried before
+ * the remaining nodes.
  */
 const SLOW_MAX = 2
 
@@ -97,15 +98,18 @@ export class PeerReader {
   readonly #failed = new Set<string>()
   #found: Promise<readonly ImagePeer[]> | undefined
   /**
-   * Whether any data of this image came from another node. It stays true even after the reader
-   * stops using other nodes. An unfinished layer may still contain corrupt data that one of them
-   * sent.
+   * Whether any data of this image came from another node. The flag stays set even after the reader
+   * stops using other nodes, because a partly downloaded layer may still contain corrupt data from
+   * them.
    */
   #isUsed = false
   #isRefused = false
   /** The number of nodes whose requests took a long time to fail. */
   #slowCount = 0
-  /** Whether to try every node, no matter how long it takes. Set after the registry has failed. */
+  /**
+   * Whether to ask every other node for the image, even if that is slow. Set once the download from
+   * the registry has failed.
+   */
   #isPatient = false
   #hasSkipped = false
 
@@ -169,9 +173,9 @@ export class PeerReader {
       if (part === undefined) return undefined
       const bytes = await readDocument(part.chunks, 'a manifest').catch((error: unknown) => {
         if (signal.aborted) throw error
-        // `resource-exhausted` means that the other node sent an oversized manifest, so stop using
-        // other nodes for this image. After any other error, such as a lost connection, try the
-        // next node.
+        // `resource-exhausted` means that the other node sent an oversized manifest. Treat that as
+        // bad data, and stop fetching this image from other nodes. After any other error, such as a
+        // lost connection, try the next node.
         if (isCode(error, 'resource-exhausted')) this.distrust()
         return undefined
       })
@@ -193,9 +197,11 @@ export class PeerReader {
   }
 
   /**
-   * Prepares to try all other nodes again after the registry has failed. This includes nodes that
-   * failed or were skipped before. `isRefused` means that the registry rejected the credentials. In
-   * that case, other nodes will not serve images that they pulled with credentials.
+   * Makes all other nodes eligible as image sources again, including nodes that failed or were
+   * skipped earlier. Called after the download from the registry has failed.
+   *
+   * `isRefused` means that the registry rejected this node's credentials. In that case, other nodes
+   * will serve the image only if they pulled it without credentials.
    */
   reset(isRefused: boolean): void {
     this.#isRefused = isRefused

@@ -4,8 +4,8 @@
  * unpacked size. If a limit is exceeded, it stops and removes the unpacked data.
  *
  * Each uncompressed layer is also verified against its digest in the image's config. Snapshots are
- * named after these digests, so a forged config could otherwise gain access to another image's
- * snapshots (docs/containers.md).
+ * named after these digests. Without the check, a malicious image could list another image's
+ * digests and gain access to that image's snapshots (docs/containers.md).
  */
 import { randomUUID } from 'node:crypto'
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -45,8 +45,8 @@ type Step = {
 type Usage = { readonly bytes: number; readonly files: number }
 
 /**
- * The state of a layer that is being unpacked: the snapshot that receives its files, and the disk
- * usage of the layers below it.
+ * The state of a layer that is being unpacked. It includes the snapshot that receives the layer's
+ * files, and the disk usage of all lower layers.
  */
 type Work = {
   readonly key: string
@@ -115,9 +115,9 @@ export class Unpacker {
       )
     } catch (error) {
       await this.#client.snapshots.remove({ snapshotter, key }, inNamespace()).catch(ignoreNotFound)
-      // Tolerate a snapshot that already exists. Another image with the same layers may have
-      // created it first. An existing layer is also unpacked again if its digest has not been
-      // verified yet.
+      // An `already-exists` error is expected in two cases:
+      // - Another image with the same layers created the snapshot first.
+      // - The layer was already unpacked, and was unpacked again only to verify its digest.
       if (!isCode(error, 'already-exists') || !(await this.#hold(step.chainId, leaseId)))
         throw error
     }
@@ -164,9 +164,9 @@ export class Unpacker {
   }
 
   /**
-   * Whether the uncompressed layer was already verified against the digest in the image's config.
-   * Without this check, a forged config could name the layers of another image and so gain access
-   * to its files.
+   * Whether the layer's uncompressed contents are already known to match the digest in the image's
+   * config. Without this check, a malicious image could list the digests of another image's layers
+   * and gain access to their files.
    */
   async #isProven({ layer, diffId }: Step): Promise<boolean> {
     if (layer.digest === diffId) return true

@@ -20,8 +20,8 @@ export type CapabilityChoice = {
   /** The highest capability number that the kernel supports (/proc/sys/kernel/cap_last_cap). */
   readonly lastKnown: number
   /**
-   * The capabilities that the host's own processes can have. If a service adds ALL, its containers
-   * get these.
+   * The capabilities that are available to processes on the host. A service that adds the
+   * capability `ALL` gets this set.
    */
   readonly held: readonly string[]
 }

@@ -136,8 +136,8 @@ function accessOf(
 }
 
 /**
- * Returns the propagation mode for the container's root mount, based on what its bind mounts
- * require. The mode determines whether new mounts on the host appear in the container, and vice
+ * Returns the propagation mode that the container's root mount needs in order to support its bind
+ * mounts. The mode determines whether new mounts on the host appear in the container, and vice
  * versa.
  */
 export function rootPropagation(mounts: readonly PlannedMount[]): string {

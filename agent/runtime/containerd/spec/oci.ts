@@ -183,9 +183,9 @@ export function encodeLimits(limits: Omit<OciResources, 'devices'>): Uint8Array 
 }
 
 function encodeJson(value: OciSpec | OciProcess): Uint8Array {
-  // Replace unlimited rlimits with RLIM_INFINITY (2^64-1). A JavaScript number cannot represent
-  // that value, so it must be patched into the JSON text. `JSON.stringify` has written these limits
-  // (Infinity) as null. The pattern cannot match inside a string value, because quotes are escaped
+  // An unlimited rlimit is Infinity here, which `JSON.stringify` writes as null. runc needs
+  // RLIM_INFINITY (2^64-1), which a JavaScript number cannot represent, so patch that value into
+  // the JSON text. The pattern cannot match inside a string value, because quotes are escaped
   // there.
   const text = JSON.stringify(value).replace(/"(soft|hard)":null/g, '"$1":18446744073709551615')
   return new TextEncoder().encode(text)

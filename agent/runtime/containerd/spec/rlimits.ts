@@ -62,8 +62,8 @@ export type RlimitCeilings = ReadonlyMap<string, number>
 
 export type RlimitSources = {
   /**
-   * The contents of /proc/self/status. `limits` and `openFilesMax` are the contents of
-   * /proc/self/limits and /proc/sys/fs/nr_open.
+   * The contents of three files: `status` is /proc/self/status, `limits` is /proc/self/limits, and
+   * `openFilesMax` is /proc/sys/fs/nr_open.
    */
   readonly status: string
   readonly limits: string

@@ -103,8 +103,8 @@ const MASKED_PATHS: readonly string[] = [
 
 const READONLY_PATHS: readonly string[] = [
   ...['bus', 'fs', 'irq', 'sys', 'sysrq-trigger'].map(inProc),
-  // Make /sys/fs/cgroup itself read-only. Without this entry, it would be writable on cgroup v1,
-  // where only the controller folders below it are read-only.
+  // Make /sys/fs/cgroup read-only. With cgroup v1, only the controller folders inside it are
+  // mounted read-only, so the folder itself would otherwise be writable.
   '/sys/fs/cgroup',
 ]
 

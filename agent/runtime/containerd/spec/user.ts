@@ -9,9 +9,9 @@ export type ContainerUser = {
   readonly uid: number
   readonly gid: number
   /**
-   * The IDs of the user's supplementary groups. As in Docker, they include the primary group, so
-   * that a program cannot leave that group by changing its GID. Leaving it would bypass file
-   * permissions that deny access to the group.
+   * The IDs of the user's supplementary groups. As in Docker, they include the primary group.
+   * Otherwise a program could drop that group by changing its GID, and so bypass file permissions
+   * that deny the group access.
    */
   readonly additionalGids: readonly number[]
 }

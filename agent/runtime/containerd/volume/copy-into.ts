@@ -1,6 +1,6 @@
 /**
- * Copies a folder from an image into a volume that others may be changing at the same time. This
- * applies to volume subpaths, and to volumes on a device or server.
+ * Copies a folder from an image into a volume that other processes may be changing at the same
+ * time. It is used for volume subpaths, and for volumes stored on a device or server.
  *
  * `cp` runs in a sandbox, so that a symbolic link cannot redirect the copy to other files on the
  * host. The sandbox contains only the source, the target and a read-only view of the host's

@@ -43,8 +43,9 @@ export function mountCommand(table: string, target: string): readonly string[] {
 }
 
 /**
- * Returns the timeout for mounting a volume. It is short for a network share, so that an
- * unresponsive server is reported soon, and long for a disk, which may need recovery after a crash.
+ * Returns the timeout for mounting a volume. A network share gets a short timeout, so that an
+ * unresponsive server is reported quickly. A disk gets a long one, because it may need recovery
+ * after a crash.
  */
 export function mountTimeoutMs({ type }: VolumeDevice): number {
   return SHARES.includes(type) ? SHARE_MS : DISK_MS

@@ -1,7 +1,7 @@
 /**
- * Mounts a volume subpath (`VolumeOptions.Subpath`) without a race. Others can change the volume at
- * any time, so they could redirect the path between the check and the mount. These steps prevent
- * that:
+ * Mounts a volume subpath (`VolumeOptions.Subpath`) without a race. Another process could swap a
+ * folder in the volume for a symbolic link after the path is checked but before it is mounted.
+ * These steps prevent that:
  * 1. The subpath is opened.
  * 2. The open file descriptor is mounted in a private folder.
  * 3. runc mounts that folder into the container.
@@ -75,8 +75,8 @@ export class Subpaths {
     for (const point of await listMountPoints(folder)) await this.#host.run(['umount', '-l', point])
     for (const { name } of places) {
       const place = join(folder, name)
-      // Removing the mount point cannot delete a volume's data: `rmdir` refuses a non-empty folder,
-      // and `rm` refuses a file that is still a mount point.
+      // This cannot delete a volume's data, even if the unmount failed. `rmdir` fails on a
+      // non-empty folder, and `rm` fails on a file that is still a mount point.
       if ((await stat(place)).isDirectory()) await rmdir(place)
       else await rm(place)
     }

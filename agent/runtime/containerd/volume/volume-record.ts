@@ -11,9 +11,9 @@ export type VolumeRecord = {
   readonly labels: ReadonlyMap<string, string>
   readonly options: ReadonlyMap<string, string>
   /**
-   * The options for mounting the files of a Docker Engine's volume, if this volume reuses them.
-   * They are not stored in `options`, because Compose compares `options` with the Compose file and
-   * rejects the volume if they differ.
+   * If this volume reuses the files of a Docker Engine volume, the options for mounting those
+   * files. They are kept separate from `options`, because Compose rejects a volume whose `options`
+   * differ from the Compose file.
    */
   readonly engineOptions?: ReadonlyMap<string, string> | undefined
   readonly createdMs: number
@@ -43,12 +43,12 @@ export async function findRecord(folder: string): Promise<VolumeRecord | undefin
 }
 
 /**
- * Reads a volume's record for display in a list. Unlike `findRecord`, it does not throw if the
- * record is damaged. It returns a record without labels or options, so that users can still see and
- * remove the volume.
+ * Reads a volume's metadata record for display in a list. Unlike `findRecord`, it does not throw if
+ * the record is damaged. It returns a record without labels or options, so that users can still see
+ * and remove the volume.
  *
- * Containers cannot use a volume with a damaged record, because the lost options may have said that
- * its data is stored elsewhere.
+ * Do not use this function to mount a volume. The lost options may have specified that the volume's
+ * data is stored elsewhere.
  */
 export async function findShownRecord(folder: string): Promise<VolumeRecord | undefined> {
   return findRecord(folder).catch((error: unknown) => {

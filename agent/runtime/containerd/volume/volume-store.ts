@@ -49,8 +49,8 @@ export type VolumeStoreOptions = {
   /** Returns all containers that have a record in containerd. */
   readonly listUsers: () => Promise<readonly VolumeUser[]>
   /**
-   * A Docker Engine on this host. If the Engine has a volume with the same name as a new volume,
-   * the new volume uses that volume's files.
+   * A Docker Engine on this host. When a volume is created and the Engine already has one with the
+   * same name, the new volume reuses the existing files.
    */
   readonly engine?: Pick<DockerEngine, 'findVolume'> | undefined
 }
@@ -101,9 +101,9 @@ export class VolumeStore implements LocalVolumes {
   }
 
   /**
-   * Marks these volumes as in use by a task whose container is still being created. containerd has
-   * no record of that container yet. Once its record exists and lists the volumes, `settle` removes
-   * the mark.
+   * Marks these volumes as in use by a task whose container is still being created. Normally,
+   * containerd's record of a container shows which volumes it uses, but that record does not exist
+   * yet. Once it does, `settle` removes the mark.
    */
   announce(taskId: string, names: readonly string[]): void {
     this.#expected.set(taskId, { taskId, names, state: 'created' })
@@ -114,8 +114,8 @@ export class VolumeStore implements LocalVolumes {
   }
 
   /**
-   * Creates and mounts the volume if necessary, then calls `work` with its files. Throws if
-   * `wanted` has options that differ from those of the existing volume.
+   * Creates and mounts the volume if necessary, then calls `work` with the path to its files.
+   * Throws if the volume already exists with different options than `wanted`.
    */
   use<T>(folder: string, wanted: NewVolume, work: (files: VolumeFiles) => Promise<T>): Promise<T> {
     return this.#lock.run(folder, async () => {
@@ -127,8 +127,8 @@ export class VolumeStore implements LocalVolumes {
 
   /**
    * Opens a volume's `_data` folder, given its path. Returns undefined if the path does not belong
-   * to a volume. If the volume has a device, this mounts it and leaves it mounted until
-   * `unmountUnused` is called. The handle stays valid even after the unmount.
+   * to a volume. If the volume is backed by a device, the device is mounted and stays mounted until
+   * `unmountUnused` is called. The returned handle remains valid even after that.
    */
   async open(data: string): Promise<FileHandle | undefined> {
     const folder = dirname(data)
@@ -272,9 +272,9 @@ export class VolumeStore implements LocalVolumes {
   }
 
   async #listUsers(): Promise<readonly VolumeUser[]> {
-    // List the containers being created first, then the existing ones. That way, a container that
-    // finishes creation in between appears in both lists. In the opposite order, it could be
-    // missing from both.
+    // List the containers that are being created before listing the existing ones. If a container's
+    // creation finishes between the two steps, it then appears in both lists. In the opposite
+    // order, it would appear in neither.
     const expected = [...this.#expected.values()]
     const recorded = await this.#options.listUsers()
     const known = new Set(recorded.map(({ taskId }) => taskId))
@@ -311,8 +311,8 @@ export class VolumeStore implements LocalVolumes {
 
   /**
    * Looks for a volume with the same name in this host's Docker Engine, so that its files can be
-   * reused. Throws if the Engine does not respond. Continuing without an answer could start a
-   * database on an empty volume instead of its data.
+   * reused. Throws if the Engine does not respond. Assuming that there is no such volume would be
+   * unsafe: a database might start on an empty volume instead of its existing data.
    */
   async #findInEngine(folder: string, wanted: NewVolume): Promise<EngineVolume | undefined> {
     const name = basename(folder)
