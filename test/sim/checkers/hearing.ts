@@ -1,14 +1,13 @@
 /**
  * Checks that a leader marks a node as down only after ten seconds without a heartbeat (rule L6 in
- * docs/simulator.md). A heartbeat counts if it reached a healthy manager that knew the leader and
- * could reach it. The checker allows for three special cases:
- * - A cut link may lose a heartbeat in transit, so a violation requires three ignored heartbeats.
- * - An agent process that sent only one heartbeat may have died before it was forwarded.
+ * docs/simulator.md). A heartbeat counts if it reached a healthy manager that could forward it.
+ * - A cut link can lose a heartbeat, so a violation requires at least three heartbeats.
+ * - If an agent process sent only one heartbeat, it does not count. The process may have died
+ *   before the heartbeat was forwarded.
  * - Heartbeats from a clone (a second host with the same identity) do not count while the leader
- *   refuses it (docs/sessions.md).
+ *   refuses the clone (docs/sessions.md).
  *
- * The checker reads the leader's decision from its log output, because the commit may come much
- * later.
+ * The checker reads the leader's decision from its log output, because the commit may come later.
  */
 import type { SimNode } from '../sim-node.ts'
 import type { World } from '../world.ts'
@@ -43,8 +42,8 @@ export class HearingChecker {
   }
 
   /**
-   * Called when a leader is elected. Like the new leader, the checker starts without any record of
-   * earlier heartbeats or of refused clones (second hosts with the same identity).
+   * Called when a leader is elected. Clears the recorded heartbeats and the refused clones (second
+   * hosts with the same identity), because a new leader knows neither.
    */
   elected(leader: SimNode): void {
     this.#leader = leader
@@ -78,8 +77,9 @@ export class HearingChecker {
    */
   turnedDown(nodeId: string, manager: SimNode): string | undefined {
     if (manager !== this.#leader) return undefined
-    // Once the node is marked as down, the leader may accept a previously refused clone (a second
-    // host with the same identity).
+    // The leader may have been refusing a clone of this node (a second host with the same
+    // identity). Forget that refusal, because the leader may accept the clone once the node is
+    // marked as down.
     this.#refused.delete(nodeId)
     const { nowMs } = this.#world.schedule
     const heard = this.#heard.get(nodeId) ?? []
@@ -88,9 +88,9 @@ export class HearingChecker {
     let count = 0
     let lastMs = nowMs - DOWN_AFTER_MS
     for (const { atMs, instance } of heard) {
-      // Count nearly simultaneous heartbeats only once. Two hosts with the same node identity may
-      // send them at the same moment. A manager forwards both to the leader in one message, so both
-      // can be lost together.
+      // Count nearly simultaneous heartbeats as one, because they can be lost together. This
+      // happens when two hosts share a node identity and a manager forwards both of their
+      // heartbeats in one message.
       const isCounted = count === 0 ? atMs > lastMs : atMs >= lastMs + APART_MS
       if (!isCounted || atMs >= nowMs - ON_ITS_WAY_MS || !wasPassedOn(instance)) continue
       count++
