@@ -1,8 +1,8 @@
 /**
  * `npm test` runs all tests in this order:
  * - unit tests, including conformance tests and style checks, which need no privileges
- * - the simulator, with 30 random seeds
  * - end-to-end tests, which need network namespaces and containerd
+ * - at the same time, the simulator with 30 random seeds
  *
  * On Debian, it installs any packages that the end-to-end tests need. If those tests cannot run on
  * this machine, the output says why.
@@ -10,8 +10,17 @@
  * The last line is `N passed, N failed`. A run with no tests counts as failed. `npm test --
  * PATTERN…` runs only the vitest files whose paths match.
  */
-import { spawnSync } from 'node:child_process'
-import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { spawn, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import {
+  closeSync,
+  existsSync,
+  mkdirSync,
+  openSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
 
 const ROOT = join(import.meta.dirname, '..')
@@ -45,18 +54,25 @@ const E2E_COMMANDS = [
   'wg:wireguard-tools',
   'wireguard-go:wireguard-go',
   'chrt:util-linux',
+  'setpriv:util-linux',
   'xz:xz-utils',
   'bzip2:bzip2',
 ]
 /** Exit status of `deploy/packages.sh` if commands are missing and the system has no apt-get. */
 const NO_APT_STATUS = 2
+/**
+ * Runs its arguments at the lowest priority, and ends them if this process ends. Linux shares the
+ * processors between sessions first (autogroups), so the session needs a low priority too.
+ */
+const WHEN_IDLE =
+  '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec setpriv --pdeathsig KILL nice -n 19 "$@"'
 
 type Count = { readonly name: string; readonly passed: number; readonly failed: number }
 
-function main(patterns: readonly string[]): number {
+async function main(patterns: readonly string[]): Promise<number> {
   if (patterns.length > 0) return statusOf(run(process.execPath, [VITEST, 'run', ...patterns]))
   mkdirSync(REPORTS, { recursive: true })
-  const counts = [runProject('unit'), runSimulator(), ...runE2e()]
+  const counts = [runProject('unit'), ...(await runE2eAndSimulator())]
   const passed = sum(counts.map((count) => count.passed))
   const failed = sum(counts.map((count) => count.failed))
   for (const count of counts) say(`${count.name}: ${count.passed} passed, ${count.failed} failed`)
@@ -84,18 +100,28 @@ function runProject(name: string): Count {
   return { name, passed, failed: isWhole ? failed : Math.max(1, failed) }
 }
 
-function runSimulator(): Count {
-  const main = join(ROOT, 'test', 'sim', 'main.ts')
-  const result = spawnSync(process.execPath, [main, '--seeds', String(SEEDS)], {
+/**
+ * Runs the simulator, and prints its output when it has finished. With `isIdle`, it gets only the
+ * processor time that other programs leave unused, which requires Linux.
+ */
+async function runSimulator(isIdle: boolean): Promise<Count> {
+  const log = join(REPORTS, 'sim.log')
+  say(`the simulator runs ${SEEDS} seeds, and writes its progress to ${log}`)
+  const main = [process.execPath, join(ROOT, 'test', 'sim', 'main.ts'), '--seeds', String(SEEDS)]
+  const [command = '', ...args] = isIdle ? ['sh', '-c', WHEN_IDLE, 'sh', ...main] : main
+  const output = openSync(log, 'w')
+  const child = spawn(command, args, {
     cwd: ROOT,
-    stdio: ['ignore', 'pipe', 'inherit'],
-    encoding: 'utf8',
-    maxBuffer: 1 << 30,
+    detached: isIdle,
+    stdio: ['ignore', output, output],
   })
-  process.stdout.write(result.stdout)
+  closeSync(output)
+  const [status] = await once(child, 'exit')
+  const text = readFileSync(log, 'utf8')
+  process.stdout.write(text)
   const [, passed = '0', failed = '0'] =
-    /^(\d+) passed, (\d+) failed\n*$/m.exec(result.stdout.slice(-200)) ?? []
-  const isWhole = result.status === 0 && Number(passed) === SEEDS
+    /^(\d+) passed, (\d+) failed\n*$/m.exec(text.slice(-200)) ?? []
+  const isWhole = status === 0 && Number(passed) === SEEDS
   return {
     name: 'sim',
     passed: Number(passed),
@@ -103,20 +129,23 @@ function runSimulator(): Count {
   }
 }
 
-function runE2e(): readonly Count[] {
+/** Runs the end-to-end tests if possible. The simulator uses the time in which they wait. */
+async function runE2eAndSimulator(): Promise<readonly Count[]> {
   const why = findObstacle()
   if (why !== undefined) {
     say(`e2e is not selected: ${why}`)
-    return []
+    return [await runSimulator(false)]
   }
   const packages = join(ROOT, 'deploy', 'packages.sh')
   const status = statusOf(run(packages, E2E_COMMANDS))
   if (status === NO_APT_STATUS) {
     say('e2e is not selected: commands that it needs are missing (see above)')
-    return []
+    return [await runSimulator(false)]
   }
-  if (status !== 0) return [{ name: 'e2e', passed: 0, failed: 1 }]
-  return [runProject('e2e'), runProject('e2e-alone')]
+  if (status !== 0) return [await runSimulator(false), { name: 'e2e', passed: 0, failed: 1 }]
+  const simulator = runSimulator(true)
+  const counts = [runProject('e2e'), runProject('e2e-alone')]
+  return [await simulator, ...counts]
 }
 
 /**
@@ -153,4 +182,4 @@ function say(text: string): void {
   process.stdout.write(`${text}\n`)
 }
 
-process.exitCode = main(process.argv.slice(2))
+process.exitCode = await main(process.argv.slice(2))
