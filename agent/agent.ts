@@ -69,8 +69,8 @@ export type AgentInput =
    */
   | { readonly kind: 'not-persisted'; readonly error: string }
   /**
-   * Tells the agent that the networks it requested in a `networks` output are now configured in the
-   * kernel. `mark` identifies the request and is copied from that output.
+   * Tells the agent that the kernel now has the networks that the agent requested. `mark` is copied
+   * from the request.
    */
   | { readonly kind: 'networks-held'; readonly mark: AssignmentMark }
   | { readonly kind: 'operation-done'; readonly id: number; readonly result: OperationResult }

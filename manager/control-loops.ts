@@ -19,8 +19,8 @@ export type Loop = {
    */
   readonly knowsOwn?: boolean
   /**
-   * Whether the control loop fills in objects that other loops have just created. For example, the
-   * scheduler assigns a node to each new task. Such a loop gets an extra run before the new objects
+   * Whether the control loop sets missing fields of newly created objects. For example, the
+   * scheduler assigns a node to each new task. Such a loop also runs just before the new objects
    * are written to the Raft log.
    */
   readonly completes?: boolean

@@ -27,7 +27,9 @@ import { VERSION } from './version.ts'
 
 export type OpenedRuntime = {
   readonly runtime: Runtime
-  /** The config-only networks of this node. Undefined if the runtime gives tasks no networks. */
+  /**
+   * The config-only networks of this node. Undefined if the runtime does not provide networking.
+   */
   readonly networks: LocalNetworks | undefined
   readonly keeper: KeeperClient
   readonly paths: HostPaths

@@ -16,8 +16,8 @@ export function listTouched(changes: readonly NetworkChange[]): ReadonlySet<stri
     touched.add('namespace' in change ? change.namespace : '')
     if ('segment' in change) touched.add(change.segment)
     if ('link' in change) touched.add(change.link)
-    // A macvlan link is created on a parent link in the host's own namespace, so that namespace is
-    // affected too.
+    // A macvlan link is created on a parent link in the host's own namespace. The change therefore
+    // affects the host's namespace too.
     if ('group' in change) touched.add('')
   }
   return touched

@@ -137,7 +137,7 @@ test('a flipped bit anywhere in any file is refused, or changes nothing', () => 
     }
 
   expect(member.look()).toEqual(whole)
-  // Some bytes are not used, such as the space after the last record and old snapshots. Damage
+  // Some bytes are not used, such as old snapshots and the space after the last record. Damage
   // there must not change anything.
   expect(seen.refused).toBeGreaterThan(1_000)
   expect(seen.same).toBeGreaterThan(0)

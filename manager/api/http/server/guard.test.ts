@@ -195,7 +195,7 @@ This page lists the result of each operation for each kind of caller ([access co
 
 ## HTTP
 
-The tokens in this table have no scope and no grants. \`yes\` means that the request reaches its route. The route or the leader can still refuse its contents, such as a host path, or a wrong link for signing in.
+The tokens in this table have no scope and no grants. \`yes\` means that the request is allowed. The route or the leader can still refuse its contents, such as a host path, or a wrong link for signing in.
 
 ${formatTable(['operation', 'permission', ...tokens.keys()], rows)}
 ## gRPC
