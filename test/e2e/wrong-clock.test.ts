@@ -7,11 +7,11 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, expect, test } from 'vitest'
 import { waitFor } from '../../deploy/quickstart/cluster.ts'
+import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
 import { asJson } from './cluster.ts'
 import { CLOCK_ENVIRONMENT, setWallClock } from './kill/wall-clock.ts'
 import { type ManagerView, ProcessCluster } from './process-cluster.ts'
 
-const DAY_MS = 24 * 3_600_000
 const FAR_MS = 100 * DAY_MS
 /**
  * How long the test watches the nodes. It exceeds the timeout for marking a silent node as down.
@@ -75,14 +75,18 @@ test('a single manager renews its own certificate after it has expired', async (
     new X509Certificate(
       readFileSync(join(manager.stateDirectory, 'identity', 'node.pem')),
     ).validToDate.getTime()
-  // The manager's clock is set so far back that the certificates it signs have already expired.
-  setWallClock(manager, -2 * FAR_MS)
+  // The manager's clock goes back by 12 hours, so a new certificate for one hour has already
+  // expired. The trial certificates of a root rotation last a day, so the rotation can begin.
+  setWallClock(manager, -12 * HOUR_MS)
+  const readClock = async (): Promise<number> =>
+    Date.parse(String(asJson(await cluster.call(manager, 'GET', '/info'))['SystemTime']))
+  await expect.poll(readClock).toBeLessThan(Date.now() - HOUR_MS)
   const swarm = asJson(await cluster.call(manager, 'GET', '/swarm'))
   const spec = asJson(swarm['Spec'])
   const version = String(asJson(swarm['Version'])['Index'])
   await cluster.call(manager, 'POST', `/swarm/update?version=${version}`, {
     ...spec,
-    CAConfig: { ...asJson(spec['CAConfig']), ForceRotate: 1 },
+    CAConfig: { ...asJson(spec['CAConfig']), ForceRotate: 1, NodeCertExpiry: HOUR_MS * 1e6 },
   })
   await expect.poll(expiry, { timeout: 30_000 }).toBeLessThan(Date.now())
 
