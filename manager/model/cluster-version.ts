@@ -3,6 +3,13 @@
  * way that an older build would not understand. `spec-versions.ts` lists the new fields, and
  * `manager/versions.ts` raises the version of a running cluster.
  */
+import type { View } from '../store/view.ts'
 
 /** The newest cluster version whose data this build can read and write. */
 export const CLUSTER_VERSION = 3
+
+/** Returns whether all managers can read the data that `version` introduced. */
+export function supportsVersion(view: View, version: number): boolean {
+  const [cluster] = view.clusters.list()
+  return cluster === undefined || cluster.clusterVersion >= version
+}

@@ -7,9 +7,11 @@
  * ends, so the two never use a port or resource at the same time. The scheduler counts the
  * reservations of both tasks, so that no third task can take the resources during the handover.
  */
+
 import { defined } from '../../lib/assert.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { GenericResource } from '../../proto/gen/types.ts'
+import { supportsVersion } from '../model/cluster-version.ts'
 import { claimGeneric } from '../model/generic-resources.ts'
 import { getReservations } from '../model/resources.ts'
 import { withAssignment } from '../model/task.ts'
@@ -62,8 +64,7 @@ export class Handovers {
     const after = { ...defined(keep, 'the slot has a new task'), madeByUpdate: true }
     const before = old.find((task) => needsRoomOf(view, task, after))
     if (before === undefined) return []
-    const [cluster] = view.clusters.list()
-    if (cluster !== undefined && cluster.clusterVersion < HANDOVER_SINCE)
+    if (!supportsVersion(view, HANDOVER_SINCE))
       return [...endTasks([before], 'shutdown', now), updateTask(after)]
     const { nodeId } = before
     if (this.#nodeIds.has(nodeId)) return undefined

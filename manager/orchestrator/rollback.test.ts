@@ -36,6 +36,45 @@ describe.each([
     expect(story.tasks('new').length).toBe(1)
   })
 
+  test('a failure after a manual rollback never restores the spec that the user left', () => {
+    const story = begin({ update: { failureAction: 'rollback' } })
+    const finish = (): void => {
+      for (let step = 0; step < 2; step++) story.comeUp()
+      story.advance(5_000)
+    }
+    // In a swarm, a node that was paused during the rollback may bring back such a task.
+    const outdateTask = (): void => {
+      const task = story.get(story.tasks('new')[0])
+      const spec = story.world.getService('web').previousSpec?.task
+      const object = { ...task, id: `${task.id}-old`, spec, specVersion: 2 }
+      story.world.write([
+        { kind: 'remove', table: 'tasks', id: task.id },
+        { kind: 'create', table: 'tasks', object },
+      ])
+    }
+    story.update()
+    finish()
+    story.rollBack()
+    finish()
+    expect(story.status()?.state).toBe('rollback-completed')
+    outdateTask()
+    finish()
+    expect(story.status()?.state).toBe('completed')
+    outdateTask()
+    story.stopOld()
+
+    story.report(
+      story.world.wantedOf('web').find((task) => task.spec?.forceUpdate === 0),
+      'failed',
+    )
+
+    expect(story.world.getService('web').spec?.task?.forceUpdate).toBe(0)
+    expect(story.status()).toMatchObject({
+      state: 'paused',
+      message: expect.stringContaining('the service was already rolled back'),
+    })
+  })
+
   test('an update that fails goes back to the spec before, which runs again everywhere', () => {
     const story = begin({ replicas: 3, update: { failureAction: 'rollback' } })
     const before = story.tasks('old').map((task) => task.id)

@@ -20,6 +20,7 @@ import {
   type UpdateStatus,
 } from '../../proto/gen/objects.ts'
 import { emptyUpdateConfig, type UpdateConfig } from '../../proto/gen/specs.ts'
+import { supportsVersion } from '../model/cluster-version.ts'
 import { isTaskDirty, newDirtyTest } from '../model/dirty.ts'
 import { isJob } from '../model/mode.ts'
 import { findTakenPort } from '../model/networks.ts'
@@ -61,6 +62,9 @@ export const DEFAULT_UPDATE: UpdateConfig = {
   parallelism: 1,
   monitorMs: 5 * SECOND_MS,
 }
+
+/** The first cluster version that stores `UpdateStatus.followsRollback`. */
+const FOLLOWS_ROLLBACK_SINCE = 3
 
 /**
  * The in-memory state of the update reconciler. It is not replicated, so a new leader rebuilds it
@@ -190,8 +194,11 @@ function forgetStale(service: Service): Look {
 }
 
 function beginStatus(round: Round, service: Service): UpdateStatus {
+  const ended = findCurrentStatus(service)
+  const followsRollback = isRollback(ended) || ended?.followsRollback === true
   return {
     ...emptyUpdateStatus,
+    followsRollback: followsRollback && supportsVersion(round.view, FOLLOWS_ROLLBACK_SINCE),
     state: 'updating',
     startedMs: round.wallMs,
     startedClusterMs: round.now,
@@ -358,6 +365,8 @@ function endEarly(
   if (isRollback(status)) return pause('rollback-paused', `rollback paused ${cause}`)
   if (service.spec?.update?.failureAction !== 'rollback')
     return pause('paused', `update paused ${cause}`)
+  if (status.followsRollback)
+    return pause('paused', `update paused ${cause}: the service was already rolled back`)
   const obstacle = findObstacle(round, service)
   if (obstacle !== undefined)
     return pause('paused', `update paused ${cause}: the previous spec ${obstacle}`)
