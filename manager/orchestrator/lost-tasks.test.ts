@@ -51,6 +51,17 @@ test('without a rule a task is replaced as soon as its node is down', () => {
   expect(states(world)).toEqual(['n1 shutdown', 'n2 running'])
 })
 
+test('a scale-down removes a task on a down node before any task that serves', () => {
+  const replicas = (count: number) =>
+    ({ mode: { kind: 'replicated', replicated: { replicas: count } } }) as const
+  const world = running({ lostAfterMs: 60_000 }, replicas(4))
+  world.turnNode('n1', 'down')
+
+  setSpec(world, replicas(2))
+
+  expect(world.wantedOf('web').map(({ nodeId }) => nodeId)).toEqual(['n2', 'n2'])
+})
+
 test('a task that ran counts as running until it is lost, whoever leads', () => {
   const world = running({ lostAfterMs: 60_000 })
   world.turnNode('n1', 'down')

@@ -1,8 +1,8 @@
 /**
  * The orchestrator for replicated services. It keeps the number of occupied slots equal to the
  * requested number of replicas. New tasks get the lowest free slot numbers. When scaling down, it
- * first removes slots without a running task. It then removes slots from the nodes that run the
- * most tasks of the service.
+ * first removes slots without a running task, and next those on nodes that are down. It then
+ * removes slots from the nodes that run the most tasks of the service.
  *
  * Other control loops do the rest:
  * - The restart reconciler replaces tasks that failed or lost their node.
@@ -67,7 +67,7 @@ function lookAt(round: Round, serviceId: string): Look {
   const replicas = mode.replicated.replicas
   const slots = listSlots(round.view, service)
   const filled = slots.filter((slot) => isFilled(slot.tasks, round.now))
-  const kept = filled.length > replicas ? keepSlots(filled, replicas) : filled
+  const kept = filled.length > replicas ? keepSlots(round, filled, replicas) : filled
   const used = new Set(kept.map((slot) => slot.number))
   const created: Change[] = []
   for (let number = 1; used.size < replicas && created.length < CREATED_MAX; number++) {
@@ -89,11 +89,12 @@ function createInSlot(round: Round, service: Service, number: number): Change {
 }
 
 /** Returns the slots to keep when the service is scaled down to `count` replicas. */
-function keepSlots(slots: readonly Slot[], count: number): readonly Slot[] {
+function keepSlots({ view }: Round, slots: readonly Slot[], count: number): readonly Slot[] {
   const perNode = new Map<string, number>()
   const ranked = slots.map((slot) => {
     const nodeId = findRunningNode(slot)
     if (nodeId === undefined) return { slot, rank: Number.POSITIVE_INFINITY }
+    if (view.nodes.get(nodeId)?.status?.state === 'down') return { slot, rank: slots.length }
     const rank = perNode.get(nodeId) ?? 0
     perNode.set(nodeId, rank + 1)
     return { slot, rank }
