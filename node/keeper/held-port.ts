@@ -46,14 +46,32 @@ export class HeldPort {
    * Listens on the addresses in `port`, and forwards new connections to `backends`. An existing
    * connection is closed only if the address that it came in on is no longer listed.
    *
-   * Throws a SwarmError if an address is unavailable. The port then keeps its previous addresses,
-   * with one exception: a failed switch to or from the wildcard address leaves the port closed.
+   * Throws a SwarmError if an address is unavailable. The port then keeps its previous addresses.
    */
   async set(port: HostPort, backends: readonly string[]): Promise<void> {
     const addresses = port.protocol === 'sctp' ? [] : (port.openOn ?? [EVERYWHERE])
+    const before = [...this.#listeners.keys()]
     // A wildcard socket and a socket on a single address cannot bind the same port. When the port
     // switches between the two, the old sockets must be closed first.
     if (addresses.includes(EVERYWHERE) !== this.#listeners.has(EVERYWHERE)) this.close()
+    try {
+      await this.#listenOnAll(port, addresses)
+    } catch (error) {
+      // The caller needs the first error, even if the previous addresses are now taken too.
+      await this.#listenOnAll(this.#port, before).catch(() => undefined)
+      throw error
+    }
+    this.#backends = backends
+  }
+
+  /** Closes the port and all connections that are forwarded through it. */
+  close(): void {
+    for (const listener of this.#listeners.values()) listener.close()
+    this.#listeners.clear()
+  }
+
+  /** Listens on exactly these addresses. Changes nothing if one of them is unavailable. */
+  async #listenOnAll(port: HostPort, addresses: readonly string[]): Promise<void> {
     const added = new Map<string, Listener>()
     let publishedPort = port.publishedPort || this.#port.publishedPort
     try {
@@ -74,13 +92,6 @@ export class HeldPort {
     }
     for (const [address, listener] of added) this.#listeners.set(address, listener)
     this.#port = { ...port, publishedPort }
-    this.#backends = backends
-  }
-
-  /** Closes the port and all connections that are forwarded through it. */
-  close(): void {
-    for (const listener of this.#listeners.values()) listener.close()
-    this.#listeners.clear()
   }
 
   #listen(port: HostPort, address: string): Promise<Listener> {

@@ -168,6 +168,8 @@ test('a port with given addresses is open only there, and follows changes', asyn
   await once(other, 'listening')
   const taken = tcp(0, { openOn: ['127.0.0.3', '127.0.0.4'] })
   await expect(holder.open(of('t1', taken))).rejects.toMatchObject({ code: 'already-exists' })
+  expect(await askAll()).toEqual([answer, answer, 'ECONNREFUSED'])
+  await expect(holder.open(of('t1', tcp()))).rejects.toMatchObject({ code: 'already-exists' })
   other.close()
   expect(await askAll()).toEqual([answer, answer, 'ECONNREFUSED'])
 
