@@ -55,8 +55,8 @@ export class ManagerContact {
 
   /**
    * Records the start of a manager session and discards the previous session's heartbeats. `bootMs`
-   * is the current time since boot. It becomes the last contact time once the node's task list
-   * arrives, because the list proves that the leader has registered the node.
+   * is the current time since boot. Once the node's task list arrives, `bootMs` becomes the last
+   * contact time, because the list proves that the leader has registered the node.
    */
   restart(bootMs: number): void {
     this.#sent.clear()

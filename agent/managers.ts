@@ -24,9 +24,9 @@ const MANAGERS_MAX = 64
 const FORMER_MAX = 16
 /**
  * How long all current managers must be unreachable before the agent also tries former managers. By
- * that time the node has already been declared down, so a wasted attempt does no harm. The limit is
- * a duration and not a number of attempts, because a single attempt can take many seconds if the
- * host is powered off.
+ * that time the agent's node has already been declared down, so a wasted attempt does no harm. The
+ * limit is a duration and not a number of attempts, because a single attempt can take many seconds
+ * if the manager's host is powered off.
  */
 const FORMER_AFTER_MS = 20_000
 
@@ -53,7 +53,8 @@ export class Managers {
    */
   #isFormerDue = false
   /**
-   * The manager address of the last connection attempt if it failed, or undefined if it succeeded.
+   * If the last connection attempt failed, the address of the manager that was tried. Undefined if
+   * the attempt succeeded.
    */
   #failedAddr: string | undefined
 
@@ -169,8 +170,8 @@ function byAddress(managers: readonly ManagerAddress[]): readonly ManagerAddress
  * Returns undefined for an empty list.
  */
 function draw(candidates: readonly Known[], random: Random): ManagerAddress | undefined {
-  // Weighted random choice. Every manager's weight is shifted to at least 1, so that even a manager
-  // that has often failed is tried now and then.
+  // Weighted random choice. The same offset is added to all weights, so that each is at least 1.
+  // That way, even a manager that has often failed is tried now and then.
   const chances = candidates.map(({ weight }) => Math.round(weight) - BAD_WEIGHT + 1)
   const total = chances.reduce((sum, chance) => sum + chance, 0)
   if (total === 0) return undefined

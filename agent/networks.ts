@@ -58,8 +58,8 @@ export class Networks {
 
   /**
    * Returns the networks that the kernel should have, or undefined if no network table has changed
-   * since the last call. The result also includes the DNS and link settings of `tasks`. New tasks
-   * need no separate check, because adding a task always changes the tables of its networks.
+   * since the last call. The result also includes the DNS and link settings of `tasks`. There is no
+   * need to check for new tasks, because adding a task always changes the tables of its networks.
    */
   take(tasks: () => Iterable<Task>): NetworkNews | undefined {
     const mark = this.#news

@@ -27,15 +27,16 @@ import type { Managers } from './managers.ts'
  * the leader marks a node as down after 12 s without contact.
  *
  * For example, suppose that two of three managers are unreachable, and the third has just become
- * leader. Two failed attempts plus this delay take 11 s, just under the limit.
+ * leader. Failed attempts at the two unreachable managers, plus this delay, take 11 s. That is just
+ * under the limit.
  */
 const RECONNECT: Backoff = { baseMs: 100, maxMs: 5_000 }
 /** A session that lasts at least this many milliseconds resets the reconnect backoff. */
 const GOOD_SESSION_MS = 10_000
 /**
  * The connect timeout, as a multiple of the heartbeat period. Large clusters need a longer timeout,
- * because thousands of agents may connect at once. They also have a longer heartbeat period, so the
- * timeout grows with it.
+ * because thousands of agents might connect at once. Large clusters also have a longer heartbeat
+ * period, so they get the longer timeout automatically.
  */
 const DIAL_PERIODS = 1.5
 /**
@@ -64,8 +65,8 @@ const HEARTBEAT_PERIOD_MS = 2_000
 const SILENT_PERIODS = 2
 /**
  * The agent disconnects after this many heartbeat periods without a reply from the leader, even if
- * its own manager still responds. This is only a safety net, because a manager that cannot reach
- * the leader should end the session itself.
+ * the connected manager still responds. This is only a safety net, because a manager that cannot
+ * reach the leader should end the session itself.
  */
 const UNANSWERED_PERIODS = 4
 /**
@@ -148,8 +149,8 @@ export class Session {
   #nowMs: number
   #lastId = 0
   /**
-   * The number of consecutive failed rounds. A round fails if the agent has tried every manager and
-   * no session has lasted.
+   * The number of consecutive failed rounds of connection attempts. In a round, the agent tries
+   * every manager. The round fails if no session lasts for `GOOD_SESSION_MS`.
    */
   #failures = 0
   #periodMs = HEARTBEAT_PERIOD_MS
@@ -202,8 +203,7 @@ export class Session {
 
   /**
    * Advances the clock and performs any work that is due, such as sending a heartbeat or
-   * disconnecting from an unresponsive manager. `isWanted` says whether a new session may be
-   * opened.
+   * disconnecting from an unresponsive manager. A new session is opened only if `isWanted` is true.
    */
   tick(nowMs: number, isWanted: boolean): void {
     const stoodMs = nowMs - this.#nowMs - GAP_MAX_MS
@@ -289,9 +289,9 @@ export class Session {
     // Accept the list of managers even before the session has started. A manager that cannot start
     // the session still sends the list, so that the agent can try another manager.
     if (body.kind === 'managers') return body
-    // The agent has not received the confirmation that the session has started. A manager sends
-    // this kind of message only after that confirmation, so the confirmation must have been lost.
-    // Open a new session.
+    // The manager has not confirmed the start of the session yet. But a manager sends this kind of
+    // message only after its confirmation, so the confirmation must have been lost. Open a new
+    // session.
     if (body.kind !== 'heartbeatAck' || body.heartbeatAck.mark !== undefined)
       this.reopen('the start of the session was lost on the way', 'good')
     return undefined
@@ -342,8 +342,8 @@ export class Session {
   }
 
   /**
-   * Extends the session's deadlines by the time that this process was suspended. The manager may
-   * have replied during that time, so it must not be treated as unresponsive.
+   * Extends the session's deadlines by the time that this process was suspended. The manager might
+   * have replied during that time, so the agent must not treat the manager as unresponsive.
    */
   #forgive(stoodMs: number): void {
     const state = this.#state

@@ -23,7 +23,7 @@ import type { Exit, StandaloneStarted } from './runtime/runtime.ts'
 const DELAY_MIN_MS = 100
 const DELAY_MAX_MS = 60 * SECOND_MS
 /**
- * A container that ran for at least this many milliseconds resets its restart backoff to the
+ * If a container runs for at least this many milliseconds, its restart backoff is reset to the
  * shortest delay.
  */
 const LONG_RUN_MS = 10 * SECOND_MS
@@ -39,7 +39,7 @@ export function statusOf({ status }: StandaloneContainer): StandaloneStatus {
   return status ?? emptyStandaloneStatus
 }
 
-/** Whether the container has a process, which may be paused. */
+/** Whether the container has a process, either running or paused. */
 export function isAlive({ state }: StandaloneStatus): boolean {
   return state === 'running' || state === 'paused'
 }

@@ -66,7 +66,7 @@ export type TaskRecord = {
    * defers processing it until the call returns.
    */
   readonly exit: Exit | undefined
-  /** How many times in a row the task's next operation has failed. */
+  /** The number of consecutive failed attempts at the task's pending operation. */
   readonly failures: number
   /** When the task's operation started failing, in wall-clock milliseconds. */
   readonly failingSinceMs: number
@@ -391,10 +391,10 @@ export function fail(record: TaskRecord, error: SwarmError, wallMs: number): Tas
         : become(idle, { state: 'preparing', error: error.message, wallMs })
     }
     case 'start':
-      // The container may be running even though the start call failed, so stop it before reporting
-      // the failure. A retriable error is the runtime's fault, not that of the task's program. In
-      // that case, the `unseen` flag is set, which tells the managers to replace the task
-      // immediately.
+      // The container might be running even though the start call failed, so stop it before
+      // reporting the failure. If the error is retriable, the container runtime is at fault and not
+      // the task's program. In that case, set the `unseen` flag, which tells the managers to
+      // replace the task immediately.
       return {
         ...idle,
         failures: 0,
@@ -513,8 +513,8 @@ export function reassign(record: TaskRecord, task: Task, wallMs: number): TaskRe
   if (isTerminal(record.status.state)) return assigned
   // If the managers have already moved the task to a final state, the agent adopts that state.
   if (isTerminal(told.state)) return { ...assigned, status: told }
-  // The managers may know that the task was started while the agent has no record of the start. In
-  // that case the agent's saved state is outdated.
+  // If the managers say that the task was started but the agent has no record of the start, the
+  // agent's saved state is outdated.
   const isStartForgotten = wasStarted(told.state) && !wasStarted(record.status.state)
   return isStartForgotten ? failUnseen(assigned, wallMs) : assigned
 }
@@ -563,7 +563,7 @@ export function mustBeDurable(before: TaskRecord, after: TaskRecord): boolean {
     before.task !== after.task ||
     before.isForgotten !== after.isForgotten ||
     // Save a task's failure before stopping its container. Otherwise a restarted daemon could find
-    // a stopped container with exit code 0 and mistake it for a success.
+    // a stopped container with exit code 0 and conclude that the task succeeded.
     (!isFailing(before) && isFailing(after)) ||
     (before.status.state !== after.status.state &&
       (after.status.state === 'starting' || isTerminal(after.status.state)))
@@ -621,8 +621,8 @@ function asWatched(record: TaskRecord, check: Healthcheck, wallMs: number): Task
     state === 'running' && told.state === 'starting' ? { ...told, state: 'healthy' } : told
   const watched = { ...record, watch: newWatch(check, health) }
   if (state === 'running') return watched
-  // The health check's start period begins when the container started, or now if that time is
-  // unknown.
+  // The health check's start period begins at the container's start time. If that time is unknown,
+  // the period begins now.
   const since = container === undefined ? wallMs : record.status.timestampMs
   return become(watched, { state: 'starting', wallMs: since })
 }

@@ -176,8 +176,9 @@ export class Worker {
    */
   #isSynced = false
   /**
-   * Whether the agent may start or stop containers. After startup it may not, until it accepts the
-   * first task list from the managers or the node leaves the cluster.
+   * Whether the agent is allowed to start or stop containers. This is false at startup. It becomes
+   * true when the agent accepts the first task list from the managers, or when the node leaves the
+   * cluster.
    */
   #isReleased = false
   #isLeaving = false
@@ -331,8 +332,8 @@ export class Worker {
       return
     }
     const { error } = result
-    // Log the failure only at debug level if the task is no longer wanted. For example, removing a
-    // task makes its running image pull fail, which is expected.
+    // If the task is no longer supposed to run, a failure is expected and is logged at debug level.
+    // For example, removing a task makes its image pull fail.
     const { isForgotten, task } = entry.record
     const isExpected = isForgotten || !isWanted(task.desiredState)
     this.#log[isExpected ? 'debug' : 'warn'](
@@ -370,8 +371,8 @@ export class Worker {
   }
 
   /**
-   * Rejects new tasks that cannot be saved because the disk is full, so that they can run on
-   * another node.
+   * Rejects new tasks that cannot be saved because the disk is full. The managers can then run
+   * their replacements on another node.
    */
   refuseUnsaved(error: string, wallMs: number): void {
     for (const entry of this.#entries.values()) {
@@ -455,8 +456,8 @@ export class Worker {
     if (ending !== undefined && entry.record.ending === undefined) Object.assign(entry, NO_WAITS)
     if (entry.endIndex === 0 && !isWanted(task.desiredState)) entry.endIndex = this.#mark.index
     // Report the task's status again if the managers' copy is older or describes a different
-    // container. The managers may have missed a report. They may also have received one from a
-    // second host that has this node's identity.
+    // container. The managers might have missed a report. Or they might have received a report from
+    // a second host that uses this node's identity.
     const told = task.status ?? emptyTaskStatus
     const { status } = entry.record
     const order = compareTaskState(status.state, told.state)
@@ -486,7 +487,7 @@ export class Worker {
   #update(entry: Entry, record: TaskRecord): void {
     if (mustBeDurable(entry.record, record)) entry.version = this.#durable.touch()
     // Also save the record when the task becomes `running` or its health changes, so that a
-    // restarted daemon knows both. The agent does not wait for this write.
+    // restarted daemon knows the task's state and health. The agent does not wait for this write.
     else if (!isRunning(entry.record) && isRunning(record)) this.#durable.touch()
     else if (entry.record.status.health !== record.status.health) this.#durable.touch()
     entry.record = record

@@ -34,7 +34,7 @@ import { formatSegmentChange } from './segment-commands.ts'
 
 /**
  * A flag that follows the task id in the interface alias (ifalias) of a task's link. It marks a
- * task that may send only DNS queries to the host.
+ * task that is allowed to send only DNS queries to the host.
  */
 const CONFINED = 'confined'
 /**

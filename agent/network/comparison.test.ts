@@ -12,8 +12,8 @@ import type { Segment } from './segment.ts'
 import { newSegmentTable } from './segment-table.ts'
 
 /**
- * Returns the endpoint table of a network with two tasks: one on this node, and one on another node
- * that accepts connections.
+ * Returns the endpoint table of a network with two tasks. One task is on this node. The other task
+ * is on another node and accepts connections.
  */
 function table(lasts: readonly number[] = [2, 3]): NetworkTable {
   const endpoints = lasts.map((last) => ({

@@ -50,9 +50,9 @@ export function joinKnown(
 }
 
 /**
- * Whether the daemon changed a network object while the kernel was being scanned. `part` is a
- * cleanup change for an object that the scan found half-created. If the daemon was still creating
- * the object, it may be complete by now and must not be removed.
+ * Whether the daemon changed a network object while the kernel was being scanned. The scan found
+ * the object half-created, and `part` is the change that would remove it. If the daemon was still
+ * creating the object, the object might be complete by now and must not be removed.
  */
 export function isTouched(part: NetworkChange, touched: ReadonlySet<string>): boolean {
   return [...listTouched([part])].some((name) => name !== '' && touched.has(name))

@@ -51,8 +51,8 @@ export type KnownNetwork = {
    */
   readonly bareTaskIds: ReadonlySet<string>
   /**
-   * The gateway address for tasks that is currently assigned to the host's loopback interface.
-   * Empty if the address is not assigned, or if IP forwarding is off.
+   * The tasks' gateway address, as currently assigned to the host's loopback interface. Empty if
+   * the address is not assigned, or if IP forwarding is off.
    */
   readonly gateway: string
   /**
@@ -93,8 +93,8 @@ export type NetworkChange =
       readonly text: string
     }
   /**
-   * Adds or removes rules in a third-party firewall that accept traffic on interfaces with the
-   * given name prefix.
+   * Adds or removes accept rules in a third-party firewall. The rules match traffic on interfaces
+   * whose names start with `linkPrefix`.
    */
   | {
       readonly kind: 'set-firewall-rules'
@@ -222,8 +222,8 @@ export type EndpointsChange = {
 }
 
 /**
- * Creates a link between a task and a network's namespace. Inside the network's namespace, the new
- * interface has the same name as the task's interface on the host.
+ * Creates a link between a task and a network's namespace. The link's interface in the network's
+ * namespace is named the same as the host's end of the task's link to the host.
  */
 export type SegmentLinkChange = {
   readonly kind: 'add-segment-link'

@@ -53,8 +53,8 @@ export type KernelView = FirewallView & {
    */
   readonly segmentLinks: ReadonlyMap<string, readonly SegmentLink[]>
   /**
-   * Maps a task id to the ids of the task's macvlan networks that no longer have an interface in
-   * its namespace.
+   * The macvlan networks whose interface is missing from a task's namespace. Maps each task id to
+   * the ids of these networks.
    */
   readonly lostLans: ReadonlyMap<string, readonly string[]>
   /**

@@ -62,7 +62,7 @@ type Found = { readonly network: NamedNetwork; readonly name: string }
 
 /**
  * The number of addresses at the start of a DNS answer that are chosen at random. Shuffling more
- * would be pointless, because they would not fit in a UDP reply.
+ * would be pointless, because further addresses would not fit in a UDP reply.
  */
 const DRAWN_MAX = 80
 /**
@@ -146,8 +146,8 @@ function answerTasks(
 }
 
 /**
- * Answers an SRV query. For example, `_http._tcp.web` returns the tasks of service `web` and the
- * number of its "http" port.
+ * Answers an SRV query. For example, the answer to `_http._tcp.web` lists the tasks of service
+ * `web`, with the port number that the service has named "http".
  */
 function answerService(
   networks: readonly NamedNetwork[],
@@ -310,8 +310,8 @@ function addressKey({ bits, value }: Address): string {
 }
 
 /**
- * Returns the DNS records with randomly chosen ones in the first positions, because many clients
- * use only the first few. The remaining records keep their order.
+ * Moves randomly chosen DNS records to the front, and returns the new list. Many clients use only
+ * the first few records, so the remaining ones keep their order.
  */
 function shuffle<T>(list: readonly T[], random: Random): readonly T[] {
   const mixed = [...list]

@@ -73,8 +73,8 @@ export type TaskLink = {
   readonly address: string
   readonly mtu: number
   /**
-   * Whether the task may use its link to the host only for DNS queries. This is the case if all of
-   * its networks are internal.
+   * Whether the task's link to the host is restricted to DNS queries. This is the case if all of
+   * the task's networks are internal.
    */
   readonly isConfined: boolean
   /**

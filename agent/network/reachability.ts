@@ -32,8 +32,8 @@ export type Peers = {
   /** The addresses of the nodes to probe. */
   readonly addresses: ReadonlySet<string>
   /**
-   * The number of nodes that share a network with this node. All of them may be probing the same
-   * peers, so the probe interval grows with this number.
+   * The number of nodes that share a network with this node. All of them might be probing the same
+   * peers. To limit the load on those peers, the probe interval grows with this number.
    */
   readonly nodeCount: number
 }
@@ -150,8 +150,9 @@ export function listPeers(tables: readonly NetworkTable[], nodeId: string): Peer
 
 /**
  * Returns copies of the network tables, with tasks on unreachable nodes removed from load
- * balancing. If all of a service's tasks are on unreachable nodes, none of them is removed. Faulty
- * probes are then more likely than an outage of all those nodes.
+ * balancing. If all of a service's tasks are on unreachable nodes, none of them is removed. In that
+ * case, it is more likely that the reachability probes are faulty than that all those nodes are
+ * down.
  */
 export function skipUnreachable(
   tables: readonly NetworkTable[],

@@ -11,8 +11,8 @@
 import { findAddress, findSubnet, isInSubnet } from '../../lib/cidr.ts'
 
 /**
- * The address of the DNS server that tasks on overlay networks see. Packets to it are redirected to
- * the node's DNS resolver.
+ * The DNS server address that tasks on overlay networks use. Packets to this address are redirected
+ * to the node's DNS resolver.
  */
 export const RESOLVER_ADDRESS = '127.0.0.11'
 /**

@@ -29,7 +29,7 @@ import { BRIDGE, SEGMENT_MAC, setUpSegment, TUNNEL } from './segment-setup.ts'
 
 /**
  * The interfaces in a network's namespace that need neighbor (ARP) entries. The VXLAN device uses
- * them to answer ARP requests, and the bridge uses them to send packets.
+ * its entries to answer ARP requests, and the bridge uses its entries to send packets.
  */
 export const NEIGHBOUR_LINKS: readonly string[] = [TUNNEL, BRIDGE]
 
@@ -189,8 +189,8 @@ function nameOf({ place, options }: SegmentLink): string {
 }
 
 /**
- * Step 3 of connecting tasks to a network: connects the network links to the network's bridge. At
- * the end, each link gets an alias, which marks it as complete.
+ * Step 3 of connecting tasks to a network: attaches each task's link to the network's bridge.
+ * Finally, each link gets an interface alias, which marks the link as complete.
  */
 export function formatSegmentSide(
   segment: string,

@@ -56,8 +56,9 @@ export type Tunnel = {
   /** The UDP port on which all nodes receive VXLAN packets. */
   readonly port: number
   /**
-   * The source address of the VXLAN packets. If empty, the kernel chooses the address. This is
-   * needed behind NAT, where the node's advertised address is not on any of the host's interfaces.
+   * The source address of the VXLAN packets. If empty, the kernel chooses the address. An empty
+   * value is needed behind NAT, where the node's advertised address is not on any of the host's
+   * interfaces.
    */
   readonly local: string
   readonly isEncrypted: boolean

@@ -45,9 +45,9 @@ export type ImagePartRequest = {
    */
   readonly isRefused: boolean
   /**
-   * Whether the node that receives this request is expected to have the image already. If so, and
-   * the image is missing, the node refuses the request immediately. Otherwise the node waits
-   * briefly for a missing image, because it may be about to pull it.
+   * Whether the node that receives this request is expected to have the image already. If so, the
+   * node refuses a request for a missing image immediately. Otherwise the node waits briefly,
+   * because it might be about to pull the image.
    */
   readonly isHolder?: boolean
 }

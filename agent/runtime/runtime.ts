@@ -410,8 +410,8 @@ export interface Session {
   /** Kills the process and all of its descendants. */
   kill(): Promise<void>
   /**
-   * Releases this session's resources. Call it after the process exits. Any background processes
-   * that it started keep running.
+   * Releases this session's resources. The caller must call this after the process exits. Any
+   * background processes that the exited process started keep running.
    */
   close(): Promise<void>
 }

@@ -228,8 +228,8 @@ function translate(error: unknown): unknown {
 }
 
 /**
- * Ignores errors caused by a process that has already exited, so that its stdio streams and
- * terminal no longer exist.
+ * Ignores the errors that occur if a process has already exited. In that case, its stdio streams
+ * and terminal no longer exist.
  */
 function ignoreEnded(error: unknown): void {
   if (!(error instanceof SwarmError)) throw error

@@ -35,8 +35,8 @@ export const EXIT_LABEL = 'io.tsswarm.exit'
 export const PORTS_LABEL = 'io.tsswarm.ports'
 export const ADDRESS_LABEL = 'io.tsswarm.address'
 /**
- * This label holds the container's addresses that the node assigned itself, such as those on
- * macvlan networks. Addresses from the managers are not included.
+ * This label holds the addresses that the node assigned to the container, such as those on macvlan
+ * networks. Addresses that the managers assigned are not included.
  */
 const NETWORKS_LABEL = 'io.tsswarm.networks'
 /** This label contains the names of the mounted volumes, separated by spaces. */
@@ -68,7 +68,7 @@ export function isOwnImage({ name, labels }: LabelledImage): boolean {
   return labels.has(AIRGAP_LABEL) || name.startsWith(`${UNNAMED}@`)
 }
 
-/** Whether other nodes may get the image without credentials. */
+/** Whether other nodes are allowed to fetch the image without credentials. */
 export function isPublicImage(image: LabelledImage): boolean {
   return image.labels.has(PUBLIC_LABEL) || isOwnImage(image)
 }

@@ -129,8 +129,9 @@ export class Lifecycle {
 
   /**
    * Waits for the container to exit and returns its exit status, or undefined if it is still
-   * running after `timeoutMs`. The container must have been started. The method assumes that it is
-   * running, so that a restarted daemon can wait for a container before rediscovering it.
+   * running after `timeoutMs`. The container must have been started. The method assumes that the
+   * container is running, even if this daemon has not seen it yet. So it also works right after a
+   * daemon restart.
    */
   async waitForExit(taskId: string, timeoutMs: number): Promise<Exit | undefined> {
     const running = this.#markRunning(taskId)

@@ -91,9 +91,9 @@ export class LimitedRoots {
 
   /**
    * Temporarily mounts an exited container's size-limited file system while the `mount` callback
-   * runs. Mounts that the callback creates on top of it keep working afterward. Calls for the same
-   * task run one at a time, so that one call cannot unmount the file system while another is using
-   * it.
+   * runs. If the callback creates mounts that are based on this file system, they keep working
+   * afterward. Calls for the same task run one at a time, so that one call cannot unmount the file
+   * system while another is using it.
    */
   async lend(
     taskId: string,

@@ -158,8 +158,8 @@ export async function findStart(
       if (found.start !== undefined) return { index, ...found.start }
       missing = found.missing
     } else if (sinceMs > 0) {
-      // Records are sorted by time. So the requested output starts in the newest file that begins
-      // before the requested time.
+      // Records are sorted by time. So the requested output starts in the newest file whose first
+      // record is older than the requested time.
       const head = readLogPiece(await readAt(opened, 0, READ_BYTES), 0)
       if (head !== undefined && head.piece.timestampMs < sinceMs)
         return { index, offset: 0, skipBytes: 0 }

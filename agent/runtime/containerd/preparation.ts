@@ -144,8 +144,8 @@ export class Preparation {
     const { host, rootfs, volumes, cgroups, specHost, taskDirectory } = this.#options
     const { hostname } = wanted.network
     const mounts = planMounts(container.mounts, image.config.volumes)
-    // Reject an invalid stop signal before creating the container, because there would be no way to
-    // stop it.
+    // Reject an invalid stop signal before creating the container. A container with such a signal
+    // could not be stopped.
     const stopSignal = container.stopSignal || image.config.stopSignal
     parseSignal(stopSignal)
     const initPath = container.init ? await findInit() : undefined

@@ -208,8 +208,8 @@ export class ContainerVolumes {
 
 /**
  * Identifies one mount of a container. `at` is the mount's index among all of the container's
- * mounts. If the mount uses a volume subpath, `part` is its index among such mounts (see
- * `listParts`).
+ * mounts. If the mount uses a volume subpath, `part` is its index among the mounts that use a
+ * subpath (see `listParts`).
  */
 type MountId = {
   readonly taskId: string

@@ -28,8 +28,8 @@ export type Found = {
 }
 
 /**
- * Opens the contents of the mount at a container path, which must not contain symbolic links.
- * Returns undefined if nothing is mounted there.
+ * Opens the contents of the mount at `place`, a path in the container. The path must not contain
+ * symbolic links. Returns undefined if nothing is mounted there.
  */
 export type FindMounted = (place: string) => Promise<FileHandle | undefined>
 
@@ -133,8 +133,8 @@ export function entryOf(folder: FileHandle | undefined, name: string): string {
 }
 
 /**
- * Returns a path through which the file behind an `O_PATH` handle can be reopened for reading or
- * writing, which the handle itself does not allow.
+ * Returns a path that can be used to reopen the file behind an `O_PATH` handle. The handle itself
+ * does not allow reading or writing.
  */
 export function itself(handle: FileHandle): string {
   return `/proc/self/fd/${handle.fd}`

@@ -1,6 +1,6 @@
 /**
- * Tests copying files to and from a container whose processes try to escape. No file outside of the
- * container's root may be read or written.
+ * Tests copying files to and from a container whose processes try to redirect the copy to the
+ * host's files. The copy must not read or write any file outside the container's root.
  */
 import {
   existsSync,

@@ -108,9 +108,9 @@ export class AirgapFolder {
   }
 
   /**
-   * Whether an archive was already imported and has not changed since. On the first scan after
-   * startup, the archive's images must also still exist in containerd, whose data may have been
-   * replaced.
+   * Whether an archive was already imported and has not changed since. The first scan after startup
+   * also checks that the archive's images still exist in containerd, because containerd's data
+   * might have been replaced.
    */
   async #isKnown(name: string, stamp: string, isFirst: boolean): Promise<boolean> {
     const known = this.#known.get(name)

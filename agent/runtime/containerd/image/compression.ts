@@ -89,8 +89,8 @@ async function runProgram(
     const ending = host.run(command, { timeoutMs: PROGRAM_MS }).finally(() => holder.close())
     const [copied, ended] = await Promise.allSettled([
       pipeline(output, createWriteStream(target), { signal }).catch(async (error: unknown) => {
-        // If the unpacked data cannot be stored, closing the FIFO also makes the decompression
-        // program exit.
+        // The unpacked data could not be stored. Close the FIFO, so that the decompression program
+        // exits too.
         await holder.close()
         throw error
       }),

@@ -325,8 +325,8 @@ export class Images {
    * the data. It expires within a day.
    */
   async openLease(key: string): Promise<string> {
-    // Put a counter in the lease ID that advances every 12 hours. Leases expire after 24 hours, so
-    // a retry that gets the same ID reuses a lease with at least 12 hours left.
+    // The lease ID includes a counter that advances every 12 hours. Leases expire after 24 hours.
+    // So if a retry gets the same ID, it reuses a lease that has at least 12 hours left.
     const period = Math.floor(Date.now() / (LEASE_LIFE_MS / 2))
     const id = `tsswarm-${key}-${period}`
     const expires = new Date(Date.now() + LEASE_LIFE_MS).toISOString()
@@ -386,9 +386,9 @@ export class Images {
     const record = await this.#findRecord(from)
     if (record === undefined) throw new SwarmError('not-found', `No such image: ${from}`)
     const labels = new Map<string, string>(record.isPublic ? PUBLIC : NO_LABELS)
-    // Check whether the image was built or loaded on this node, which is recorded in a label on
-    // some of its names. `from` may lack that label, for example if it is a reference by digest. So
-    // check all of the image's names.
+    // Check whether the image was built or loaded on this node. A label records this, but only on
+    // some of the image's names. The name `from` might lack the label, for example if it is a
+    // reference by digest. So check all of the image's names.
     const same = await this.#listByDigest(record.target.digest)
     if (same.some(isOwnImage)) labels.set(AIRGAP_LABEL, to)
     await this.#record(name, record.target, labels)
@@ -476,7 +476,7 @@ export class Images {
 
   /**
    * Finds a stored image by digest, regardless of its name. If the image is found, it is also
-   * recorded under `name`, which protects it from pruning.
+   * recorded under `name`. This new record protects the image from pruning.
    */
   async #findByDigest(name: string, digest: string | undefined): Promise<Image | undefined> {
     if (digest === undefined) return undefined
@@ -740,7 +740,7 @@ export class Images {
     const { registry, repository } = parseReference(name)
     const { target, isAirgap, isPublic } = previous
     // The tag is moving to a new image, so keep the old image under the name `repository@digest`.
-    // An image imported from an archive has no repository, and uses the placeholder `UNNAMED`
+    // An image imported from an archive has no repository, so the placeholder `UNNAMED` is used
     // instead.
     const repositoryOf = isAirgap ? UNNAMED : `${registry}/${repository}`
     if ((await this.#listByDigest(target.digest)).length > 1) return

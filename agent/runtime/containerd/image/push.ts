@@ -24,7 +24,10 @@ export type PushedImage = {
 }
 
 export type PushOptions = {
-  /** Other repositories that the registry can mount layers from, by layer digest. */
+  /**
+   * Maps a layer's digest to another repository in the registry that might already have the layer.
+   * The registry can then reuse the layer without an upload (a cross-repository mount).
+   */
   readonly mounts: ReadonlyMap<string, string>
   readonly onLayer: (layer: LayerUpload) => void
 }

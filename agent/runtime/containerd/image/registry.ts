@@ -96,7 +96,9 @@ const RETRY_AFTER_MAX_MS = 20_000
 /** The default token lifetime in seconds, per the registry token specification. */
 const TOKEN_LIFE_S = 60
 const TOKENS_MAX = 1_000
-/** The maximum number of hosts that one request may log in to while following redirects. */
+/**
+ * The maximum number of hosts that one request is allowed to log in to while following redirects.
+ */
 const LOGINS_MAX = 4
 /** Docker Hub's search endpoint. */
 const DOCKER_INDEX = 'https://index.docker.io'

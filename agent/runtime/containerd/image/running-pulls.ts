@@ -20,7 +20,7 @@ export class RunningPull {
   /** The digests of the image's config and layers. Undefined until the manifest arrives. */
   parts: ReadonlySet<string> | undefined
   /**
-   * Returns the progress of each layer of the image. This field is undefined until the image's
+   * A function that returns the progress of each layer of the image. Undefined until the image's
    * layers are known.
    */
   findProgress: (() => readonly LayerProgress[]) | undefined

@@ -26,8 +26,8 @@ type Stored = { readonly name: string; readonly digest: string; readonly mediaTy
 const LOOK_MS = 100
 /**
  * How long to wait, in milliseconds, when another node requests an image that this node does not
- * have yet. This node may be about to pull the image, because its own task may arrive slightly
- * later than the other node's.
+ * have yet. This node might be about to pull the image, because it can receive its task slightly
+ * later than the other node does.
  */
 const BEGIN_MS = 5_000
 
@@ -64,8 +64,8 @@ export class SharedImages implements ImageSharing {
         return
       }
       // The result `other` means that this node has a different image under the requested name. A
-      // pull may be about to replace that image, so refuse the request only after getting `other`
-      // twice in a row.
+      // pull might be about to replace that image. So refuse the request only if two consecutive
+      // lookups return `other`.
       const isOther = result === 'other' && wasOther
       wasOther = result === 'other'
       if (isOther || (found === undefined && performance.now() - sinceMs >= beginMs))

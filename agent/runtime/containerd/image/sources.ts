@@ -1,14 +1,14 @@
 /**
  * Downloads image blobs from other nodes in the swarm, falling back to the registry. As a result,
- * the registry usually serves an image only once, and tasks can start while it is down. Every
- * digest is verified, so other nodes cannot tamper with an image.
+ * the registry usually serves an image only once, and tasks can start while the registry is down.
+ * Every digest is verified, so other nodes cannot tamper with an image.
  *
  * The registry is tried first in two cases:
  * - When resolving a tag, because the tag may have moved since other nodes pulled the image.
  * - When pulling with credentials, because only the registry can validate them.
  *
- * To limit delays, the registry is also tried once a few nodes have been slow to fail. The
- * remaining nodes are then used only if the registry fails too.
+ * To limit delays, the registry is also tried once the requests to a few nodes have failed after a
+ * long wait. The remaining nodes are then used only if the registry fails too.
  */
 
 import { SwarmError } from '../../../../lib/errors.ts'
@@ -32,8 +32,8 @@ export type SharedFetch = Fetch & { readonly peers?: PeerReader | undefined }
  */
 const SLOW_MS = 2_000
 /**
- * Once this many nodes have been slow to fail a request for an image, the registry is tried before
- * the remaining nodes.
+ * A request to another node can take a long time to fail. Once this has happened with this many
+ * nodes, the registry is tried before the remaining nodes.
  */
 const SLOW_MAX = 2
 
@@ -98,13 +98,13 @@ export class PeerReader {
   readonly #failed = new Set<string>()
   #found: Promise<readonly ImagePeer[]> | undefined
   /**
-   * Whether any data of this image came from another node. The flag stays set even after the reader
-   * stops using other nodes, because a partly downloaded layer may still contain corrupt data from
-   * them.
+   * Whether any data of this image came from another node. The flag stays set even after this
+   * reader stops using other nodes. A partly downloaded layer might still contain corrupt data that
+   * one of those nodes sent.
    */
   #isUsed = false
   #isRefused = false
-  /** The number of nodes whose requests took a long time to fail. */
+  /** The number of other nodes that were asked for the image and failed only after a long wait. */
   #slowCount = 0
   /**
    * Whether to ask every other node for the image, even if that is slow. Set once the download from
@@ -131,8 +131,9 @@ export class PeerReader {
   }
 
   /**
-   * Returns an image blob from the first node that has it. Returns undefined if no node has it, or
-   * if the registry should be tried before the remaining nodes.
+   * Returns an image blob from the first node that has it. Returns undefined if no node has it.
+   * Also returns undefined if nodes were skipped to save time, so that the caller tries the
+   * registry first.
    */
   async open(
     digest: string,

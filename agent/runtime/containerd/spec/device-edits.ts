@@ -39,7 +39,9 @@ export function joinEdits(all: readonly DeviceEdits[]): DeviceEdits {
   }
 }
 
-/** Returns a rule that gives the container this access to the device. */
+/**
+ * Returns a cgroup rule that lets the container use the device with the permissions in `access`.
+ */
 export function newRule({ type, major, minor }: OciDevice, access: string): OciDeviceRule {
   return { allow: true, type, major, minor, access }
 }

@@ -1,6 +1,7 @@
 /**
- * Tests the OCI spec that runc gets for a container: Docker's defaults, the settings of a service,
- * and that nothing is inherited from containerd's own processes.
+ * Tests the OCI spec that runc gets for a container. The tests cover Docker's defaults and a
+ * service's settings. They also check that the container inherits nothing from containerd's own
+ * processes.
  */
 import { expect, test } from 'vitest'
 import {

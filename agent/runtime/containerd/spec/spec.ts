@@ -308,8 +308,8 @@ function newConsole({ container, standalone }: SpecInput): Pick<OciSpec['process
 
 /**
  * Returns the `seccomp` field of the container's OCI spec. If the service has a custom profile,
- * that profile always applies. Throws if the kernel lacks the seccomp support for it. Without a
- * custom profile, the default profile applies, except in these cases:
+ * that profile always applies, and the function throws if the kernel does not support seccomp.
+ * Without a custom profile, the default profile applies, except in these cases:
  * - The container is privileged.
  * - The service turns seccomp off.
  * - The kernel does not support seccomp.

@@ -92,7 +92,10 @@ export class VolumeStore implements LocalVolumes {
     this.#options = options
   }
 
-  /** Returns the folder of a named volume, or of the task's anonymous volume with this number. */
+  /**
+   * Returns a volume's folder. `place` is either the name of a volume, or a task ID and an index
+   * that identify an anonymous volume.
+   */
   folderOf(place: string | { readonly taskId: string; readonly at: number }): string {
     const { directory } = this.#options
     return typeof place === 'string'
@@ -158,7 +161,10 @@ export class VolumeStore implements LocalVolumes {
       })
   }
 
-  /** Finishes removals and unmounts of volumes that a previous daemon left incomplete. */
+  /**
+   * Finishes any volume removals and unmounts that were interrupted when the previous daemon
+   * exited.
+   */
   async clean(): Promise<void> {
     const { directory } = this.#options
     const staged = join(directory, 'staged')
@@ -328,8 +334,9 @@ export class VolumeStore implements LocalVolumes {
     const data = join(folder, '_data')
     const isMounted = (await listMountPoints(folder)).length > 0
     const reason = isMounted ? '' : await this.#tryMount(device, data)
-    // Verify the mount before containers use it. If it were missing, containers would write to the
-    // node's own disk. If its server were unresponsive, the containers and the daemon would hang.
+    // Verify the mount before containers use it. If the mount were missing, containers would write
+    // to the node's own disk. If the file server were unresponsive, the containers and the daemon
+    // would hang.
     const isThere = (await listMountPoints(folder)).length > 0 && (await this.#answers(data))
     if (isThere) return true
     throw new SwarmError(
