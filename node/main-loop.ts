@@ -1,10 +1,10 @@
 /**
- * MainLoop is the main thread's only timer. It runs a round periodically, and also whenever new
- * input arrives. Each round reads the clock once and passes the time to all state machines. The I/O
- * code around each state machine then carries out the resulting actions.
+ * MainLoop is the main thread's only timer. It runs one iteration (a round) periodically, and also
+ * whenever new input arrives. Each iteration reads the clock once and passes the time to all state
+ * machines. The I/O code around each state machine then carries out the resulting actions.
  *
- * Each round also increments a counter. The Raft thread watches this counter to detect a blocked
- * main thread.
+ * Each iteration also increments a counter. The Raft thread watches this counter to detect a
+ * blocked main thread.
  */
 import type { Clock } from '../lib/clock.ts'
 import type { Log } from '../lib/log.ts'
@@ -24,8 +24,8 @@ export type RoundTime = {
 
 export interface LoopPart {
   /**
-   * Called in each round of the main loop. The method passes the current time to a state machine,
-   * and carries out the actions that the state machine returns.
+   * Called in each iteration of the main loop. The method passes the current time to a state
+   * machine, and carries out the actions that the state machine returns.
    */
   round(time: RoundTime): void
 }
@@ -83,8 +83,8 @@ export class MainLoop {
   }
 
   /**
-   * Schedules an extra round of the main loop to process new input. The round starts as soon as the
-   * current events have been handled.
+   * Schedules an extra iteration of the main loop to process new input. The iteration starts as
+   * soon as the current events have been handled.
    */
   wake(): void {
     if (this.#isScheduled) return

@@ -58,9 +58,9 @@ async function main(config: Config, log: Log): Promise<void> {
   })
   loop.start()
   const { runtime, networks, keeper, logShipping, clean } = await openRuntime(config, log)
-  // Call `offered` only for validation: it throws if the settings reserve too much CPU or memory
-  // for other programs. Otherwise the daemon would start, but could never report the node's
-  // resources.
+  // The result of `offered` is not used. The call only validates the settings: it throws if they
+  // reserve too much CPU or memory for other programs. Without this check, the daemon would start
+  // but could never report the node's resources.
   offered((await runtime.describe()).resources, config)
   const standalone = await openStandalone({ runtime, config, log })
   const describe = async (identity: Identity) => {

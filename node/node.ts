@@ -175,8 +175,8 @@ export class Node {
   }
 
   /**
-   * Whether this node serves its images to other nodes. False on a worker whose port is taken by
-   * another program.
+   * Whether this node serves its images to other nodes. False on a worker if another program is
+   * using the port for serving images.
    */
   get sendsImages(): boolean {
     return this.manager !== undefined || this.#images?.isOpen === true
@@ -238,8 +238,8 @@ export class Node {
     try {
       await this.#resume()
     } catch (error) {
-      // Treat a manager that fails to start after unlocking as a fatal error. The same failure is
-      // fatal at daemon startup.
+      // If the manager fails to start after it is unlocked, the error is fatal, just as it is at
+      // daemon startup.
       this.#options.onFatal(error)
       throw error
     }
@@ -327,8 +327,8 @@ export class Node {
   }
 
   /**
-   * Starts the agent, and the manager if this node is one, after the cluster has accepted the node.
-   * If that fails, the node tells the cluster that it is leaving.
+   * Starts the agent after the cluster has accepted the node. On a manager node, it also starts the
+   * manager. If starting fails, the node tells the cluster that it is leaving.
    */
   async #enter(identity: Identity): Promise<void> {
     let late: unknown
@@ -372,8 +372,8 @@ export class Node {
   }
 
   /**
-   * Creates a new Raft group that contains only this manager, and keeps the data in its log.
-   * Returns the node's id.
+   * Creates a new Raft group that contains only this manager. The data in the manager's existing
+   * log is preserved. Returns the node's id.
    */
   async #forceNewCluster(identity: Identity, request: InitRequest): Promise<string> {
     this.#refuseToForce(identity)

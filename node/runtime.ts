@@ -169,8 +169,8 @@ export function machineResources(): { readonly nanoCpus: number; readonly memory
 
 /**
  * Returns the ports that are reserved for the cluster, each with a description of its use.
- * Containers may never publish these ports, even while nothing listens on them. They may publish
- * any other port that can be bound.
+ * Containers are never allowed to publish these ports, even while nothing listens on them.
+ * Containers can publish any other port that can be bound.
  */
 export function refusedPorts({
   listen,

@@ -1,7 +1,7 @@
 /**
- * Decides whether an image may be removed from a node, and which of its names to remove. The rules
+ * Decides whether an image can be removed from a node, and which of its names to remove. The rules
  * and messages match `docker rmi`, with one exception: removal never leaves a dangling (unnamed)
- * image. As a result, the last name of an image that a container uses cannot be removed, even with
+ * image. So if a container uses an image, the image's last name cannot be removed, even with
  * `--force`.
  */
 import { SwarmError } from '../lib/errors.ts'

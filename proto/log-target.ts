@@ -41,8 +41,8 @@ export type LogTarget = {
   }
   readonly retryMs: number
   /**
-   * How many send attempts may fail before the log lines are dropped. If undefined, lines are
-   * dropped only when the backlog grows too large.
+   * How many send attempts are allowed to fail before the log lines are dropped. If undefined,
+   * lines are dropped only when the backlog grows too large.
    */
   readonly retriesMax: number | undefined
   /**

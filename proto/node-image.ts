@@ -20,9 +20,9 @@ export type NodeImage = {
   /** The containers that use this image, including stopped ones. */
   readonly users: readonly ImageContainer[]
   /**
-   * Whether the agent needs to keep this image. For example, it keeps images that a service
-   * rollback may need. It also keeps images loaded from the image folder, which supplies air-gapped
-   * nodes.
+   * Whether the agent needs to keep this image. For example, the agent keeps images that a service
+   * rollback might need. It also keeps images loaded from the node's image folder, which is how
+   * air-gapped nodes get their images.
    */
   readonly isKept: boolean
   /** The id of the parent image in the build. Empty if this image was not built on this node. */
@@ -37,8 +37,8 @@ export type RemovedImages = {
 
 export type ImageName = {
   /**
-   * The full name of the image, such as `docker.io/library/nginx:latest`. It may contain a hash
-   * instead of the tag.
+   * The full name of the image, such as `docker.io/library/nginx:latest`. The name can have a
+   * digest instead of a tag.
    */
   readonly name: string
   /** The digest of the manifest or index that the name points to. */
@@ -166,7 +166,10 @@ export type ImportRequest = {
   readonly changes: readonly string[]
 }
 
-/** A request to create an image from a container, with the files that the container has written. */
+/**
+ * A request to create an image from a container. The image includes the files that the container
+ * has written.
+ */
 export type CommitRequest = Omit<ImportRequest, 'name'> & {
   readonly name: string
   readonly author: string

@@ -73,7 +73,7 @@ export interface LocalImages {
   ): Promise<string>
   /**
    * Creates an image from a running or stopped container on this node. Returns the image's id. The
-   * container may be paused during the commit.
+   * caller is allowed to pause the container during the commit.
    */
   commit(containerId: string, request: CommitRequest, signal: AbortSignal): Promise<string>
   /** Searches Docker Hub or another registry for images. */

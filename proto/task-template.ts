@@ -82,8 +82,9 @@ export function expandContainer(
 }
 
 /**
- * Describes an environment variable in an error message, using its position in the list and its
- * name. The name is omitted if it is a template.
+ * Returns the label for an environment variable in an error message: `Env` followed by the
+ * variable's name. The name is omitted unless it is a plain name, for example if it contains a
+ * template.
  */
 function envField(entry: string): string {
   const name = /^[\w.-]{1,100}(?==)/.exec(entry)?.[0]

@@ -347,8 +347,8 @@ function merged(template: unknown, base: unknown, part: unknown): unknown {
   const out: Record<string, unknown> = { ...from }
   for (const [key, value] of Object.entries(part))
     out[key] = merged(isMessage(template) ? template[key] : undefined, from[key], value)
-  // The base object has no value for this message, so the template was copied instead. The template
-  // fills in every nested message, so clear those that the test did not ask for.
+  // If the base object has no value for this message, the template was copied instead. The template
+  // fills in every nested message, so clear the nested messages that the test did not specify.
   if (from === template)
     for (const [key, value] of Object.entries(from))
       if (!(key in part) && isMessage(value)) out[key] = undefined

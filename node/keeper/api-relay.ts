@@ -49,8 +49,8 @@ export class ApiRelay {
   }
 
   /**
-   * Opens the socket and forwards its connections to the daemon's socket `target`. Both sockets get
-   * the same owner and mode.
+   * Opens the relay socket and forwards its connections to the daemon's socket `target`. The relay
+   * socket gets the same owner and mode as `target`.
    */
   async open(target: string): Promise<void> {
     this.#target = target

@@ -57,7 +57,8 @@ export class HeldPort {
     try {
       await this.#listenOnAll(port, addresses)
     } catch (error) {
-      // The caller needs the first error, even if the previous addresses are now taken too.
+      // Try to listen on the previous addresses again. If that fails too, ignore the second error,
+      // because the caller needs the original one.
       await this.#listenOnAll(this.#port, before).catch(() => undefined)
       throw error
     }

@@ -1,6 +1,6 @@
 /**
- * Defines the paths outside the state directory that are shared by the daemon and the keeper (its
- * helper process).
+ * Defines the paths that both the daemon and the keeper (its helper process) use outside the state
+ * directory.
  *
  * This file also computes a short hash of the state directory's path. The hash is part of the names
  * of the run directory, network namespaces, interfaces, the nftables table and cgroups. Several

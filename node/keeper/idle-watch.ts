@@ -1,6 +1,7 @@
 /**
  * IdleWatch decides when the keeper (the daemon's helper process) can shut down. The keeper never
- * exits while a task's container or process is running. Otherwise it may exit in two cases:
+ * exits while a task's container or process is running. When none is running, the keeper exits in
+ * two cases:
  * - The state directory was deleted.
  * - No daemon has been connected for a minute, and the keeper holds nothing that a restarted daemon
  *   would need.

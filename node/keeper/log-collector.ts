@@ -254,9 +254,9 @@ export class LogCollector {
   }
 
   /**
-   * Takes over a task's output pipes from the previous keeper. The task's log may fail to open, for
-   * example on a full disk. Its output is then read and discarded until a new log file can be
-   * created. This way the task does not block, and the keeper keeps running.
+   * Takes over a task's output pipes from the previous keeper process. Opening the task's log file
+   * can fail, for example on a full disk. The task's output is then read and discarded until a new
+   * log file can be created. This way the task does not block, and the keeper does not crash.
    */
   #adopt(taskId: string): void {
     try {
@@ -268,8 +268,9 @@ export class LogCollector {
   }
 
   /**
-   * Opens a task's pipes and log file. If the log file could not be opened, the caller passes
-   * `nowhere`, a descriptor for /dev/null, to use instead.
+   * Opens a task's pipes and log file. If an earlier call failed to open the log file, the caller
+   * passes a descriptor for /dev/null as `nowhere`. That descriptor then takes the place of the log
+   * file.
    */
   #open(taskId: string, nowhere?: number): void {
     const directory = join(this.#options.logDirectory, taskId)
@@ -323,9 +324,10 @@ export class LogCollector {
   /**
    * Pauses reading from a container's output pipe.
    *
-   * After the pause, the file descriptor is read directly, not through `net.Socket`. Output is lost
-   * if the process crashes between reading and journaling it, and the socket makes that window four
-   * times as long. The socket is used only to detect new output on an idle pipe.
+   * After the pause, the file descriptor is read directly, not through `net.Socket`. The reason is
+   * that output is lost if this process crashes after reading it but before writing it to the
+   * journal. Reading through the socket would make that window four times as long. The socket is
+   * used only to detect new output on an idle pipe.
    */
   #rest(task: TaskLog, pipe: Pipe, sizeBytes: number): void {
     beginRest(pipe, sizeBytes)
@@ -416,8 +418,8 @@ export class LogCollector {
       this.#journal.put(sizeBytes)
       if (task.isClosed) this.#rotate(task)
       task.offset += writeAll(task.file, task.offset, this.#journal.record(place, sizeBytes))
-      // Rotate a full log file now, not just before the next write. At that point, new output would
-      // exist only in memory, so a crash during the rotation would lose it.
+      // Rotate a full log file now, instead of waiting for the next write. By the next write, new
+      // output would be held only in memory, so a crash during the rotation would lose that output.
       if (task.offset + RECORD_BYTES_MAX > task.limits.fileBytes) this.#rotate(task)
       task.isFailing = false
     } catch (error) {

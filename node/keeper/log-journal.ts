@@ -20,8 +20,8 @@ import {
 } from '../../agent/runtime/log-file.ts'
 
 /**
- * The size of a journal block's header. Its last bytes are left free. `record()` writes a log
- * record's header there, directly in front of the block's data.
+ * The size of a journal block's header. The header's last bytes are left free, so that `record()`
+ * can write a log record's header directly in front of the block's data.
  */
 const HEAD_BYTES = 128
 const ID_OFFSET = 34

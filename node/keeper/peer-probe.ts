@@ -1,7 +1,7 @@
 /**
- * Probes whether other nodes are reachable. It probes only the nodes whose tasks are used by local
- * tasks. `agent/network/reachability.ts` picks these nodes and decides when a node counts as
- * unreachable.
+ * Probes whether other nodes are reachable. It probes only the nodes that this node might send
+ * connections to. `agent/network/reachability.ts` picks these nodes and decides when a node counts
+ * as unreachable.
  *
  * A probe is a one-byte UDP datagram to a closed port. The remote kernel replies with ICMP "port
  * unreachable". This works even if the remote daemon is stopped, is busy, or runs a different

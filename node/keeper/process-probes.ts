@@ -21,8 +21,8 @@ export class ProcessProbes {
   run(probe: ProcessProbe): Promise<ProbeOutcome> {
     const { taskId, argv, env, directory, timeoutMs } = probe
     const [program = '', ...words] = argv
-    // Abort any health check still running for this task. A previous daemon started it, so nothing
-    // needs its result.
+    // Abort any health check that is still running for this task. Such a check was started before
+    // the daemon restarted, so nothing needs its result.
     this.end(taskId)
     return new Promise((resolve, reject) => {
       const child = spawn(program, words, {

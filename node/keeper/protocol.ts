@@ -16,8 +16,8 @@ import type { LogLimits } from '../../proto/log-driver.ts'
 
 /**
  * The version of the protocol between the daemon and the keeper, its helper process. A new daemon
- * replaces a running keeper only if this version differs. So increase it whenever the meaning of a
- * message changes, and whenever a bug fix must reach running keepers.
+ * replaces a running keeper only if their versions differ. The version must therefore be increased
+ * whenever the meaning of a message changes, and whenever a bug fix must reach running keepers.
  */
 export const PROTOCOL_VERSION = 8
 /**
@@ -91,8 +91,8 @@ export type OpenPortsRequest = TaskPorts & { readonly kind: 'open-ports' }
 export type TaskPorts = {
   readonly taskId: string
   /**
-   * The IP addresses to which connections to the published ports are forwarded. If the ports belong
-   * to one task, this is the address at which the host reaches that task.
+   * Connections to the published ports are forwarded to these IP addresses. If the ports belong to
+   * a single task, the list holds the address at which the host reaches that task.
    */
   readonly backends: readonly string[]
   readonly ports: readonly HostPort[]
@@ -302,7 +302,8 @@ export function decodeError(fields: Fields): SwarmError {
 }
 
 /**
- * Returns the task id. It is used in paths, so it may contain only letters, digits, `_` and `-`.
+ * Returns the task id. Only letters, digits, `_` and `-` are allowed, because the id is used in
+ * file paths.
  */
 function taskId(fields: Fields): string {
   const id = fields.text('taskId')

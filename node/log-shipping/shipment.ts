@@ -143,7 +143,8 @@ export class Shipment {
     const start = await findStart(folder, { ...everything, stdout: true, stderr: true, signal })
     if (!(await this.#files.begin(start))) return false
     // The log file that was being sent has been removed, so reading restarts at the oldest
-    // remaining file. None of that file's lines have been sent yet, so there are no lines to skip.
+    // remaining file. No lines from the remaining files have been sent yet, so there are none to
+    // skip.
     this.#skipLines = 0
     const first = this.#files.position.index
     this.#save({ index: first, offset: 0, lines: 0 })

@@ -1,6 +1,6 @@
 /**
- * Tests how several logs are merged by time. At any moment, only one item of each log may be in
- * memory.
+ * Tests how several logs are merged by time. The merge must never hold more than one item per log
+ * in memory.
  */
 import { expect, test } from 'vitest'
 import { mergeByTime, type Timed } from './log-merge.ts'

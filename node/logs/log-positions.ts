@@ -33,8 +33,8 @@ export class LogPositions {
     if (last === undefined || line.timestampMs > last.timestampMs) return false
     if (line.timestampMs < last.timestampMs || line.timestampNs < last.timestampNs) return true
     // A line with the same timestamp as the last received line is normally a duplicate. The
-    // exception is a line without a trailing newline. Such a line is sent late, so the client may
-    // not have it yet.
+    // exception is a line without a trailing newline. The agent sends such a line later than the
+    // others, so the client might not have it yet.
     const isWhole = line.text.length === 0 || line.text.at(-1) === NEWLINE
     return line.timestampNs === last.timestampNs && isWhole
   }

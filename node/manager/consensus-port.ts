@@ -29,7 +29,7 @@ export type ConsensusStart = {
     readonly keepEntries: number
   }
   /**
-   * A 32-bit counter that the main thread increments in each round of its loop. If the counter
+   * A 32-bit counter that the main thread increments in each iteration of its loop. If the counter
    * stops, the main thread is blocked.
    */
   readonly progress: SharedArrayBuffer
@@ -148,7 +148,7 @@ export class ConsensusPort {
 
   /**
    * Queues an input for the consensus thread. `flush` sends the whole queue as one message, once
-   * per round of the main loop.
+   * per iteration of the main loop.
    */
   push(input: ConsensusInput): void {
     this.#notifier.add(input)

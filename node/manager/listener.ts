@@ -27,8 +27,9 @@ const STRANGER_MS = 5_000
 const STRANGER_CALL_MS = 1_000
 const STRANGER_BYTES_MAX = 64 * 1024
 /**
- * How long a TLS handshake may hold up queued connections. After that, the next handshake starts
- * anyway. The limit matters when thousands of agents on slow hosts connect at once.
+ * Only a few TLS handshakes run at a time, and other connections wait in a queue. If a handshake
+ * takes longer than this, the next one starts anyway. This matters when thousands of agents on slow
+ * hosts connect at once.
  */
 const TURN_MS = 1_000
 /**
@@ -162,8 +163,8 @@ export class Listener {
     }
     const role = this.#options.findRole(claims)
     if (role === undefined) {
-      // This node was removed from the cluster. Accept its connection briefly anyway, so that its
-      // calls get an error message that it can show to the operator.
+      // The connecting node was removed from the cluster. Accept the connection briefly anyway, so
+      // that the node receives an error message to show to the operator.
       this.#acceptBriefly(socket, this.#injectMember)
       return
     }
@@ -228,9 +229,9 @@ export class Listener {
   }
 
   /**
-   * Makes room for a new unauthenticated client. At the connection limit, it disconnects the oldest
-   * unauthenticated client. If that client is still in its grace period, it stays connected and
-   * this method returns false.
+   * Makes room for a new unauthenticated client. At the connection limit, this method disconnects
+   * the oldest unauthenticated client. But a client that has only just connected is never
+   * disconnected. In that case there is no room, and the method returns false.
    */
   #makeRoomFor({ addr, sinceMs }: Stranger): boolean {
     const all = [...this.#strangers]

@@ -190,8 +190,8 @@ export class ManagerRole {
   }
 
   /**
-   * Resolves once this manager's copy of the cluster state includes its own node, or once it is the
-   * leader. The second condition is for a new cluster, whose state is still empty.
+   * Resolves once this manager's copy of the cluster state includes this node, or once this manager
+   * is the leader. The second condition is for a new cluster, whose state is still empty.
    */
   async untilCaughtUp(): Promise<void> {
     await this.#until(() => {

@@ -87,8 +87,8 @@ export class ManagerShell implements LoopPart {
   /** The connections to other managers, by address. */
   #channels = new Map<string, Link>()
   /**
-   * The open gRPC calls that forward writes to the leader. Some of them may no longer accept
-   * writes, and stay open only to receive outstanding replies.
+   * The open gRPC calls that forward writes to the leader. The set can include calls that accept no
+   * more writes, and stay open only to receive outstanding replies.
    */
   #forwards = new Set<ForwardCall>()
   #watchers = new Set<(changes: readonly Change[] | undefined, view: View) => void>()
@@ -121,7 +121,7 @@ export class ManagerShell implements LoopPart {
 
   /**
    * Queues events from the consensus thread. The main loop processes them in order, over several
-   * rounds if necessary.
+   * iterations if necessary.
    */
   events(events: readonly MainEvent[]): void {
     for (const event of events) this.#events.push(...sliceEvent(event))
@@ -169,7 +169,7 @@ export class ManagerShell implements LoopPart {
 
   /**
    * Applies committed log entries until the main loop's time slice is used up. The remaining
-   * entries follow in later rounds.
+   * entries are applied in later iterations of the loop.
    */
   #stepEvents({ isOver }: RoundTime): void {
     let event = this.#events.shift()
@@ -183,8 +183,8 @@ export class ManagerShell implements LoopPart {
   #membersChanged(): void {
     const { members, leaderId } = this.#manager.status()
     this.#options.onMembers(members, leaderId)
-    // When the leader changes, requests forwarded to the old leader are cancelled. If it is
-    // partitioned, they would otherwise hang until they time out.
+    // When the leader changes, cancel the requests that were forwarded to the old leader. If the
+    // old leader is partitioned, those requests would otherwise hang until they time out.
     for (const call of this.#forwards)
       if (leaderId !== 0 && call.to !== leaderId) call.cancel(LEADER_GONE)
   }

@@ -151,9 +151,9 @@ export class GroupMember {
   }
 
   /**
-   * Rejoins the Raft group as a new member that replaces this node's old one, because the local
-   * Raft log is unusable. The old log is moved aside only after the group has accepted the new
-   * member.
+   * Rejoins the Raft group as a new member, because the local Raft log is unusable. The new member
+   * replaces this node's old membership. The old log is moved aside only after the group has
+   * accepted the new member.
    */
   async #rebuild(identity: Identity): Promise<Partial<NodeRecord>> {
     const { stateDirectory, log, loop } = this.#options

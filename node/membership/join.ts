@@ -213,8 +213,8 @@ export function askManagers<T>(
 }
 
 /**
- * Treats no refusal as final, so the caller always tries the next manager. A manager may refuse
- * wrongly because its data is stale, or because it does not know yet that it was removed.
+ * Always returns false, so the caller tries the next manager after any refusal. A refusal can be
+ * wrong: the manager might have stale data, or might not know yet that it was removed.
  */
 function neverFinal(): boolean {
   return false

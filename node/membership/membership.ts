@@ -12,8 +12,8 @@
 
 export type MembershipVerdict =
   /**
-   * The manager keeps running, because the other manager's answer does not show that it was removed
-   * from the Raft group.
+   * This manager keeps running. The other manager's answer does not show that this manager was
+   * removed from the Raft group.
    */
   | 'stays'
   /** The manager was removed from its Raft group, and must rejoin with an empty log. */

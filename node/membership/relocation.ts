@@ -1,9 +1,9 @@
 /**
  * Detects changes to this node's address, for example after a new DHCP lease or a move to another
  * network. The daemon checks at startup and while it runs, and notifies the managers
- * (`role-changes.ts`). It uses the first of these addresses that applies:
- * 1. The daemon's `--advertise-addr` setting, unless it is overridden. Passing another address to
- *    `init` or `join` overrides the setting until the user changes it.
+ * (`role-changes.ts`). The node uses the first of these addresses that applies:
+ * 1. The daemon's `--advertise-addr` setting, unless it is overridden. An address passed to `init`
+ *    or `join` overrides the setting. The override ends when the user changes the setting.
  * 2. The saved address, if a network interface still has it.
  * 3. The new address of the interface that used to have the saved address.
  * 4. The saved address, even though no interface has it. This covers a node behind NAT.
@@ -32,8 +32,8 @@ export function findRelocation(
 }
 
 /**
- * The user may give `init` or `join` an address that overrides the daemon's `--advertise-addr`
- * setting. Returns `setting` if that override still applies, and an empty string otherwise.
+ * An address passed to `init` or `join` overrides the daemon's `--advertise-addr` setting. Returns
+ * `setting` if the setting is still overridden, and an empty string otherwise.
  */
 function findOverridden(record: NodeRecord, setting: string, interfaces: Interfaces): string {
   if (record.overriddenSetting !== undefined)

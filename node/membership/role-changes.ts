@@ -44,7 +44,7 @@ export class RoleChanges {
 
   /**
    * Whether a role change is in progress. Certificate renewals, `force-new-cluster` and leaving the
-   * cluster count as role changes too. Only one may run at a time.
+   * cluster count as role changes too. Only one role change can run at a time.
    */
   get isChanging(): boolean {
     return this.#isChanging
@@ -80,8 +80,8 @@ export class RoleChanges {
    */
   async look(isActive: boolean): Promise<void> {
     const { identity, manager, loop } = this.#options
-    // Exchange addresses with the other managers even if this node is not active yet. A manager
-    // that has just started may need their current addresses to find a leader.
+    // Exchange addresses with the other managers even if this node has not finished starting. A
+    // manager that has just started might need their current addresses to find a leader.
     if (manager.role !== undefined && identity.present !== undefined)
       this.#addresses.look(manager.role, identity.present)
     if (!isActive) return

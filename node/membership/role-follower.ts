@@ -69,8 +69,8 @@ export class RoleFollower {
    */
   #wanted: Wanted | undefined
   /**
-   * The value that `#wanted` had when the current certificate renewal began. Undefined if no
-   * renewal is in progress.
+   * The managers' instructions (`#wanted`) at the time the current certificate renewal began.
+   * Undefined if no renewal is in progress.
    */
   #renewing: Wanted | undefined
   /**
@@ -84,8 +84,9 @@ export class RoleFollower {
    */
   #isShutOut = false
   /**
-   * Whether this manager may delete its Raft log, which is obsolete after `force-new-cluster` on
-   * another manager. Demoting the node sets this flag, and promoting it again does not clear it.
+   * Whether this manager is allowed to delete its obsolete Raft log. The log becomes obsolete when
+   * another manager runs `force-new-cluster`. Demoting the node sets this flag, and promoting the
+   * node again does not clear the flag.
    */
   #isLogGivenUp = false
   /**
@@ -97,8 +98,8 @@ export class RoleFollower {
   /** When the certificate is due for routine renewal, in wall-clock time. */
   #renewAtMs = Number.POSITIVE_INFINITY
   /**
-   * When this node first saw a certificate renewal request that does not change its role, in
-   * wall-clock time.
+   * The wall-clock time at which this node first learned that it must renew its certificate without
+   * changing its role.
    */
   #toRenewSinceMs: number | undefined
   /**
@@ -154,7 +155,7 @@ export class RoleFollower {
   }
 
   /**
-   * Whether it is time to ask the other managers if this one is still a Raft member. Polling is
+   * Whether it is time for this manager to ask the others if it is still a Raft member. Polling is
    * necessary because a removed member gets no notification. The checks are rate-limited.
    */
   isQuestionDue(

@@ -374,8 +374,8 @@ export class NodeStandalone implements StandaloneContainers {
       await this.#cancelRestart(held)
       if (isAlive(held.status)) await this.#end(held, { signal: SIGKILL, graceMs: 0 })
       await this.#lock.run(id, async () => {
-        // Checks the container's state again, because it may have finished starting since the
-        // removal was requested.
+        // Check the container's state again, because the container might have finished starting
+        // since the removal was requested.
         if (!isForced) refuseRemoval(held)
         await this.#remove(held, hasVolumes)
       })
@@ -507,10 +507,9 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Container `id` may request static IP addresses that stopped containers still hold. This method
-   * takes those addresses away from them, because a stopped container has no claim to its address,
-   * as in Docker. It locks each of those containers, so the caller must not hold any container's
-   * lock.
+   * Frees the static IP addresses that container `id` requests, if stopped containers still hold
+   * them. As in Docker, a stopped container has no claim to its address. This method locks each of
+   * those stopped containers, so the caller must not hold any container's lock.
    */
   async #reclaim(id: string, endpoints: readonly WantedEndpoint[]): Promise<void> {
     for (const endpoint of endpoints.filter(({ ofSwarm }) => !ofSwarm))
@@ -540,9 +539,9 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   /**
-   * Allocates the container's addresses on the networks in `endpoints`. Another container may
-   * already hold a requested static address. In that case, allocation on that network waits until
-   * this container starts.
+   * Allocates the container's addresses on the networks in `endpoints`. If another container
+   * already holds a requested static address, allocation on that network is postponed until this
+   * container starts.
    */
   #place(
     container: StandaloneContainer,

@@ -64,7 +64,7 @@ export class SwarmPlaces {
 
   /**
    * Adds the container and its swarm networks to the node description that is sent to the managers.
-   * Its addresses stay reserved until it is removed from the description.
+   * The container's addresses stay reserved for as long as the description lists the container.
    */
   hold(container: StandaloneContainer): void {
     const wanted = listAttachments(container)
