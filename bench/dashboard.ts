@@ -144,8 +144,9 @@ async function measureScrolling(page: Page, path: string, rounds: number): Promi
 }
 
 /**
- * Compares the manager's CPU time with and without dashboard viewers. Every second, it also updates
- * one of `services`, if there are any. Each update replaces all tasks of that service.
+ * Compares the manager's CPU time with and without dashboard viewers. If `services` is not empty,
+ * the benchmark updates one of them every second while it measures. Each update replaces all tasks
+ * of that service.
  */
 async function measureCpu(
   manager: Host,

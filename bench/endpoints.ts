@@ -98,8 +98,8 @@ type Watched = {
     readonly namespace: string
     readonly monitor: ChildProcess
     /**
-     * Maps a number of backend tasks to the last time that the load balancing rules were set to
-     * that many backends.
+     * For each backend count, the last time that the load balancing rules were updated to have that
+     * many backend tasks.
      */
     readonly toldMs: Map<number, number>
   }[]

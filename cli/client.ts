@@ -248,9 +248,9 @@ export class Client {
       method,
       target: `${path}${encodeQuery(query)}`,
       headers: {
-        // This header tells the daemon that the client knows every spec field, so omitting a field
-        // from an update removes it. For Docker clients, the daemon preserves the fields that they
-        // do not know about.
+        // This header tells the daemon that the client knows every spec field, so a field that an
+        // update omits is removed. In an update from a Docker client, the daemon preserves the
+        // fields that the client does not know about.
         'User-Agent': 'tsswarm',
         Host: socketPath === undefined ? `${hostname}:${port}` : 'tsswarm',
         ...(token === undefined ? {} : { Authorization: `Bearer ${token.text}` }),

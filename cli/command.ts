@@ -251,8 +251,8 @@ function isPassThrough(command: Command): boolean {
 }
 
 /**
- * Calls `act` for every argument, continuing past errors. Then throws a single error with one line
- * per failed argument.
+ * Calls `act` for every argument, even if some calls fail. If any failed, it then throws a single
+ * error with one line per failed argument.
  */
 export async function forEachArgument(
   args: readonly string[],

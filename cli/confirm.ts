@@ -1,7 +1,7 @@
 /**
  * Asks for confirmation before a destructive action. If the equivalent Docker command also prompts,
- * a script without a terminal must pass `--force`. Other irreversible commands prompt only on a
- * terminal, so that scripts written for Docker keep working.
+ * a script without a terminal must pass `--force`. If Docker does not prompt, tsswarm prompts only
+ * on a terminal, so that scripts written for Docker keep working.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { Client } from './client.ts'
@@ -26,8 +26,8 @@ export async function confirm(world: World, flags: Flags, deed: Deed): Promise<v
 }
 
 /**
- * Asks for confirmation in a command where Docker does not prompt. The prompt is skipped if `--yes`
- * was given or there is no terminal.
+ * Asks for confirmation in a command whose Docker equivalent does not ask. The prompt is skipped if
+ * `--yes` was given or there is no terminal.
  */
 export async function confirmLoss(world: World, flags: Flags, deed: Deed): Promise<void> {
   if (world.isStdinTty && !flags.has('yes')) await ask(world, deed)

@@ -82,8 +82,8 @@ export async function uploadTo(
     headers: { ...request.headers, 'Transfer-Encoding': 'chunked' },
   })
   const failed = sendChunks(socket, body).then(
-    // A completed upload must not win the `Promise.race` against the reply, so it turns into a
-    // promise that never resolves.
+    // A completed upload must not win the `Promise.race` against the reply, so this callback
+    // returns a promise that never resolves.
     () => new Promise<never>(() => undefined),
     (error: unknown) => {
       socket.destroy()

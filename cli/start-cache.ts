@@ -1,11 +1,12 @@
 /**
  * Caches a checkout's sources as JavaScript, so that types need not be stripped on every start.
  *
- * Each version of the sources gets an immutable folder, called a *generation*. Once complete, the
- * folder is renamed to its content hash. If concurrent starts create the same one, the first wins.
- * The `current` file names the generation to run. Its mtime records when the sources were read, so
- * the launcher can detect newer sources. A generation is kept while any process uses it, because
- * daemons and keepers load files lazily and restart from the same folder.
+ * Each version of the sources gets an immutable folder, called a *generation*. A finished folder is
+ * named after its content hash. If two processes create the same generation, the first one wins.
+ * The file `current` names the generation to run. That file's mtime records when the sources were
+ * read, so the launcher can detect newer sources. A generation is kept while any process uses it,
+ * because daemons and their helper processes (keepers) load files lazily and restart from the same
+ * folder.
  *
  * Usage: `node cli/start-cache.ts ROOT CACHE`.
  */
@@ -91,8 +92,8 @@ export function stripSource(text: string): string {
 
 /**
  * Converts the sources in `root` to JavaScript and stores them in a subfolder of `cache`. The
- * subfolder is named after a hash of the sources, so an existing one is reused. Finally, its name
- * is written to `cache/current`.
+ * subfolder is named after a hash of the sources, and is reused if it already exists. Finally, the
+ * subfolder's name is written to `cache/current`.
  */
 export function refreshStartCache(root: string, cache: string): void {
   const startedAt = new Date(Date.now() - CLOCK_LAG_MS)
@@ -115,8 +116,8 @@ export function refreshStartCache(root: string, cache: string): void {
 }
 
 /**
- * Renames the finished folder to its content hash. If that folder already exists, it is kept,
- * because it has the same content.
+ * Renames the finished folder so that its name is its content hash. If a folder with that name
+ * already exists, the existing folder is kept, because it has the same content.
  */
 function publish(scratch: string, generation: string): void {
   try {

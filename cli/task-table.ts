@@ -120,8 +120,8 @@ export function printTasks(
       (a, b) =>
         compareNatural(a.name, b.name) ||
         (timeAt(b.task, 'CreatedAt') ?? 0) - (timeAt(a.task, 'CreatedAt') ?? 0) ||
-        // If two tasks were created in the same millisecond, the task that should run counts as the
-        // newer one.
+        // If two tasks were created in the same millisecond, the one whose desired state is
+        // `running` or `ready` counts as newer.
         Number(isWanted(b.task)) - Number(isWanted(a.task)),
     )
   const isFull = flags.has('no-trunc')
@@ -175,8 +175,8 @@ function rowOf(
 }
 
 /**
- * Extracts the image pull's progress from a task's status message, in parentheses. Returns an empty
- * string for any other message.
+ * Returns the progress of an image pull, taken from a task's status message and wrapped in
+ * parentheses. Returns an empty string if the message is not about a pull.
  */
 function formatPull(message: string): string {
   const pulled = /^preparing: (.+ pulled)$/.exec(message)?.[1]

@@ -1,9 +1,9 @@
 /**
- * The Clock interface and time constants. Only a thread's main loop reads the clock. It reads it
- * once per iteration and passes the time down as an argument.
+ * The Clock interface and time constants. Only a thread's main loop reads the clock. The loop reads
+ * the time once per iteration and passes it down as an argument.
  *
- * Code that changes the replicated store does not use this clock. It uses cluster time, a timestamp
- * that the leader writes into each log entry (docs/design.md).
+ * Code that changes the replicated store does not use this clock. Such code uses cluster time, a
+ * timestamp that the leader writes into each log entry (docs/design.md).
  */
 
 export interface Clock {

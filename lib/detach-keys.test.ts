@@ -49,8 +49,8 @@ describe('DetachKeys', () => {
         const [passed, isDetached] = typeAll('a,a,b', pieces)
 
         expect(isDetached).toBe(at >= 0)
-        // If the input does not contain the detach sequence, it must be forwarded. Only its last
-        // one or two characters may be held back, because they could be the start of the sequence.
+        // Input that does not contain the detach sequence must be forwarded. Only the last one or
+        // two characters may stay in the buffer, because they could be the start of the sequence.
         expect(at < 0 ? all.startsWith(passed) && all.length - passed.length < 3 : passed).toBe(
           at < 0 ? true : all.slice(0, at),
         )

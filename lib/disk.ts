@@ -4,8 +4,8 @@
  * `test/sim/disk.ts` simulates it.
  *
  * Written data is durable only after `sync`. Directory changes are durable only after
- * `syncDirectory`. Never retry a failed sync: the kernel may have dropped the unwritten data from
- * the page cache, so a retry could succeed without writing it.
+ * `syncDirectory`. A caller must never retry a failed sync. The kernel might have dropped the
+ * unwritten data from the page cache, so a retry could succeed without writing that data.
  */
 import { type Code, SwarmError } from './errors.ts'
 

@@ -66,9 +66,9 @@ export class IdTable<V> {
     for (let at = (gap + 1) & last; ; at = (at + 1) & last) {
       const hash = hashes[at] ?? FREE
       if (hash === FREE) break
-      // Later values are moved back to fill the gap that the deletion left. A value must stay if
-      // its home slot (where lookups for it start) is after the gap. Lookups only probe forward, so
-      // they would no longer find it.
+      // Later values are moved back to fill the gap that the deletion left. But a value stays where
+      // it is if its home slot (where lookups for it start) is after the gap. Lookups only probe
+      // forward, so they would not find the value in the gap.
       if (((at - hash) & last) < ((at - gap) & last)) continue
       hashes[gap] = hash
       this.#values[gap] = this.#values[at]

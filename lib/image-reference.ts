@@ -1,7 +1,7 @@
 /**
  * Parses image references (`nginx`, `ghcr.io/a/b:1`, `a@sha256:…`) into registry, repository, tag
- * and digest, and formats them as the fully qualified names that containerd uses. Managers use it
- * to validate references, and agents use it to parse them. It follows Docker's reference grammar
+ * and digest, and formats them as the fully qualified names that containerd uses. Managers use this
+ * module to validate references, and agents use it to parse them. The grammar is Docker's
  * (distribution/reference).
  */
 import { SwarmError } from './errors.ts'

@@ -18,8 +18,8 @@ export class LivedTime {
   #lookedMs: number
 
   /**
-   * Starts the clock at `nowMs`, the current monotonic time. From then on, it skips any time that
-   * the process spends suspended.
+   * Starts the clock at `nowMs`, the current monotonic time. From then on, the clock does not count
+   * any time during which the process is suspended.
    */
   constructor(nowMs: number) {
     this.#livedMs = nowMs

@@ -29,7 +29,10 @@ export type TarEntry = {
 
 export type TarPart = {
   readonly entry: TarEntry
-  /** The file's contents. Read them before requesting the next entry, or they are skipped. */
+  /**
+   * The file's contents. They are skipped unless the caller reads them before requesting the next
+   * entry.
+   */
   readonly data: AsyncIterable<Uint8Array>
 }
 

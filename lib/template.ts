@@ -44,8 +44,8 @@ export type Template = (value: TemplateValue) => string
  */
 const WIDTH_MAX = 1_000
 /**
- * The memory overhead of one list item, expressed in characters. It counts toward the limit on an
- * evaluation's work, in addition to the item's text.
+ * The memory overhead of one list item, expressed in characters. Each item costs the evaluation's
+ * budget this much, in addition to the item's text.
  */
 const ITEM_COST = 10
 
@@ -62,9 +62,9 @@ type Scope = {
 
 type Functions = Readonly<Record<string, Builtin>>
 /**
- * A function that templates can call. `work` tracks how much more time and memory the evaluation
- * may use. If the result can be larger than the arguments, the function must deduct its size from
- * `work` before building it.
+ * A function that templates can call. `work` tracks the evaluation's remaining time and memory
+ * budget. If the result can be larger than the arguments, the function must deduct the result's
+ * size from `work` before it builds the result.
  */
 type Builtin = (args: readonly TemplateValue[], work: Work) => TemplateValue
 
@@ -82,7 +82,8 @@ export type TemplateOptions = {
   /** A budget that several templates share. The cost of each evaluation is subtracted from it. */
   readonly account?: { left: number }
   /**
-   * Additional functions that the template can call. Their errors must not quote their arguments.
+   * Additional functions that the template can call. A function must not include its arguments in
+   * an error message.
    */
   readonly functions?: Readonly<Record<string, Method>>
 }
@@ -109,8 +110,8 @@ export function compileTemplate(
   }
   checkFunctions(source, nodes, functions)
   return (value) => {
-    // The budget limits the time and memory of one evaluation. It is increased by the template's
-    // length, so that even a long template can print its literal text once.
+    // The budget limits the time and memory of one evaluation. The template's length is added to
+    // the budget, so that even a long template can print its literal text once.
     const work = new Work(source.length + Math.min(workMax, account?.left ?? workMax))
     const variables = new Map([['$', value]])
     try {

@@ -11,7 +11,7 @@ import { join } from 'node:path'
 import { isMainThread } from 'node:worker_threads'
 
 export type SliceLine = {
-  /** When the last slice in `slices` ended, in wall-clock milliseconds. */
+  /** When the last interval in `slices` ended, in wall-clock milliseconds. */
   readonly atMs: number
   /**
    * The slices recorded since the previous line of the file. A slice is the interval between two

@@ -1,7 +1,7 @@
 /**
  * Measures how fast a host with many tasks updates its load balancer. The benchmark repeatedly
- * takes a task on another host out of service. It then measures the time until the first host's
- * kernel stops routing connections to that task.
+ * disables a task that runs on a second host. Each time, it measures how long the first host's
+ * kernel takes to stop routing connections to that task.
  */
 
 import { segmentName } from '../../agent/network/names.ts'

@@ -1,9 +1,10 @@
 /**
  * `tsswarm events` prints events in the format of `docker events`. If the connection to a manager
- * is lost, the stream resumes after the last event, on the same manager or another one. If no
- * manager still has the missed events, the command reports a gap. By default it shows task events
- * instead of container events, because they also explain why a container is missing. Use `--filter
- * type=…` to select other events.
+ * is lost, the stream resumes after the last event, on the same manager or another one. If none of
+ * the managers has the missed events any more, the command reports a gap.
+ *
+ * By default the command shows task events instead of container events, because task events also
+ * explain why a container is missing. `--filter type=…` selects other events.
  */
 import { defined } from '../../lib/assert.ts'
 import { SwarmError } from '../../lib/errors.ts'

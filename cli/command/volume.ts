@@ -93,8 +93,9 @@ const lsCommand: CommandSpec = {
           Mountpoint: textAt(object, 'Mountpoint'),
           Labels: [...labels].map(([key, value]) => `${key}=${value}`).join(','),
           Label: (key) => labels.get(String(key)) ?? '',
-          // Docker's templates for volumes have these fields, so they are provided as `N/A`. Docker
-          // itself fills them only in `system df` or for cluster volumes.
+          // Docker's `--format` templates for volumes can use these fields, so they exist here with
+          // the value `N/A`. Docker itself fills them in only for `system df` or for cluster
+          // volumes.
           ...{ Links: 'N/A', Size: 'N/A', Group: 'N/A', Availability: 'N/A', Status: 'N/A' },
         }
       }),

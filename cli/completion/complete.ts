@@ -165,8 +165,8 @@ function readGiven(
 }
 
 /**
- * Returns the suggestions for the next argument, based on its name in the command's usage:
- * `<service...>`, `<worker|manager>` or `[file]`.
+ * Returns the suggestions for the next argument. They depend on the argument's placeholder in the
+ * usage line, such as `<service...>`, `<worker|manager>` or `[file]`.
  */
 async function ofArgument(
   { args }: CommandSpec,

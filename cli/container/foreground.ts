@@ -27,8 +27,8 @@ export type Foreground = {
 }
 
 /**
- * Runs the container until it exits or the user detaches. A non-zero exit code is thrown as an
- * error.
+ * Runs the container until it exits or the user detaches. Throws an error if the exit code is not
+ * zero.
  */
 export async function startInForeground(
   invocation: Invocation,

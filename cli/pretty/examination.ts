@@ -56,8 +56,8 @@ export function formatExamination(examined: readonly ExaminedNode[], paint: Pain
 }
 
 /**
- * Lists the findings caused by an unreachable node under that node, so that they do not count as
- * separate problems on other nodes.
+ * If an unreachable node causes findings on other nodes, moves those findings to the unreachable
+ * node, so that they do not count as separate problems.
  */
 function groupByCause(nodes: readonly ExaminedNode[]): readonly ExaminedNode[] {
   const silent = new Set(nodes.filter(isSilent).map(({ id }) => id))

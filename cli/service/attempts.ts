@@ -1,8 +1,8 @@
 /**
- * Tracks task failures while the CLI polls the API and waits for a service. For each slot, it
- * counts the failures since the wait began and keeps the last error. It gives up if a failed task
- * is not replaced, a slot keeps failing, or no node accepts a task. `progress.ts` adds the
- * messages.
+ * Tracks task failures while the CLI polls the API and waits for a service. For each slot, this
+ * module counts the failures since the wait began and keeps the last error. The CLI gives up if a
+ * failed task is not replaced, a slot's tasks keep failing, or no node accepts a task.
+ * `progress.ts` formats the messages.
  */
 import { at, type Json, numberAt, textAt } from '../../lib/json.ts'
 import type { Sight } from './progress.ts'
@@ -10,7 +10,10 @@ import { desiredOf, LIVE_STATES, labelOfNode, stateOf } from './task-progress.ts
 
 /** The command stops waiting for the service if a slot's tasks keep failing for this long. */
 const FAILING_MS = 15_000
-/** If a failed task is not replaced within this time, the command assumes that it never will be. */
+/**
+ * If a failed task is not replaced within this time, the command assumes that no replacement will
+ * come.
+ */
 const OVER_MS = 1_500
 /**
  * The command gives up waiting for the service if a task cannot start for this long. The limit is
@@ -33,8 +36,8 @@ export type Attempts = {
   /** The failures in each slot, or on each node for global services. */
   readonly failures: ReadonlyMap<string, Failures>
   /**
-   * For each slot whose tasks have all ended without a replacement, the time when this was first
-   * observed.
+   * For each slot, the time when the command first saw that all of the slot's tasks had ended and
+   * had not been replaced.
    */
   readonly overSinceMs: ReadonlyMap<string, number>
   /**

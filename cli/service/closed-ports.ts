@@ -7,8 +7,8 @@ import { type Json, listAt, numberAt, textAt } from '../../lib/json.ts'
 const NODES_MAX = 3
 
 /**
- * Adds a note about closed ports to a service's port list. On a terminal the note comes first,
- * because long cells are truncated.
+ * Adds a note to a service's port list if some nodes failed to open a port. On a terminal the note
+ * comes first, because long cells are truncated.
  */
 export function withClosedNote(ports: string, service: Json, isTerminal: boolean): string {
   const note = formatClosedNote(service)

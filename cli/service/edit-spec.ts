@@ -1,7 +1,7 @@
 /**
- * Builds the spec for `service update` from the current spec and the flags. Everything else,
- * including unknown fields, keeps its value and order, because any difference would restart all
- * tasks.
+ * Builds the spec for `service update` by applying the flags to the current spec. Whatever the
+ * flags do not change keeps its value and order, including unknown fields, because any difference
+ * would restart all tasks.
  */
 
 import { editCapabilities } from '../../lib/capability-lists.ts'

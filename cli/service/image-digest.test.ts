@@ -14,7 +14,10 @@ beforeEach(async () => {
 
 afterEach(() => swarm.close())
 
-/** Makes the mock registry return a digest for the image. The digest is `digit` repeated. */
+/**
+ * Makes the mock registry return a digest for the image. The digest consists of `digit`, repeated
+ * 64 times.
+ */
 function know(image: string, digit: string): string {
   const digest = `sha256:${digit.repeat(64)}`
   const platforms = [

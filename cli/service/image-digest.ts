@@ -1,8 +1,10 @@
 /**
  * Pins the image in a service's spec to the current digest of its tag. All nodes then run the same
- * image, even if the tag is moved later, and an update to the same tag picks up the new image. The
- * daemon looks up the digest in the registry. If that fails, the command prints a warning and uses
- * the plain tag. Images that were loaded manually need no registry.
+ * image, even if the tag is moved later. If the user then updates the service to the same tag, it
+ * gets the new image.
+ *
+ * The daemon looks up the digest in the registry. If that fails, the command prints a warning and
+ * uses the plain tag. Images that were loaded manually need no registry.
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { type Json, listAt, setAt, textAt } from '../../lib/json.ts'

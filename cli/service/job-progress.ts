@@ -50,8 +50,8 @@ export function jobProgressOf(watch: Watch, { service, tasks, nodes, nowMs }: Si
     lines.set('verify', 'job complete')
     return { watch, lines, end: { kind: 'converged' } }
   }
-  // For jobs, `convergedAtMs` is when the last active task ended. If `stack deploy` left the job
-  // unchanged, the value starts at 0, and the current time is used instead.
+  // For jobs, `convergedAtMs` is when the last active task ended. It starts at 0 if `stack deploy`
+  // left the job unchanged. A value of 0 is replaced with the current time.
   const idleSinceMs = active > 0 ? undefined : watch.convergedAtMs || nowMs
   const next = { ...watch, convergedAtMs: idleSinceMs }
   if (!isKnown || idleSinceMs === undefined || nowMs - idleSinceMs < STUCK_MS)

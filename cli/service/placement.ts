@@ -75,8 +75,8 @@ type ListFlag = {
   readonly path: readonly string[]
   readonly parse: (text: string, flag: string) => JsonObject
   /**
-   * Parses the value of the `-rm` flag into the key of the item to remove. Undefined if the `-rm`
-   * flag takes the same format as the `-add` flag.
+   * Parses the value of the list's removal flag (`--…-rm`), and returns the key of the item to
+   * remove. Undefined if that flag takes the same format as the `--…-add` flag.
    */
   readonly parseKey?: (text: string) => string
   readonly keyOf: (item: Json) => string

@@ -1,9 +1,9 @@
 /**
- * Computes the progress display for a service from polls of the API: a line for the whole service,
- * and one per task if there are at most twenty. The wait ends when all tasks have run on available
- * nodes for the monitor period, or when the update has completed or paused. The messages are those
- * of `docker service create`. Unlike in Docker, a task that has exited successfully counts as done,
- * unless the restart policy restarts it forever.
+ * Computes the progress display for a service by polling the API. The display has one line for the
+ * whole service, and one per task if there are at most twenty tasks. The command stops waiting when
+ * all tasks have run on available nodes for the monitor period, or when the update has completed or
+ * paused. The messages are those of `docker service create`. Unlike in Docker, a task that has
+ * exited successfully counts as done, unless the restart policy restarts it forever.
  */
 import { at, type Json, numberAt, textAt } from '../../lib/json.ts'
 import { ellipsis } from '../text/table.ts'
@@ -100,8 +100,8 @@ export function progressOf(watch: Watch, sight: Sight, ref: string): Progress {
   const isUpdating = status === 'updating' || status === 'rollback_started'
   const monitorMs = monitorOf(sight.service)
   const convergedAtMs = count.isConverged ? (watch.convergedAtMs ?? sight.nowMs) : undefined
-  // The status `updating` means that an update is in progress. Any later rollback is then automatic
-  // rather than requested by the user, so it counts as a failure.
+  // If the status is `updating`, a normal update is in progress. A rollback that follows it is
+  // automatic, not one that the user requested, so it counts as a failure.
   const wantsRollback = watch.wantsRollback && status !== 'updating'
   const next: Watch = { ...watch, attempts, convergedAtMs, wantsRollback, places: count.places }
   const lines = new Map(count.lines)
@@ -111,9 +111,9 @@ export function progressOf(watch: Watch, sight: Sight, ref: string): Progress {
     return watch.wantsRollback
       ? converged(next, lines, ref)
       : { watch: next, lines, end: { kind: 'failed', message: ROLLED_BACK } }
-  // The status `completed` does not end the wait if tasks have failed, because an update with the
-  // failure action `continue` completes even if no task runs. The status cannot be left over from
-  // an earlier update, because each update resets it.
+  // The status `completed` is not enough to stop waiting if tasks have failed, because an update
+  // with the failure action `continue` completes even if no task runs. The status always belongs to
+  // the current update, because each update resets it.
   const hasFailed = attempts.failures.size + attempts.overSinceMs.size > 0
   if (status === 'completed' && (count.isConverged || !hasFailed))
     return converged(next, lines, ref)
@@ -201,8 +201,8 @@ function holdersOf(tasks: readonly Json[], isGlobal: boolean): ReadonlyMap<strin
 
 /**
  * Returns whether to display `task` instead of `holder`, another task in the same slot. The task
- * whose desired state comes earlier in the lifecycle wins. Ties are broken the same way by actual
- * state.
+ * whose desired state comes earlier in the lifecycle wins. If the desired states are equal, the
+ * task whose actual state comes earlier wins.
  */
 function isAhead(task: Json, holder: Json): boolean {
   const order = STATES.indexOf(desired(task)) - STATES.indexOf(desired(holder))
@@ -247,8 +247,8 @@ function linesOf(count: {
 }
 
 /**
- * Returns a task's description for the progress output. While the task is starting in place of a
- * failed one, the description includes the failed task's error.
+ * Returns a task's description for the progress output. If tasks in this slot have failed, the
+ * result is the text `failures` instead, unless this task is pending or running.
  */
 function describeTask(task: Json, failures: string | undefined): string {
   const isFirst = failures === undefined || state(task) === 'running' || state(task) === 'pending'

@@ -26,8 +26,8 @@ export function parsePublish(text: string, flag: string): readonly JsonObject[] 
 }
 
 /**
- * Returns the published ports after an update. First removes ports by target, protocol and, if
- * given, mode. Then adds the new ones.
+ * Returns the published ports after an update. Removals are applied before additions. A removal
+ * matches ports by target port and protocol, and also by mode if the user gave one.
  */
 export function editPorts(
   ports: readonly Json[],

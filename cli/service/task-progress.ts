@@ -23,8 +23,8 @@ export const LIVE_STATES: readonly string[] = [
 ]
 
 /**
- * Returns the task's state with a progress bar, or the task's error if it is not running. The bar
- * is full when the task reaches the last of the given `states`.
+ * Returns the task's state with a progress bar. If the task has an error and is not running,
+ * returns the error instead. The bar is full when the task reaches the last of the given `states`.
  */
 export function describeTask(task: Json, states: readonly string[]): string {
   const error = textAt(task, 'Status', 'Err')

@@ -19,8 +19,8 @@ let folder = ''
 let swarm: CliSwarm
 let requests: BuildRequest[] = []
 /**
- * The hex byte that is repeated to form the digest of the next built image. An empty string makes
- * the build fail.
+ * A byte in hexadecimal. The digest of the next image that is built consists of this byte repeated.
+ * An empty string makes the build fail.
  */
 let result = ''
 

@@ -33,11 +33,11 @@ export const PLANNED_DIGEST: string = `sha256:${'0'.repeat(64)}`
 
 export type BuiltImages = {
   /**
-   * Maps each full image name to the service spec fields that pin it: the image with its digest,
-   * its platforms, and the label with the hash of its build inputs.
+   * Maps each full image name to the service spec fields that pin that image. These are the image
+   * name with its digest, the image's platforms, and a label with the hash of the build inputs.
    */
   readonly pins: ReadonlyMap<string, Json>
-  /** The builds that were run, or that a plan would run. */
+  /** The builds that were run. In a dry run, the builds that would have been run. */
   readonly changed: readonly ServiceBuild[]
 }
 
@@ -91,7 +91,8 @@ async function listDeployed({ client }: Given, stack: string): Promise<readonly 
 
 /**
  * Reads a service's build label: the hash of the build's inputs, and the image that was built. The
- * image is recorded too, because `service update` may have replaced it since.
+ * label includes the image because `service update` might have given the service a different image
+ * since the build.
  */
 function readLabel(spec: Json): { readonly fingerprint: string; readonly image: string } {
   const [fingerprint = '', image = ''] = textAt(spec, 'Labels', BUILD_LABEL).split(' ')
@@ -108,8 +109,8 @@ function withDigest(image: string, digest: string): string {
 }
 
 /**
- * Returns a placeholder for an image that `stack plan` does not actually build. It assumes the same
- * platform as the currently deployed image.
+ * Returns a placeholder for an image that `stack plan` does not actually build. The placeholder has
+ * the same platform as the currently deployed image.
  */
 function planImage({ image }: ServiceBuild, deployed: readonly Json[]): Json {
   const former = deployed.find((spec) => readLabel(spec).image.startsWith(withDigest(image, '')))

@@ -142,8 +142,8 @@ async function pinServices(
 }
 
 /**
- * Returns the spec with the image's digest, platforms and label. A platform set in the Compose file
- * takes precedence.
+ * Returns `spec` with the image digest, the platforms and the labels from `pinned`. A platform set
+ * in the Compose file takes precedence.
  */
 function withPin(spec: Json, pinned: Json): Json {
   const labels = { ...objectAt(spec, 'Labels'), ...objectAt(pinned, 'Labels') }
@@ -153,8 +153,8 @@ function withPin(spec: Json, pinned: Json): Json {
 }
 
 /**
- * Returns each deployed service's image, keyed by service name. Images have no digest, as in the
- * Compose file.
+ * Returns each deployed service's image, keyed by service name. Each image is named as in the
+ * Compose file, without the digest that a deployment adds.
  */
 async function listImages(client: Client): Promise<ReadonlyMap<string, string>> {
   const services = listAt(await client.get('/services'))

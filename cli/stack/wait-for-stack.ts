@@ -95,8 +95,8 @@ async function findSettled(client: Client, changes: readonly Json[]): Promise<Re
       at(service, 'JobStatus') === undefined &&
       listAwaitedNames(service).length === 0 &&
       (state === '' || state.endsWith('completed')) &&
-      // Only a replicated service can be converged with zero running tasks. A global service may
-      // simply not have its tasks yet.
+      // Only a replicated service can count as converged with zero running tasks. For a global
+      // service, zero might just mean that its tasks have not been created yet.
       (running > 0 || at(service, 'Spec', 'Mode', 'Replicated') !== undefined) &&
       running === numberAt(service, 'ServiceStatus', 'DesiredTasks')
     )

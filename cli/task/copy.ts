@@ -159,8 +159,8 @@ async function* readFileHere(path: string, sizeBytes: number): AsyncGenerator<Ui
 }
 
 /**
- * Extracts an archive of one file or folder on this machine. If `path` is an existing folder, the
- * item is placed inside it. Otherwise it is saved as `path`.
+ * Extracts an archive to this machine. The archive contains a single file or folder. If `path` is
+ * an existing folder, the item is placed inside it. Otherwise the item is saved as `path`.
  */
 async function unpackHere(
   chunks: AsyncIterable<Uint8Array>,

@@ -18,8 +18,8 @@ import {
 import { isRunningTask, listAnswers, listTasks, REPLICAS } from './hello.ts'
 
 /**
- * How long it may take for replicas to run elsewhere after their host loses power. This allows for
- * five missed heartbeats plus container startup.
+ * The time limit for replicas to be running on other hosts after their own host loses power. It
+ * allows for five missed heartbeats plus container startup.
  */
 const REPLACED_MS = 20_000
 const BACK_MS = 30_000

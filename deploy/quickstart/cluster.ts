@@ -81,16 +81,16 @@ function findPlace(folder: string | undefined): QuickstartPlace {
       net: { prefix: 'tsq', number: 77 },
     }
   const hash = hashOf(folder)
-  // `number` selects the subnet of the cluster's hosts, so each cluster needs a different one. For
-  // a cluster in a custom folder, it is derived from the folder's hash. It is at least 257, because
-  // the end-to-end tests use the numbers below 256.
+  // `number` selects the subnet of the cluster's hosts, so each cluster needs a different number.
+  // For a cluster in a custom folder, the number is derived from a hash of the folder's path. It is
+  // at least 257, because the end-to-end tests use the numbers below 256.
   return {
     folder,
     net: { prefix: `tsq${hash.slice(-4)}`, number: 257 + 2 * (hashNumber(folder) % 127) },
   }
 }
 
-/** Returns the recorded hosts of the cluster, or undefined if there is no cluster. */
+/** Returns the cluster's saved state, including its hosts, or undefined if there is no cluster. */
 export function findState(place: QuickstartPlace): State | undefined {
   const path = join(place.folder, STATE_FILE)
   if (!existsSync(path)) return undefined
@@ -153,7 +153,8 @@ function newHost({ folder, net }: QuickstartPlace, number: number): Host {
 }
 
 /**
- * Builds the example image. It runs busybox's web server, which responds with the replica's name.
+ * Builds the example image. The image runs busybox's web server, which responds with the replica's
+ * name.
  */
 function buildHello(folder: string): void {
   mkdirSync(folder, { recursive: true })
@@ -258,8 +259,8 @@ export function removeAll(place: QuickstartPlace): void {
 }
 
 /**
- * Returns the values that identify what a simulated host leaves behind on this machine. `folders`
- * are the host's state directory and run directory. `hash` appears in the names of its cgroups and
+ * Returns what is needed to find a simulated host's leftovers on this machine. `folders` are the
+ * host's state directory and run directory. `hash` appears in the names of the host's cgroups and
  * network links.
  */
 function traces(host: Host): { readonly hash: string; readonly folders: readonly string[] } {

@@ -1,8 +1,8 @@
 /**
- * `./quickstart` creates hosts, forms a cluster with `init` and `join` as a user would, creates and
- * shows a service, and leaves it running. Its subcommands show the cluster, stop and start daemons,
- * simulate a power failure, and remove everything. `--check` does all of this and verifies the
- * results.
+ * `./quickstart` creates hosts and forms a cluster with `init` and `join`, as a user would. It then
+ * creates a service, shows the service, and leaves the cluster running. The subcommands show the
+ * cluster, stop and start daemons, simulate a power failure, and remove everything. `--check` does
+ * all of this and verifies the results.
  */
 import { parseArgs } from 'node:util'
 import { checkCluster } from './check.ts'

@@ -1,7 +1,7 @@
 /**
- * Finds and kills all of a simulated host's processes: the daemon, keeper, containerd, shims,
- * containers and their children. They are identified by the host's state and run directories, which
- * appear in their command lines.
+ * Finds and kills all of a simulated host's processes: the daemon, its helper process (the keeper),
+ * containerd, shims, containers and their children. A process belongs to the host if its command
+ * line, or that of an ancestor, mentions the host's state directory or run directory.
  */
 import { execFileSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'

@@ -1,7 +1,7 @@
 /**
- * Compares the Compose loader with Docker Compose. Each test case has Compose files and the model
- * or error that Docker Compose produces for them. The cases are not in the repository, and the
- * tests are skipped without them.
+ * Compares the Compose loader with Docker Compose. Each test case has Compose files and the merged
+ * project or error that Docker Compose produces for them. The cases are not in the repository, and
+ * the tests are skipped without them.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -139,9 +139,9 @@ const LIMITS: readonly (readonly [string, ...string[]])[] = [
 ]
 
 /**
- * Some limits can be set in two places, such as `pids_limit` and `deploy.resources.limits.pids`.
- * Checks that both places have the same value. If the section `deploy.resources.limits` exists but
- * lacks `pids`, that also counts as a mismatch, as in Docker Compose.
+ * Checks that a limit has the same value in both places where it can be set, such as `pids_limit`
+ * and `deploy.resources.limits.pids`. If the section `deploy.resources.limits` exists but lacks
+ * `pids`, that also counts as a mismatch, as in Docker Compose.
  */
 function checkLimits(name: string, service: Json, { refuse }: Checked): void {
   for (const [key, section = '', limit = ''] of LIMITS) {

@@ -73,8 +73,8 @@ function addFile(before: MapNode, path: string, files: Files, loading: Loading):
 }
 
 /**
- * Reads the base services for `extends` from another Compose file. They may be incomplete, so they
- * are validated only after the merge with the extending service.
+ * Reads the base services for `extends` from another Compose file. A base service can be
+ * incomplete, so it is validated only after it is merged with the service that extends it.
  */
 function loadServices(path: string, environment: Environment, loading: Loading): Node | undefined {
   let project: Node | undefined

@@ -142,8 +142,8 @@ type Located = {
 
 /**
  * Finds the project's Compose files, folder and variables. If the caller lists no files, a variable
- * in the environment or in `.env` can name them. Once the files are known, `.env` is read from
- * their folder.
+ * in the environment or in `.env` can name the files. Once the files are known, `.env` is read from
+ * the folder that contains them.
  */
 function locateProject(request: ProjectRequest, loading: Loading): Located {
   const toPath = (path: string): string =>

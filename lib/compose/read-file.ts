@@ -24,8 +24,8 @@ export type Loading = {
   readonly shownFrom: string
   readonly home: string | undefined
   /**
-   * Whether the project is given as a single text, for example by a browser. Such a project must
-   * not refer to other files or to relative paths.
+   * Whether the whole project was passed as one string, for example by a browser. Such a project
+   * must not refer to other files or to relative paths.
    */
   readonly isSelfContained: boolean
   readonly parsed: Map<string, readonly Node[]>

@@ -7,9 +7,9 @@ import { findNode, findText, itemsOf, type Node, newValue, withEntry } from './n
 export type Environment = ReadonlyMap<string, string>
 
 /**
- * The key that holds the value of a secret or config that comes from an environment variable. The
- * value is never printed. A Compose file may also set this key directly, because Docker Compose
- * uses the same key.
+ * A secret or config can take its value from an environment variable. The value is then stored
+ * under this key, and is never printed. A Compose file is also allowed to set the key directly,
+ * because Docker Compose uses the same key.
  */
 export const VALUE_KEY = 'x-#value'
 

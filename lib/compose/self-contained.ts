@@ -1,6 +1,7 @@
 /**
- * Checks that a Compose file is self-contained. A file without a folder, such as one that a browser
- * sends to a manager, must not refer to other files, relative paths or the environment.
+ * Checks that a Compose file is self-contained. This is required if the file does not come from a
+ * folder, for example when a browser sends it to a manager. Such a file must not refer to other
+ * files, relative paths or environment variables.
  */
 import { isAbsolute } from './host-path.ts'
 import { findNode, findText, isText, type Node, type Path, refuseNode } from './node.ts'

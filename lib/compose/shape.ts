@@ -112,7 +112,9 @@ type NumberRules = {
   readonly types?: readonly ValueType[]
   readonly min?: number
   readonly max?: number
-  /** Whether the value 0 appears in the printed model. By default it is omitted. */
+  /**
+   * Whether the value 0 is included when the Compose project is printed. By default it is omitted.
+   */
   readonly keepsZero?: boolean
   /**
    * Whether to round the number to 32-bit float precision. This is for keys that Docker Compose
@@ -198,7 +200,7 @@ export function duration({ keepsZero = false }: Pick<NumberRules, 'keepsZero'> =
   }
 }
 
-/** Returns the schema of a list. An empty list is omitted from the printed model. */
+/** Returns the schema of a list. An empty list is omitted when the Compose project is printed. */
 export function list(
   item: Shape,
   { isUnique = false }: { readonly isUnique?: boolean } = {},
@@ -260,8 +262,7 @@ export function either(shapes: Partial<Readonly<Record<Node['kind'], Shape>>>): 
 
 /**
  * Returns a schema like `shape` that also accepts an empty value. When the Compose project is
- * printed, an empty value is normally omitted. Some maps keep such entries and print them as
- * `null`.
+ * printed, an empty value is normally omitted, but some maps print it as `null`.
  */
 export function optional(shape: Shape): Shape {
   return {

@@ -5,8 +5,8 @@ import { type Node, newMap, newValue, type Path, refuseNode, type ValueNode } fr
 
 const PORT_MAX = 65_535
 /**
- * How many YAML values each port counts as toward the project's size limit. A port in long form is
- * one map with up to five values.
+ * The cost of one port against the project's size limit, counted in YAML values. A port in long
+ * form is one map with up to five values.
  */
 const NODES_OF_PORT = 6
 const PROTOCOLS = new Set(['tcp', 'udp', 'sctp'])

@@ -40,7 +40,7 @@ export const deviceCount: Shape = {
   },
 }
 
-/** A health check command. A list gives the command's words, and a string is run by a shell. */
+/** A health check command: either a list of arguments, or a string that is run by a shell. */
 export const healthTest: Shape = {
   check: either({ value: text(), list: list(text()) }).check,
   print: (node) => {

@@ -6,9 +6,9 @@ const MODE = 0o444
 const KINDS = { secrets: 'Secret', configs: 'Config' } as const
 
 /**
- * Returns the function that converts a service's `secrets` or `configs`. The result refers to them
- * by name only. They may have no IDs yet, because the same deployment request may create them. The
- * manager fills in the IDs.
+ * Returns the function that converts a service's `secrets` or `configs`. The converted spec refers
+ * to secrets and configs by name only. They might not have IDs yet, because the same deployment
+ * request can create them. The manager fills in the IDs.
  */
 export function mapReferences(section: 'secrets' | 'configs'): Rule {
   const kind = KINDS[section]

@@ -379,7 +379,8 @@ function mapNamespace(key: string, member: string): Rule {
 }
 
 /**
- * Prints a note that links have no effect. Services on the same network find each other by name.
+ * Adds a note that Compose's `links` key has no effect, because services on the same network
+ * already find each other by name. Throws if a link has an alias.
  */
 function mapLinks(value: Json, context: ServiceContext): readonly Setting[] {
   for (const [index, link] of textsAt(value).entries()) {

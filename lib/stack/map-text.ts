@@ -1,7 +1,7 @@
 /**
- * Converts the text of a single Compose file to a deployment request. The text cannot use other
- * files or environment variables. It comes from `stack export`, or from a client that cannot parse
- * Compose files itself.
+ * Converts the text of a single Compose file to a deployment request. The text must not refer to
+ * other files or to environment variables. Such a text comes from `stack export`, or from a client
+ * that cannot parse Compose files itself.
  */
 import { Budget } from '../compose/budget.ts'
 import { loadText } from '../compose/project.ts'

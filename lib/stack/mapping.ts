@@ -29,7 +29,10 @@ export type ServiceContext = StackContext & {
   /** The key of the service in the Compose file. */
   readonly name: string
   readonly service: Json
-  /** The Compose keys of the services that must complete before other services can start. */
+  /**
+   * The services that must complete before other services can start, identified by their keys in
+   * the Compose file.
+   */
   readonly awaited: ReadonlySet<string>
 }
 

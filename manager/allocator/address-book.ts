@@ -22,7 +22,7 @@ export class AddressBook {
     nodes: new Map(),
     tasks: new Map(),
   }
-  /** Whether a service, node or task is waiting for an address because its network ran out. */
+  /** Whether a service, node or task is waiting because its network ran out of addresses. */
   #hasRefused = false
   #hasFreed = false
 

@@ -25,7 +25,10 @@ export type AuditEntry = {
   readonly Status: number
   /** The permission that the caller lacked. Only set for denied requests. */
   readonly Reason?: string
-  /** How many of this caller's earlier denied requests were omitted to keep the audit log small. */
+  /**
+   * The number of this caller's earlier denied requests that were left out of the audit log to keep
+   * it small.
+   */
   readonly Skipped?: number
 }
 

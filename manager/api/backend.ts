@@ -54,8 +54,8 @@ export interface Backend {
   init(request: InitRequest): Promise<string>
   join(request: JoinRequest): Promise<void>
   /**
-   * Returns the new root certificate for a root rotation. Uses the user-supplied `given` if set,
-   * and generates a certificate otherwise.
+   * Returns the new root certificate for a root CA rotation. Uses the user's certificate and key
+   * (`given`) if there are any, and generates a certificate otherwise.
    */
   newNextRoot(
     root: RootCa,
@@ -265,8 +265,8 @@ export interface LocalNetworks {
   list(): readonly ConfigNetwork[]
   create(wanted: WantedConfigNetwork): ConfigNetwork
   /**
-   * Removes a config-only network. Throws if a task on this node uses a network that takes its
-   * settings from it.
+   * Removes a config-only network. Throws if a task on this node uses a network that is configured
+   * from this one.
    */
   remove(id: string): void
 }
@@ -281,8 +281,8 @@ export interface ContainerStream extends AsyncIterable<FromContainer> {
   /** This signal is aborted when either side has closed the stream. */
   readonly signal: AbortSignal
   /**
-   * Closes the stream. Unless the client has detached, this also ends the stream's operation, such
-   * as an exec.
+   * Closes the stream. Unless the client has detached, this also ends the operation that uses the
+   * stream, such as an exec.
    */
   close(): void
 }

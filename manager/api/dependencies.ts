@@ -49,9 +49,9 @@ export function checkNoCycle(view: View, services: Iterable<Service>): void {
 }
 
 /**
- * Returns the changes that restart dependent services. A service is restarted when the tasks of one
- * of its dependencies are replaced, if that dependency has `restart` set. `before` and `after` are
- * the cluster states before and after the user's changes.
+ * Returns the changes that restart dependent services. If a service declares a dependency with
+ * `restart`, the service is restarted whenever that dependency's tasks are replaced. `before` and
+ * `after` are the cluster states before and after the user's request.
  *
  * A service is skipped if its own tasks are being replaced anyway. Jobs are skipped too, because a
  * job reruns only when the job itself changes.
@@ -103,9 +103,10 @@ function restart(old: Service, service: Service): Service {
 }
 
 /**
- * Returns the changes that stop services from waiting for a removed dependency. Otherwise their
- * updates would wait forever. A service keeps waiting if the dependency was not yet satisfied when
- * it was removed. `before` and `after` are the cluster states before and after the user's changes.
+ * Returns the changes that stop services from waiting for a removed dependency. Without these
+ * changes, the services' updates would wait forever. The exception is a dependency that was not yet
+ * satisfied when it was removed: a service keeps waiting for it. `before` and `after` are the
+ * cluster states before and after the user's request.
  */
 export function forgetRemoved(before: View, after: View): readonly Put<'services'>[] {
   return [...after.services.list()].filter(isWaiting).flatMap((service) => {

@@ -98,9 +98,9 @@ export class EventLog {
 
   /**
    * Returns the sequence number at which a reconnecting client must start reading. `after` is the
-   * last event that the client saw. Returns -1 if a later event is no longer in memory. Otherwise
-   * returns the number of the oldest event in memory, so the caller must skip the events up to
-   * `after`.
+   * last event that the client saw. The result is -1 if an event that followed `after` is no longer
+   * in memory. Otherwise it is the number of the oldest event in memory, so the caller must skip
+   * the events up to `after`.
    */
   find(after: EventId): number {
     const isKnown = after.epoch >= this.#epoch && compareEventIds(after, this.#missing) >= 0
@@ -192,11 +192,9 @@ export function compareEventIds(left: EventId, right: EventId): number {
 
 type Moment = { readonly epoch: number; readonly index: number; readonly wallMs: number }
 
-/**
- * An event in memory. Its text is created only when a client reads the event, which saves memory.
- */
+/** An event in memory. To save memory, the event is formatted only when a client reads it. */
 class Kept {
-  /** The size of the event in memory, including its text, in bytes. */
+  /** The size of the event in memory, including its strings, in bytes. */
   readonly bytes: number
   readonly #moment: Moment
   readonly #position: number

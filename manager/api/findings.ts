@@ -41,8 +41,8 @@ export type Finding = {
    */
   readonly advice: string
   /**
-   * The ID of another node that may have caused this problem. If that node is unreachable, this
-   * problem is shown as a consequence of its outage rather than on its own.
+   * The ID of another node that might have caused this problem. If that node is unreachable, the
+   * problem is shown as a consequence of the outage, not as a separate problem.
    */
   readonly causeId?: string
 }

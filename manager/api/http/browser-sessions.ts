@@ -19,7 +19,7 @@ const SESSION_PREFIX = 'tsswarm-session.'
 const SECRET_BYTES = 24
 
 export type Link = {
-  /** The ID to pass to `end` to revoke the login link. It cannot be used to sign in. */
+  /** Pass this ID to `end` to revoke the login link. The ID cannot be used to sign in. */
   readonly id: string
   readonly code: string
   readonly expiresMs: number

@@ -37,8 +37,9 @@ export function newClosedPortsWriter(view: View): (service: Service) => JsonObje
 }
 
 /**
- * Returns a function that adds an error message to a task if any node failed to open one of its
- * service's published ports. The function changes only running tasks that have no other error.
+ * Returns a function that adds an error message to a task if the task's service has a published
+ * port that some node failed to open. The function changes only running tasks that have no other
+ * error.
  */
 export function newPortErrors(view: View): (task: Task) => Task {
   const closed = listClosedPorts(view)

@@ -95,8 +95,8 @@ export class OverviewFeed {
   #explainedMs = 0
 
   /**
-   * `history` names a service. The feed also includes that service's past tasks. If `history` is
-   * empty, the feed includes no task history.
+   * `history` names a service whose past tasks the feed should also include. If it is empty, the
+   * feed includes no past tasks.
    */
   constructor(history: string) {
     this.#history = history
@@ -154,8 +154,8 @@ export class OverviewFeed {
     for (const id of this.#changedServices)
       for (const task of view.tasks.by('service', id)) tasks.stale.add(task.id)
     this.#changedServices.clear()
-    // If any secret or config changed, recheck the rows of all of them. Only the newest version is
-    // shown, so a new version also removes the previous version's row.
+    // If any secret changed, recheck the rows of all secrets, and likewise for configs. Only the
+    // newest version is shown, so a new version also removes the previous version's row.
     if (secrets.stale.size > 0) secrets.markAll(view.secrets.list())
     if (configs.stale.size > 0) configs.markAll(view.configs.list())
     if (Math.abs(wallMs - this.#explainedMs) < EXPLAIN_MS) return

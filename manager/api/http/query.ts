@@ -105,7 +105,10 @@ export function passes(
   return filters.get(name)?.some(accepts) ?? true
 }
 
-/** The limit on quantifiers, and on `|` signs in groups, for the backtracking regexp engine. */
+/**
+ * The most quantifiers, and the most `|` signs in groups, that an expression can have and still run
+ * on the backtracking regexp engine.
+ */
 const CHOICES_MAX = 3
 /** The maximum length of an expression for the linear-time engine, which is much slower. */
 const LINEAR_LENGTH_MAX = 256

@@ -31,7 +31,9 @@ const FRESH_REQUESTS = 100
 const KEPT_BYTES_MAX = 20 * 2 ** 20
 const TEST_MS = 600_000
 
-/** The only two errors that may have status 500. Docker returns that status for them too. */
+/**
+ * The only two errors that are allowed to have status 500. Docker returns that status for them too.
+ */
 const REFUSED_WITH_500 = /update out of sequence|is not paused/
 
 const definition = EngineDefinition.find()

@@ -20,7 +20,7 @@ import type { Api } from './route.ts'
 
 /**
  * The cluster version that introduced the renewal of registry credentials. If the cluster's version
- * is lower, the leader may not understand the request.
+ * is lower, the leader might not understand the request.
  */
 const VERSION = 3
 /**

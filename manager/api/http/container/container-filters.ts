@@ -116,8 +116,8 @@ function isMadeOf(
       return true
     return imageId !== '' && getNodeImage(images, value).id === imageId
   } catch (error) {
-    // No container can match, because the filter's image is not on this node or has an invalid
-    // name.
+    // No container can match, because the image in the filter is not on this node, or the image
+    // name is invalid.
     if (error instanceof SwarmError) return false
     throw error
   }

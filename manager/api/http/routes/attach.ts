@@ -261,7 +261,7 @@ function waitForStandalone(api: Api, id: string, given: string): Answer {
 
 /**
  * Returns the exit code of a process that exited before the client could attach. Polls the cluster
- * state until it records the exit. If that takes too long, throws the given `error`.
+ * state until the exit is recorded there. If that takes too long, throws the given `error`.
  */
 async function findExitCode(
   api: Api,

@@ -132,8 +132,8 @@ function followCluster(
       for (const node of (await api.backend.read('stale')).nodes.list()) {
         if (followed.has(node.id)) continue
         followed.add(node.id)
-        // When a node's stream ends or fails, mark the node as not followed. The next iteration
-        // then reconnects and resumes after its last entry.
+        // When a node's stream ends or fails, remove the node from `followed`. The next iteration
+        // then reconnects and resumes after the last entry received from that node.
         const forget = (): boolean => followed.delete(node.id)
         follow(node).then(forget, forget)
       }

@@ -244,7 +244,8 @@ class LineQueue {
   }
 
   /**
-   * Registers a promise that settles when the build ends. If it rejects, `next` throws its error.
+   * Registers a promise that settles when the build ends. If the promise rejects, `next` throws the
+   * same error.
    */
   end(end: Promise<void>): void {
     const over = (): void => {
