@@ -1,4 +1,4 @@
-/** Tests that a manager may be the leader only while a quorum of managers can connect to it. */
+/** Tests that a manager is allowed to lead only while a quorum of managers can connect to it. */
 import { expect, test } from 'vitest'
 import { Reachability } from './reachability.ts'
 

@@ -14,9 +14,9 @@ import type { MemberState } from './consensus/consensus-interface.ts'
 const VERSION = 3
 const PROBE_INTERVAL_MS = 1_000
 /**
- * If a member sends no probe for this long, it is assumed to be unable to reach this manager. This
- * is half the default timeout for marking a silent node as down. A leader that others cannot reach
- * therefore notices this before it wrongly marks their nodes as down.
+ * If a member sends no probe for this long, it is assumed to be unable to reach this manager. The
+ * value is half the default timeout for marking a silent node as down. An unreachable leader
+ * therefore notices the problem before it wrongly marks nodes as down.
  */
 const SILENT_MS = 5_000
 

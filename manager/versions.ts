@@ -51,7 +51,7 @@ export function findDowngrade(view: View, version: number = CLUSTER_VERSION): st
 }
 
 /**
- * Returns an error if the request contains something that other managers of this cluster may not
+ * Returns an error if the request contains something that other managers of this cluster might not
  * support yet (see `model/spec-versions.ts`).
  */
 export function refuseUnspoken(view: View, { body }: WriteRequest): SwarmError | undefined {
@@ -89,7 +89,7 @@ function findSpec(body: WriteRequest['body']): Spec | undefined {
 /**
  * Returns the lowest version among the managers, or undefined if any of them has not reported its
  * version. Nodes that are being promoted count as managers. Otherwise the cluster version could
- * rise above theirs and keep them from joining.
+ * rise above such a node's version, and the node could not join.
  */
 function lowestVersion(view: View): number | undefined {
   let lowest: number | undefined

@@ -226,8 +226,8 @@ export class Writer {
 
   /**
    * Handles the result of a ReadIndex request, which checks that this manager is still the leader.
-   * If the check failed, `index` is undefined and the client requests waiting on it are refused.
-   * None of them changed any state.
+   * If the check failed, `index` is undefined, and the client requests that were waiting for the
+   * check are refused. None of those requests changed any state.
    */
   readDone(id: number, index: number | undefined): void {
     const confirming = this.#confirming.get(id)

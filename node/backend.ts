@@ -307,8 +307,8 @@ export class NodeBackend implements Backend {
   }
 
   /**
-   * Creates the handler for container streams, such as exec and attach. It is used while this node
-   * is not in a swarm, and so has no agent to handle them.
+   * Creates the handler for container streams, such as exec and attach. This handler is used while
+   * the node is not in a swarm, because there is then no agent to handle the streams.
    */
   #ownStreams(): ContainerStreams {
     const { runtime, config, log } = this.#options

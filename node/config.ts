@@ -59,10 +59,11 @@ export type Config = {
   readonly logLevel: LogLevel
   readonly registryMirrors: readonly string[]
   readonly insecureRegistries: readonly string[]
-  /** Whether this node may exchange images with other nodes, in both directions. */
+  /** Whether this node is allowed to send images to other nodes and fetch images from them. */
   readonly exchangesImages: boolean
   /**
-   * The socket of a Docker Engine on this host. The node may use that engine's images and volumes.
+   * The socket of a Docker Engine on this host. The node is allowed to use that engine's images and
+   * volumes.
    */
   readonly engineSocket: string | undefined
   /**

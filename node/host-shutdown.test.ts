@@ -85,8 +85,8 @@ test('systemd stops the daemon first, gives it enough time, and leaves the conta
   // With its default dependencies, systemd would stop the slice early in a host shutdown, along
   // with all the containers in it.
   expect(readSetting('tsswarm.slice', 'DefaultDependencies')).toEqual(['no'])
-  // systemd stops units in reverse start order. The daemon starts after the keeper and the network,
-  // so it stops before them.
+  // systemd stops units in reverse start order. The daemon starts after its helper process (the
+  // keeper) and after the network, so it stops before both.
   expect(readSetting('tsswarm.service', 'After')).toEqual(
     expect.arrayContaining(['tsswarm-keeper.service', 'network-online.target']),
   )

@@ -3,7 +3,8 @@
  * (docs/disconnect.md). Until then, the task is called missing and does not count toward its slot.
  * Its desired state is unchanged, so that its agent does not stop it on reconnecting. The agent
  * then has a few seconds to report which tasks are still running. After that, the missing task
- * either gets its slot back or is stopped.
+ * either gets its slot back or is stopped. In the diagram, `wanted` means that the task is meant to
+ * run.
  *
  *            lost and replaced             node returned, task is running
  *   wanted ─────────────────────▶ missing ────────────────────────────────▶ wanted, replacements end

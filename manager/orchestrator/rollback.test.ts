@@ -42,7 +42,8 @@ describe.each([
       for (let step = 0; step < 2; step++) story.comeUp()
       story.advance(5_000)
     }
-    // In a swarm, a node that was paused during the rollback may bring back such a task.
+    // Makes one task outdated. In a real swarm, an outdated task can come from a node that was
+    // paused during the rollback.
     const outdateTask = (): void => {
       const task = story.get(story.tasks('new')[0])
       const spec = story.world.getService('web').previousSpec?.task

@@ -31,7 +31,7 @@ function running(spec: Part<ServiceSpec> = {}): Orchestration {
   return world
 }
 
-/** Starts every task that may run, on all nodes that are reachable. */
+/** Starts every task whose desired state is `running`, on all nodes that are reachable. */
 function runAll(world: Orchestration): void {
   for (const task of world.tasksOf('web')) {
     const isUp = task.nodeId !== '' && world.getNode(task.nodeId).status?.state === 'ready'

@@ -31,7 +31,7 @@ const STOP_MARGIN_MS = 10 * SECOND_MS
 
 /**
  * How long an update or a drain waits for the scheduler to find a node for a new task. After this
- * timeout, the task is considered unschedulable, and the slot's old task stops waiting for it.
+ * timeout, the new task is considered unschedulable, and the update or drain stops waiting for it.
  */
 export const PLACE_WAIT_MS: number = 30 * SECOND_MS
 
@@ -133,8 +133,8 @@ export function getFreeMs(view: View, tasks: readonly Task[]): number | undefine
 }
 
 /**
- * Returns whether the task has not ended and should run now or later, so that it blocks its slot
- * indefinitely.
+ * Returns whether the task blocks its slot indefinitely. This is the case if the task has not ended
+ * and is meant to run, either now or later.
  */
 function isInWay(task: Task): boolean {
   return isWanted(task.desiredState) && !isDead(task)
@@ -218,7 +218,7 @@ function compareSlots(left: Slot, right: Slot): number {
   return left.number - right.number || (left.key < right.key ? -1 : 1)
 }
 
-/** Returns how long a successor waits for this task to stop, in milliseconds. */
+/** Returns how long a replacement task waits for this task to stop, in milliseconds. */
 export function getStopWaitMs(task: Task): number {
   return Math.max(STOP_WAIT_MS, getStopGraceMs(task.spec) + STOP_MARGIN_MS)
 }

@@ -45,8 +45,8 @@ export function newStartOrderReconciler(): Reconcile {
 }
 
 /**
- * Returns the ids of the services to check in this round: those that changed, and those waiting for
- * a dependency that may have changed.
+ * Returns the ids of the services to check in this run: those that changed, and those waiting for a
+ * dependency that might have changed.
  */
 function listTouched({ view, changed }: Round, waiting: ReadonlySet<string>): Iterable<string> {
   if (changed.all) return [...view.services.list()].map((service) => service.id)
@@ -77,8 +77,8 @@ export function listConcerned(
 
 function lookAt(round: Round, service: Service): Look {
   const { spec, waitsFor } = service
-  // Rechecks all of the service's dependencies, even those that were already met, because one may
-  // fail while the service is waiting for another.
+  // Recheck all of the service's dependencies, even those that were already met. One dependency
+  // might fail while the service is waiting for another.
   const names = (spec?.dependencies ?? [])
     .filter((dependency) => !isMet(round, dependency, waitsFor))
     .map((dependency) => dependency.service)

@@ -1,7 +1,7 @@
 /**
  * Timers tracks the objects that must be rechecked later, with the cluster time of each one's next
- * check. These times are not replicated, because a new leader checks all objects in its first round
- * and recomputes them. Checking an object too early is harmless.
+ * check. These times are not replicated, because a new leader checks all objects in its first run
+ * and recomputes the times. Checking an object too early is harmless.
  */
 
 export class Timers {

@@ -24,8 +24,8 @@ type Limits = {
 /**
  * Returns the slots whose replacement can start or continue now, in this order:
  * 1. Slots without a running task, because replacing them interrupts nothing.
- * 2. Slots whose new task is prepared and whose old task may be stopped.
- * 3. Slots that still need a new task to be prepared.
+ * 2. Slots whose new task is ready to start and whose old task can be stopped now.
+ * 3. Slots that do not have a new task ready yet.
  */
 export function chooseSlots(works: Works, { config, now, budget, room }: Limits): Works {
   const workers = config.parallelism === 0 ? Infinity : config.parallelism
@@ -33,8 +33,8 @@ export function chooseSlots(works: Works, { config, now, budget, room }: Limits)
   const due = works.filter((work) => work.kind === 'due' && !isGoing(work))
   const occupied = works.filter((work) => work.busyUntilMs > now && !due.includes(work))
   const beside = occupied.filter(isOldServing).length
-  // Slots without a running task are replaced first. When the parallelism limit is applied to them,
-  // it counts only those replacements in progress whose old task has already stopped.
+  // Slots without a running task are replaced first. For these slots, a replacement in progress
+  // counts against the parallelism limit only if its old task has already stopped.
   const down = occupied.filter(({ isOldUp }) => !isOldUp).length
   const idle = take(
     due.filter(({ isServing, isOldUp }) => !isServing && !isOldUp),
@@ -92,11 +92,11 @@ function endForPrepared(
 }
 
 /**
- * Returns the slots whose new task is prepared and whose old task may be stopped now.
+ * Returns the slots whose new task is ready to start and whose old task can be stopped now.
  *
- * A start-first update normally starts the new task first. It stops the old task first only if no
- * node has room for both, and only in one slot at a time. Before doing so, it waits for all other
- * replacements in progress, because they may free enough resources.
+ * A start-first update normally starts the new task first. The update stops the old task first only
+ * if no node has room for both, and only in one slot at a time. Before doing so, it waits for all
+ * other replacements in progress, because they might free enough resources.
  */
 function listPrepared(works: Works, { config, now }: Pick<Limits, 'config' | 'now'>): Works {
   const prepared = works.filter(({ kind }) => kind === 'prepared')
@@ -122,9 +122,9 @@ export function getSettledMs(works: Works): number {
 }
 
 /**
- * Returns whether the update should take over a replacement task that another control loop created.
- * This applies only while the slot's old task is still running. The replacement then does not start
- * until the update's parallelism allows it.
+ * Returns whether the update should take control of a new task that another control loop created.
+ * This applies only while the slot's old task is still running. The new task then has to wait until
+ * the update's parallelism limit lets it start.
  */
 function isToAdopt({ kind, keep, isOldUp, busyUntilMs }: SlotWork, now: number): boolean {
   const isHeld = keep?.desiredState === 'ready' && !keep.madeByUpdate

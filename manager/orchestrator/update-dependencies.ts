@@ -19,8 +19,8 @@ const CAUSE = 'due to its dependencies'
 
 export type Wait =
   /**
-   * The update is waiting for other services. If it is still waiting at the cluster time `untilMs`,
-   * it is paused.
+   * The update is waiting for other services. The update will be paused if it is still waiting at
+   * the cluster time `untilMs`.
    */
   | { readonly kind: 'waiting'; readonly status: UpdateStatus; readonly untilMs: number }
   | { readonly kind: 'overdue'; readonly status: UpdateStatus }
@@ -69,8 +69,8 @@ function findFailure(round: Round, service: Service): string | undefined {
 
 function findOwnFailure(round: Round, service: Service, name: string): string | undefined {
   const status = findCurrentStatus(service)
-  // A paused update counts as a failure only if it has failed tasks. Without any, a user may have
-  // paused it by hand and could resume it later.
+  // A paused update counts as a failure only if it has failed tasks. If it has none, a user might
+  // have paused the update by hand and could resume it later.
   if (isPaused(status) && (status?.failedTaskIds.length ?? 0) > 0)
     return `the update of service ${name} is paused`
   const isCurrent = newCurrentTest(round, service)

@@ -68,8 +68,8 @@ export function countFailures(
 }
 
 /**
- * After failures, a stop-first update may stop only a limited number of running tasks. This type
- * holds that number, and the time when it may rise again.
+ * After failures, a stop-first update is allowed to stop only a limited number of running tasks.
+ * This type holds that limit, and the earliest time when the limit could rise again.
  */
 export type Room = {
   /**
@@ -78,8 +78,9 @@ export type Room = {
    */
   readonly left: number
   /**
-   * The earliest cluster time when a failed slot may recover and let the update stop more tasks. A
-   * slot recovers once its new task has run for the monitor time. Undefined if not known.
+   * The earliest cluster time when a failed slot could recover, which would let the update stop
+   * more tasks. A slot recovers once its new task has run for the update's `monitor` period.
+   * Undefined if the time is not known.
    */
   readonly nextMs: number | undefined
   /**
@@ -91,12 +92,13 @@ export type Room = {
 const ALL_ROOM: Room = { left: Number.POSITIVE_INFINITY, nextMs: undefined, culprit: undefined }
 
 /**
- * After an update's first failure, limits how many more slots it may take down. The fraction of
- * slots that are down must never exceed `maxFailureRatio`. A slot counts as down while its task is
- * being replaced. A failed slot counts as down until a new task has run there for the monitor time.
+ * After an update's first failure, limits how many more slots the update can take down. The
+ * fraction of slots that are down must never exceed `maxFailureRatio`. A slot counts as down while
+ * its task is being replaced. A failed slot counts as down until a new task has run there for the
+ * `monitor` period.
  *
- * If the failed slots alone reach the limit, the update waits for them to recover. It is aborted if
- * one of them fails again, or if none of them will be restarted.
+ * If the failed slots alone reach the limit, the update waits for them to recover. The update is
+ * aborted if one of them fails again, or if none of them will be restarted.
  */
 export function assessRoom(now: number, { service, status, config, works }: Update): Room {
   const isFree = config.order === 'start-first' || config.failureAction === 'continue'
@@ -141,8 +143,8 @@ export function isOldServing({ isOldUp, isServing }: SlotWork): boolean {
 }
 
 /**
- * Returns how many of the `slots` may fail without exceeding `ratio`, the maximum share of failed
- * slots.
+ * Returns how many slots are allowed to fail. `slots` is the total number of slots, and `ratio` is
+ * the maximum share of failed slots.
  */
 function countTolerated(slots: number, ratio: number): number {
   let count = Math.floor(slots * ratio) + 1

@@ -1,11 +1,11 @@
 /**
  * Determines one slot's state in a rolling update and replaces its task. The new task is created
- * alongside the old one but does not start yet. Its node first prepares it by pulling the image and
- * checking volumes, secrets and devices. With stop-first, the old task then stops before the new
- * one starts. With start-first, it stops once the new one is running. A task that is only moving
- * because the service's constraints changed is always replaced start-first. If no node has room for
- * both tasks, the new one is prepared on the old one's node, and the slot is replaced stop-first
- * (`handover.ts`).
+ * alongside the old one but does not start yet. The new task's node first prepares it by pulling
+ * the image and checking volumes, secrets and devices. With stop-first, the old task then stops
+ * before the new one starts. With start-first, the old task stops once the new one is running. A
+ * task that is only moving because the service's constraints changed is always replaced
+ * start-first. If no node has room for both tasks, the new one is prepared on the old one's node,
+ * and the slot is replaced stop-first (`handover.ts`).
  *
  * An update replaces `parallelism` slots at once. The diagram models this as a pool of that many
  * workers, each replacing one slot at a time:
@@ -66,11 +66,14 @@ type Kind = 'current' | 'due' | 'waiting' | 'prepared' | 'postponed' | 'left'
 /** A slot's tasks, grouped by their role in an update. */
 type SlotTasks = {
   readonly slot: Slot
-  /** The task with the current spec that should stay in the slot, if there is one. */
+  /** The up-to-date task that should stay in the slot, if there is one. */
   readonly keep: Task | undefined
-  /** Tasks with an outdated spec that have not been told to stop yet. */
+  /** Outdated tasks that have not been told to stop yet. */
   readonly old: readonly Task[]
-  /** Tasks with the current spec that this update or an earlier one created. */
+  /**
+   * Tasks that have the current spec and were created by an update, either this one or an earlier
+   * one.
+   */
   readonly made: readonly Task[]
   /** Whether an old task is running or starting, and the new one is not running yet. */
   readonly isOldUp: boolean
@@ -79,7 +82,7 @@ type SlotTasks = {
    * room for both.
    */
   readonly isMakingRoom: boolean
-  /** Whether the new task may run at the same time as the old one, if there is room for both. */
+  /** Whether the new task is allowed to run alongside the old one, if there is room for both. */
   readonly mayOverlap: boolean
 }
 
@@ -152,8 +155,8 @@ function describeTasks(
   return {
     ...{ slot, keep, old, isOldUp, isMakingRoom },
     made: slot.tasks.filter((task) => task.madeByUpdate && !isDirty(task)),
-    // Whether the old and the new task may run at the same time. If the new task does not exist
-    // yet, assume that it will run on the old task's node.
+    // Whether the old and the new task are allowed to run at the same time. If the new task does
+    // not exist yet, the check assumes that it will run on the old task's node.
     //
     // The answer must be the same before and after the new task is created. Otherwise the update
     // would discard and recreate that task in an endless loop.
@@ -177,8 +180,8 @@ function isReplaced({ keep, old }: SlotTasks, { view, now }: Round): boolean {
 
 /**
  * Returns a slot's redundant old tasks, which can be stopped at once. An earlier start-first update
- * may have left two old tasks in the slot. One is enough until the new task takes over, and the
- * other could hold resources that another slot needs.
+ * might have left two old tasks in the slot. Only one of them is needed until the new task takes
+ * over. The second could hold resources that another slot needs.
  */
 function listSpare(tasks: SlotTasks, { view }: Round): readonly Task[] {
   const { keep, old } = tasks
@@ -239,8 +242,8 @@ function isAnyUp(view: View, tasks: readonly Task[]): boolean {
 }
 
 /**
- * Returns whether the task completed, failed or was rejected. Rejections by `enforcer.ts` do not
- * count, because they are caused by a change to the node.
+ * Returns whether the task completed, failed or was rejected. A task that `enforcer.ts` rejected
+ * does not count, because the cause was a change to its node.
  */
 function hasFailed(task: Task): boolean {
   const state = getState(task)
@@ -260,9 +263,9 @@ function isAnyAway(tasks: readonly Task[], view: View): boolean {
  * Returns the cluster time when the slot stops counting against the update's parallelism, which is
  * when the update's delay ends. The delay normally begins when the new task starts, with two
  * exceptions:
- * - If the new task never ran, the delay begins when that task ended.
- * - If it never ran because its host failed or lost contact, the delay begins when its replacement
- *   starts.
+ * - If the new task ended without ever running, the delay begins at the time it ended.
+ * - If the new task never ran because its host failed or lost contact, the delay begins when that
+ *   task's replacement starts.
  *
  * With start-first, the slot also counts until the old task has ended. This limits how many slots
  * have two tasks at once.

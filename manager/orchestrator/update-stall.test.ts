@@ -12,8 +12,8 @@ describe.each([
   ['a new leader after every event', true],
 ] as const)('with %s', (_name, isNewLeader) => {
   /**
-   * Starts updating a service with four replicas, at most one of which may be unavailable. One is
-   * already unavailable, because it cannot be scheduled.
+   * Starts updating a service that has four replicas and allows at most one unavailable replica.
+   * One replica is already unavailable, because it cannot be scheduled.
    */
   const beginCrowded = (update: UpdateShape['update']): UpdateStory => {
     const story = new UpdateStory(

@@ -1,8 +1,8 @@
 /**
- * Decides when an update has stalled. If other slots have no running task, the disruption budget
- * and the failure ratio can keep an update from stopping more tasks. Rather than wait forever for
- * those slots to recover, the update times out and names the task it was waiting for. The same
- * happens if an old task does not stop and its successor needs its resources. All times are
+ * Decides when an update has stalled. If some slots have no running task, the disruption budget and
+ * the failure ratio can keep an update from stopping more tasks. Rather than wait forever for those
+ * slots to recover, the update times out and names the task it was waiting for. The update also
+ * times out if an old task does not stop and holds resources that the new task needs. All times are
  * computed from the store, so a new leader gets the same result.
  */
 import { MINUTE_MS } from '../../lib/clock.ts'
@@ -18,8 +18,8 @@ import type { Update } from './update-failures.ts'
 import type { SlotWork } from './update-slot.ts'
 
 /**
- * How long an update waits for other slots or services, in milliseconds. This matches the default
- * progress deadline of a Kubernetes deployment.
+ * How long a blocked update waits for slots to recover or for the service's dependencies, in
+ * milliseconds. This matches the default progress deadline of a Kubernetes deployment.
  */
 export const STALL_MS: number = 10 * MINUTE_MS
 
@@ -33,16 +33,16 @@ export type Stall = {
   /** The cluster time when the stalled update fails unless it makes progress. */
   readonly atMs: number
   /**
-   * A message that names the task that the stalled update is waiting for, and says why it is not
+   * A message that names the task that is holding up the update, and says why that task is not
    * running.
    */
   readonly reason: string
 }
 
 /**
- * An update is blocked when it has more tasks to replace but cannot stop any of them. Returns when
- * and why the update will fail if it stays blocked. Returns undefined if it is still replacing a
- * task or has none left to stop.
+ * Returns when and why a blocked update will fail if it stays blocked. An update is blocked when it
+ * has more tasks to replace but cannot stop any of them. Returns undefined if the update is still
+ * replacing a task or has none left to stop.
  *
  * The timeout is `PLACE_WAIT_MS` if the update is waiting only for unschedulable tasks, and
  * `STALL_MS` otherwise.
@@ -61,8 +61,8 @@ export function findStall(round: Round, { status, works }: Update): Stall | unde
     (lastMs, work) => Math.max(lastMs, getChangedMs(round, work)),
     status.startedClusterMs,
   )
-  // Use the short timeout only if every task that the update is waiting for is unschedulable. Any
-  // other task may still start and unblock the update.
+  // Use the short timeout only if all the tasks that hold up the update are unschedulable. A
+  // schedulable task might still start and unblock the update.
   const isHopeless = unplaced !== undefined && waited.every(isUnplaced)
   return {
     atMs: sinceMs + (isHopeless ? PLACE_WAIT_MS : STALL_MS),
@@ -71,9 +71,9 @@ export function findStall(round: Round, { status, works }: Update): Stall | unde
 }
 
 /**
- * An update waits for an old task to stop if the new task needs its host port or resources. Returns
- * when and why the update will fail if the old task never stops. Returns undefined if the update is
- * not waiting for such a task.
+ * Returns when and why the update will fail if an old task never stops. An update waits for an old
+ * task to stop if that task holds a host port or resources that the new task needs. Returns
+ * undefined if the update is not waiting for such a task.
  */
 export function findStuckStop({ view }: Round, { status, works }: Update): Stall | undefined {
   const isStopping = (task: Task): boolean =>

@@ -145,9 +145,9 @@ function lookAtUpToDate(round: Round, update: Update, isGoing: boolean): Look {
 }
 
 /**
- * Handles an update that must first wait for other services. Running tasks are not replaced yet.
- * Only old tasks that were never allowed to start are replaced now, so that they get the current
- * spec.
+ * Handles an update that must first wait for other services. Running tasks are not replaced yet. An
+ * outdated task that is itself still waiting to start is replaced now, so that its slot gets the
+ * current spec.
  */
 function lookAtWaiting(round: Round, update: Update): Look {
   const { service, status, works } = update
@@ -159,8 +159,8 @@ function lookAtWaiting(round: Round, update: Update): Look {
       old.every((task) => isHeldBack(service, task)),
   )
   const changes = idle.flatMap((work) => replaceInSlot(work, { round, service }))
-  // Skip the dependency timeout if the service has never started. Its first start is not an update,
-  // so it may wait forever.
+  // Skip the dependency timeout if the service has never started. A first start is not an update,
+  // so the service is allowed to wait forever.
   if (changes.length > 0 || service.startedSpecVersion === 0) return { changes }
   const wait = assessWait(round, service, status)
   if (wait.kind === 'failed') return endEarly(round, update, { status, cause: wait.cause })

@@ -26,8 +26,8 @@ const TRANSFER_CONTEXT: Uint8Array = new TextEncoder().encode('CampaignTransfer'
 export type Campaign = 'pre-election' | 'election' | 'transfer'
 
 /**
- * Starts an election if this node may become leader and has applied all committed membership
- * changes.
+ * Starts an election if this node is eligible to become leader and has applied all committed
+ * membership changes.
  */
 export function startCampaign(raft: Raft, campaign: Campaign): void {
   const { term } = raft

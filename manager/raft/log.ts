@@ -263,9 +263,9 @@ export class Log {
     })
     this.#applying = index
     this.#applyingBytes += bytes
-    // Pause handing committed entries to the application if its backlog of unapplied entries has
-    // reached the size limit. Also pause if more entries are ready, because that means the next one
-    // would have exceeded the limit.
+    // Stop handing committed entries to the application while its backlog of unapplied entries is
+    // at the size limit. Also stop if some available entries were left out of this batch, because
+    // the first of them would have exceeded the limit.
     this.#applyingPaused =
       this.#applyingBytes >= this.#applyingBytesMax || index < this.#appliableIndex(allowUnstable)
   }

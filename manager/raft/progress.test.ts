@@ -162,8 +162,8 @@ test('the state of a peer stays consistent for random events', () => {
         expect(match).toBeGreaterThanOrEqual(before.match)
         expect(next).toBeGreaterThan(match)
         expect(peer.sentCommit).toBeLessThanOrEqual(Math.max(next - 1, before.sentCommit))
-        // Append messages may be in flight only in the `replicate` state. A snapshot may be pending
-        // only in the `snapshot` state.
+        // Append messages must not be in flight outside the `replicate` state. A snapshot must not
+        // be pending outside the `snapshot` state.
         expect(inflights.count() === 0 || state === 'replicate').toBe(true)
         expect(inflights.count()).toBeLessThanOrEqual(WINDOW.messagesMax)
         expect(pendingSnapshot === 0 || state === 'snapshot').toBe(true)

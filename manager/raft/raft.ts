@@ -153,10 +153,10 @@ function answerLowerTerm(raft: Raft, message: Message): void {
   const { type, from } = message
   const { checkQuorum, preVote } = raft.settings
   if ((checkQuorum || preVote) && (type === 'heartbeat' || type === 'append')) {
-    // This node's term is higher than the leader's, so it cannot follow that leader. It cannot win
-    // an election either, because the other nodes ignore vote requests while they have an active
-    // leader. To break this stalemate, reply with the higher term, which makes the leader step
-    // down.
+    // This node's term is higher than the leader's, so the node cannot follow that leader. The node
+    // cannot win an election either, because the other nodes ignore vote requests while they have
+    // an active leader. To break this stalemate, reply with the higher term, which makes the leader
+    // step down.
     send(raft, { type: 'append-response', to: from })
   } else if (type === 'pre-vote') {
     // Reject the pre-vote instead of ignoring it, so that the sender learns the higher term.

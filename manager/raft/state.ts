@@ -343,8 +343,8 @@ export function adoptMembership(raft: Raft, membership: Membership): void {
 }
 
 /**
- * Returns whether this node may start an election. It must be a voter, and no snapshot may be
- * waiting to be written.
+ * Returns whether this node is allowed to start an election. The node must be a voter, and must not
+ * have a snapshot that is waiting to be written.
  */
 export function isPromotable(raft: Raft): boolean {
   const own = raft.progress.get(raft.id)

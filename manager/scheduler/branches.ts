@@ -61,9 +61,9 @@ export class BranchRanking implements Ranking {
    */
   constructor(candidates: Candidates, labels: readonly string[], all: readonly NodeInfo[]) {
     this.#candidates = candidates
-    // Spread preferences balance tasks across groups of nodes, such as zones. To count each group's
-    // tasks correctly, the tree must then include all nodes. Without preferences, the nodes that
-    // satisfy the affinities are enough.
+    // Spread preferences balance tasks across groups of nodes, such as zones. If there are
+    // preferences, the tree must include all nodes, so that each group's tasks are counted
+    // correctly. Otherwise the tree needs only the nodes that satisfy the affinities.
     const nodes = labels.length === 0 ? (candidates.affine ?? all) : all
     this.#root = this.#ripen(grow(candidates, labels, nodes), labels.length)
   }

@@ -1,9 +1,10 @@
 /**
- * Candidates decides which nodes may run a group of identical tasks, and ranks them. It starts from
- * the pool, a cached, ordered list of the nodes that meet the tasks' requirements (`pool.ts`). It
- * adds the rules that depend on other tasks: replicas per node, affinities and anti-affinities.
+ * Candidates decides which nodes are eligible to run a group of identical tasks, and ranks those
+ * nodes. It starts from the pool, a cached, ordered list of the nodes that meet the tasks'
+ * requirements (`pool.ts`). It adds the rules that depend on other tasks: replicas per node,
+ * affinities and anti-affinities.
  *
- * `ranking.ts` and `branches.ts` use its order, which applies these rules in turn:
+ * `ranking.ts` and `branches.ts` use the resulting order, which follows these rules in turn:
  * 1. Nodes where the service's tasks have failed too often come last.
  * 2. With the `spread` strategy, nodes with fewer of the service's tasks come first.
  * 3. Ties are broken by pool order, and then by node id.
@@ -43,8 +44,8 @@ export class Candidates {
   readonly pool: Pool
   readonly service: ServiceState
   /**
-   * Nodes where the tasks have failed too often, with their failure counts. These nodes are chosen
-   * last.
+   * Nodes where this service's tasks have failed too often, with the failure count of each node.
+   * These nodes are chosen last.
    */
   readonly failing: ReadonlyMap<NodeInfo, number>
   /** The nodes that satisfy the affinities to other services, or undefined if all nodes do. */
@@ -133,9 +134,9 @@ export class Candidates {
   }
 
   /**
-   * Services with the same requirements share one cached ranking of nodes. Returns the nodes whose
-   * shared rank is wrong for this group of tasks, so that they can be ranked separately. An example
-   * is a node that already runs tasks of the service.
+   * Returns the nodes that must be ranked separately for this group of tasks. Services with the
+   * same requirements share one cached ranking of nodes, but that ranking can be wrong for some
+   * nodes. An example is a node that already runs tasks of the service.
    */
   listApart(): NodeInfo[] {
     const { counts } = this.service

@@ -238,7 +238,7 @@ export class Pools {
   readonly #nodes: Nodes
   /** The cached lists of suitable nodes, by requirements key, least recently used first. */
   readonly #pools: Map<string, Pool> = new Map()
-  /** The cluster time of the current run, in milliseconds. */
+  /** The cluster time of the current scheduler run, in milliseconds. */
   #nowMs = 0
   /**
    * The pool (list of suitable nodes) that was used last. The next task often needs the same pool.

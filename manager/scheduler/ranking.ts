@@ -29,7 +29,8 @@ export class PoolRanking implements Ranking {
   readonly #candidates: Candidates
   /**
    * Nodes that rank lower for this group of tasks, for example because they already run tasks of
-   * the service. They are kept out of the shared priority queue until this ranking is closed.
+   * the service. Until this ranking is closed, these nodes are kept out of the priority queue that
+   * all groups share.
    */
   readonly #apart: NodeInfo[]
   /**

@@ -23,7 +23,9 @@ export type Limits = {
    * tasks with the same spec.
    */
   readonly work: number
-  /** The maximum number of objects that a new leader reads in one run. */
+  /**
+   * The maximum number of objects that a new leader's scheduler loads from the store in one run.
+   */
   readonly loads: number
 }
 

@@ -84,9 +84,10 @@ type Failure = {
   /** When the task failed, as cluster time in milliseconds. */
   readonly atMs: number
   /**
-   * The scheduler avoids a node once the weights of a service's recent failures there add up to a
-   * limit. The weight is normally 1. When the restart backoff is at its maximum, failures are too
-   * far apart to ever reach the limit. A single failure then has the weight of the whole limit.
+   * How much this failure counts, normally 1. The scheduler avoids a node once the weights of a
+   * service's recent failures there add up to a limit. When the restart backoff is at its maximum,
+   * failures are too far apart to ever reach that limit. In that case, a single failure gets a
+   * weight equal to the limit.
    */
   readonly weight: number
 }

@@ -1,8 +1,8 @@
 /**
  * A handler turns a request into changes. Handlers are pure functions that run on the leader, one
  * at a time. Each sees the changes of earlier handlers, even uncommitted ones. To reject a request,
- * a handler throws a SwarmError, which discards all of its changes. Once the changes are committed,
- * the caller gets the reply and the log index.
+ * a handler throws a SwarmError, and all of the handler's changes are discarded. Otherwise the
+ * caller gets the reply and the log index once the changes are committed.
  */
 import type { Random } from '../../lib/random.ts'
 import type { Caller, WriteReply } from '../../proto/gen/control.ts'
@@ -11,8 +11,8 @@ import type { View } from './view.ts'
 
 export type HandlerContext = {
   /**
-   * The cluster time, in milliseconds. The leader writes this time into each log entry, and it
-   * never decreases.
+   * The cluster time, in milliseconds. It never decreases. The leader writes this time into each
+   * log entry.
    */
   readonly now: number
   /** The wall-clock time, in milliseconds. Use it only for certificates and for display. */

@@ -32,7 +32,7 @@ export type Ids = string | Node<never>
 
 export type IndexTree = Node<Ids>
 
-/** One index change, which adds an id to a key or removes it. */
+/** One index change, which adds an id to a key or removes the id from that key. */
 export type Link = { readonly key: string; readonly id: Key; readonly isLinked: boolean }
 
 /** Applies several changes to an index. They must all have the same key. */
@@ -64,8 +64,8 @@ export type LateIndex = {
    */
   count: number
   /**
-   * The previous version of the index. The changes in `links` apply on top of it. Undefined if
-   * `tree` is up to date.
+   * The previous version of the index, to which the changes in `links` must be applied. Undefined
+   * if `tree` is up to date.
    */
   before: LateIndex | undefined
   /** The up-to-date tree, or undefined if the index has not been read since the last change. */

@@ -17,8 +17,8 @@ export type Round = {
    */
   readonly changed: Changed
   /**
-   * The cluster time, in milliseconds. The leader advances this time and stores it in the log
-   * entries, and it never goes back.
+   * The cluster time, in milliseconds. It never decreases. The leader advances this time and stores
+   * it in the log entries.
    */
   readonly now: number
   /** The wall-clock time, in milliseconds. Use it only for display. */
@@ -27,7 +27,10 @@ export type Round = {
 }
 
 export type Changed = {
-  /** Whether the control loop must check every object. True for its first run on a new leader. */
+  /**
+   * Whether the control loop must check every object. True for the loop's first run on a new
+   * leader.
+   */
   readonly all: boolean
   readonly ids: { readonly [K in Exclude<TableName, AccessTableName>]: ReadonlySet<string> }
 }

@@ -231,7 +231,7 @@ function isSameSlot(before: Task, after: Task): boolean {
 
 /**
  * Returns the index definitions for the secrets table or the configs table. Names are not unique in
- * these tables, because all versions of a secret or config share its name.
+ * these tables, because all versions of a secret or config have the same name.
  */
 function versionIndexes<T extends Secret | Config>(): readonly Index<T>[] {
   return [

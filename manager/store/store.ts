@@ -143,8 +143,8 @@ export class Store {
   }
 
   /**
-   * Requests a digest of the state as it is now. Later calls to `hashSome` compute it
-   * incrementally, unaffected by changes made in between.
+   * Requests a digest (hash) of the state as it is now. Later calls to `hashSome` compute the
+   * digest incrementally. Changes made in the meantime do not affect the result.
    */
   cutDigest(): Cut {
     const tables = forkTableSet(this.#tables)

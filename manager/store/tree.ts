@@ -39,7 +39,8 @@ export type Node<V> = {
   readonly edit: Edit
   /**
    * The copy-on-write token that owns this node's arrays `ranks` and `texts`. Copies of the node
-   * may share these arrays, so a change with any other token must copy them before modifying them.
+   * can share these arrays. A writer with any other token must therefore copy the arrays before
+   * modifying them.
    */
   keysEdit: Edit
   ranks: number[]

@@ -1,8 +1,8 @@
 /**
- * Working is the view where the leader prepares changes. It shows the latest applied state with the
- * leader's unapplied changes on top. The leader runs request handlers and reconcilers on this view
- * and proposes their changes without waiting for the commit. Other code decides when to propose and
- * how to reply to clients.
+ * The class `Working` is the view in which the leader prepares changes. It shows the latest applied
+ * state with the leader's unapplied changes on top. The leader runs request handlers and
+ * reconcilers on this view and proposes their changes without waiting for the commit. Other code
+ * decides when to propose and how to reply to clients.
  *
  * A changed object has `meta.version` 0 until the store applies the change (docs/store.md). The
  * view then shows the store's object instead. If the manager loses leadership, the view is closed

@@ -13,7 +13,7 @@ import { openWal, type Wal, type WalOptions } from './wal.ts'
 const DIRECTORY = 'raft'
 const MARK = 'identity/log.mark'
 
-/** Everything that a member reads from its log when it starts. */
+/** Everything that a Raft member reads from its log at startup. */
 type Found = { readonly entries: readonly Entry[]; readonly state: string }
 
 class Member {

@@ -47,9 +47,9 @@ export type WalOptions = {
   /** The size of a segment file. A segment is larger only if a single batch needs more space. */
   readonly segmentBytes?: number
   /**
-   * The path of the mark file, which records the last durable log record (`mark.ts`). Without it,
-   * the log cannot detect that its directory was replaced with an older copy. The file must be in
-   * an existing directory outside the log directory.
+   * The path of the mark file, which identifies the last durable log record (`mark.ts`). Without
+   * this file, the log cannot detect that its directory was replaced with an older copy. The file
+   * must be in an existing directory outside the log directory.
    */
   readonly mark?: string
 }
@@ -131,8 +131,8 @@ export class Wal {
   /** Whether writing the current commit index has been deferred to the next batch. */
   #isCommitDeferred = false
   /**
-   * The Raft id of the member whose log this log replaces, or 0 if it replaces none. The id is
-   * written to the next new segment file and then reset to 0.
+   * If this log replaces another member's log, this is that member's Raft id. Otherwise it is 0.
+   * The id is written to the next new segment file and then reset to 0.
    */
   #replacesRaftId: number
   readonly #mark: MarkWriter | undefined
@@ -187,9 +187,9 @@ export class Wal {
     disk.write(path, lastAt, disk.read(path, lastAt, offset - lastAt))
     disk.sync(path)
     this.#writer = this.#beginSegment(0)
-    // Cut off a torn write at the end of the old segment only after the new segment exists. The new
-    // segment's first sequence number shows where the old one ends. This proves that the removed
-    // bytes were never acknowledged.
+    // Remove a torn write from the end of the old segment only after the new segment exists. The
+    // new segment's first sequence number shows where the old one ends, and so proves that the
+    // removed bytes were never acknowledged.
     disk.truncate(path, offset)
   }
 

@@ -164,7 +164,7 @@ export class AgentShell implements LoopPart {
     await this.#end({ kind: 'stop', returnMs })
   }
 
-  /** Stops and removes all of this node's tasks when it leaves the swarm. */
+  /** Stops and removes all of this node's tasks when the node leaves the swarm. */
   async leave(): Promise<void> {
     await this.#end({ kind: 'leave' })
   }

@@ -25,8 +25,7 @@ export async function connectApi(
   try {
     await once(socket, 'connect')
     const sending = send(orders, socket)
-    // If sending to the API fails, the socket is closed. This also ends the loop that reads from
-    // it.
+    // If sending to the API fails, close the socket. That also ends the read loop below.
     sending.catch(end)
     for await (const data of socket)
       await stream.send({ body: { kind: 'output', output: { kind: 'stdout', data } } })

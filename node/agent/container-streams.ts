@@ -1,8 +1,8 @@
 /**
  * ContainerStreams is the agent's side of interactive container requests, such as exec and attach.
- * When a manager asks for a stream, it connects to that manager, reads the request and passes it to
- * the runtime. It then copies bytes in both directions with backpressure. A process started for a
- * request ends with the request, unless it was detached.
+ * When a manager asks for a stream, the agent connects to that manager, reads the request and
+ * passes it to the runtime. The agent then copies bytes in both directions with backpressure. A
+ * process started for a request ends with the request, unless the process was detached.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import type {
@@ -94,7 +94,8 @@ export class ContainerStreams {
     try {
       await this.#answer(stream)
       stream.end()
-      // Wait for the manager to close the stream, so that it can read all remaining output first.
+      // Wait for the manager to close the stream, so that the manager can read all remaining output
+      // first.
       if (!stream.signal.aborted)
         await new Promise((resolve) => stream.signal.addEventListener('abort', resolve))
     } finally {

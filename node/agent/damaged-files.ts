@@ -1,6 +1,6 @@
 /**
- * Lists unreadable files in the state directory, for `tsswarm doctor`. The daemon runs without
- * their data and leaves them in place for the user to restore.
+ * Lists unreadable files in the state directory, for `tsswarm doctor`. The daemon runs without the
+ * data in these files. It leaves the files in place so that the user can restore them.
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'

@@ -106,8 +106,8 @@ function readFlags({ name, flags }: Instruction, expansion: Expansion): Map<stri
   const values = new Map<string, string>()
   for (const { name: flag, value = '' } of flags) {
     if (!known.includes(flag)) throw refusal(`${name} --${flag} is not supported yet`)
-    // Ignore `--link`. It asks for a layer that is independent of earlier ones, and all layers of
-    // this builder already are.
+    // Ignore `--link`. The flag asks for a layer that is independent of earlier ones, and this
+    // builder always creates such layers.
     if (flag !== 'link') values.set(flag, expandWord(value, expansion))
   }
   return values

@@ -32,7 +32,7 @@ import { FILES_MS, type HostPrograms, isArchive } from './context.ts'
 export type Source = {
   /** The path of the file or folder on this node, with all symbolic links resolved. */
   readonly path: string
-  /** The name that the file gets when it is copied into a folder. */
+  /** The file name to use if the destination is a folder. */
   readonly name: string
   readonly kind: 'file' | 'folder' | 'archive'
 }

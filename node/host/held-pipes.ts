@@ -42,7 +42,8 @@ export class HeldPipes {
 
 /**
  * Opens a FIFO and returns its file descriptor as a one-element list. Returns an empty list if the
- * FIFO is gone, which happens when the keeper has just closed an exited task's logs.
+ * FIFO is gone. That happens when the daemon's helper process (the keeper) has just closed an
+ * exited task's logs.
  */
 function openPipe(path: string): readonly number[] {
   try {

@@ -1,7 +1,7 @@
 /**
- * Sends service and task names to the keeper's DNS resolver. The resolver is started when the first
- * task needs it, and answers from the latest name table it received. `agent/network/name-table.ts`
- * computes the table.
+ * Sends service and task names to the DNS resolver, which runs in the daemon's helper process (the
+ * keeper). The resolver is started when the first task needs it, and answers from the latest name
+ * table it received. `agent/network/name-table.ts` computes the table.
  */
 import { planNames } from '../../agent/network/name-table.ts'
 import { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'
@@ -20,8 +20,8 @@ export class HostNames {
   #told: ToldNetworks | undefined
   #bridges: BridgeNetworks = { tables: [], nameServers: new Map() }
   /**
-   * The DNS table that was last sent to the keeper, serialised, so that an unchanged table is not
-   * sent again.
+   * The DNS table that was last sent to the resolver, in serialised form. It is kept so that an
+   * unchanged table is not sent again.
    */
   #known = ''
 
@@ -57,8 +57,9 @@ export class HostNames {
     const askers = network.listDnsClients()
     if (askers.length === 0 && this.#known === '') return
     await network.redirectDns(await keeper.openResolver(network.gateway))
-    // A newly started daemon does not know the swarm's networks yet. Until they arrive, the
-    // keeper's DNS resolver keeps answering from the previous daemon's table.
+    // A newly started daemon does not know the swarm's networks yet. Until they arrive, the DNS
+    // resolver keeps answering from the previous daemon's table. The resolver runs in a helper
+    // process that outlives the daemon.
     const tables = [...(this.#told?.tables ?? []), ...this.#bridges.tables]
     const known = new Set(tables.map(({ network }) => network.id))
     const isKnown = askers.every(({ networkIds }) => networkIds.every((id) => known.has(id)))

@@ -51,11 +51,11 @@ export type HostNetworkOptions = {
    * tasks, and the interfaces that must not forward packets.
    */
   readonly stateDirectory: string
-  /** The ports that the keeper has open for each task. */
+  /** The published ports that the daemon's helper process (the keeper) holds open for each task. */
   readonly published: ReadonlyMap<string, readonly PublishedPort[]>
   /**
-   * Starts the keeper's DNS resolver on this node's `gateway` address, and returns the resolver's
-   * port.
+   * Starts the DNS resolver on this node's `gateway` address, and returns the resolver's port. The
+   * resolver runs in the keeper, the daemon's helper process.
    */
   readonly openResolver: (gateway: string) => Promise<number>
   readonly findConfig: (name: string) => ConfigNetwork | undefined
@@ -181,8 +181,8 @@ export class HostNetwork {
     networks: readonly NetworkAddress[] = [],
     isOnBridge: boolean = false,
   ): Promise<Attached> {
-    // A macvlan network's parent interface may have been created since the kernel state was cached.
-    // If the cache lacks it, read the kernel again.
+    // A macvlan network's parent interface might have been created since the kernel state was
+    // cached. If the interface is not in the cache, read the kernel again.
     if (this.#lacksParent(networks)) await this.#kernel.refresh()
     const link = this.#links.get(taskId) ?? withBridge(this.#newLink(taskId, networks), isOnBridge)
     this.#links.set(taskId, link)
@@ -190,8 +190,8 @@ export class HostNetwork {
     const namespace = namespaceName(hash, taskId)
     const segments = link.networks.map((network) => segmentName(hash, network.networkId))
     try {
-      // Fail only on errors that affect this task: in the host's namespace, its own namespace or
-      // its networks. Errors in other tasks' namespaces are ignored.
+      // Fail only on errors that affect this task. These are errors in the host's namespace, the
+      // task's namespace or the task's networks. Errors in other tasks' namespaces are ignored.
       throwFirst(await this.settle(), ['', namespace, ...segments])
     } catch (error) {
       this.#links.delete(taskId)

@@ -22,7 +22,7 @@ let kernel: SimKernel
 let network: HostNetwork
 let ports: HostPorts
 let ingressPorts: IngressPorts
-/** The ports that the fake keeper has open. */
+/** The ports that are open in the fake keeper, which stands in for the daemon's helper process. */
 const held = new Map<string, TaskPorts>()
 const said: string[] = []
 let exitCode = 0

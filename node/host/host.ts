@@ -1,6 +1,7 @@
 /**
- * Implements `Host`, which gives the containerd runtime access to this machine. It combines kernel
- * networking with the keeper, which handles logs, commands and published ports.
+ * Implements `Host`, which gives the containerd runtime access to this machine. It configures
+ * networking in the kernel. It delegates logs, commands and published ports to the keeper, the
+ * daemon's helper process.
  */
 import { readFileSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'

@@ -214,14 +214,18 @@ export class KeeperClient {
   }
 
   /**
-   * Calls the listener for each process that exits while the daemon is connected to the keeper. To
-   * catch missed exits, call `listProcesses` after every reconnect.
+   * Calls the listener for each process that exits while the daemon is connected to its helper
+   * process (the keeper). To catch missed exits, the caller must call `listProcesses` after every
+   * reconnect.
    */
   onProcessExit(listener: (process: ProcessStatus) => void): void {
     this.#connection.onProcessExit(listener)
   }
 
-  /** Calls the listener each time the daemon connects to the keeper, including the first time. */
+  /**
+   * Calls the listener each time the daemon connects to its helper process (the keeper), including
+   * the first time.
+   */
   onConnect(listener: () => void): void {
     this.#connection.onConnect(listener)
   }
@@ -235,7 +239,7 @@ export class KeeperClient {
     this.close()
   }
 
-  /** Closes the connection. The keeper continues to run. */
+  /** Closes the connection. The daemon's helper process (the keeper) continues to run. */
   close(): void {
     this.#connection.close()
     this.#pipes.releaseAll()

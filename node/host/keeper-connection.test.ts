@@ -1,6 +1,6 @@
 /**
- * Tests the connection between the daemon and the keeper over a real socket, including replies,
- * keeper crashes and version mismatches.
+ * Tests the connection between the daemon and its helper process (the keeper) over a real socket.
+ * The tests cover replies, keeper crashes and version mismatches.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { connect } from 'node:net'

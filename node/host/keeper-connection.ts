@@ -31,9 +31,15 @@ const ATTEMPT_MS = 50
  * response, the supervisor must have died too.
  */
 const LAUNCH_AFTER_MS = 500
-/** How long to wait for a newly launched keeper to respond before launching another. */
+/**
+ * How long the daemon waits for a newly launched keeper (its helper process) to respond before
+ * launching another one.
+ */
 const LAUNCH_PATIENCE_MS = 5_000
-/** How long a request waits for a connection to the keeper, in milliseconds. */
+/**
+ * How long a request waits for a connection to the daemon's helper process (the keeper), in
+ * milliseconds.
+ */
 const SEND_PATIENCE_MS = 15_000
 const REQUESTS_MAX = 20_000
 
@@ -60,8 +66,8 @@ export class KeeperConnection {
   readonly #exitListeners: Set<(process: ProcessStatus) => void> = new Set()
   readonly #connectListeners: Set<() => void> = new Set()
   /**
-   * The connection to the keeper. Undefined until the keeper has confirmed that it uses the same
-   * protocol version.
+   * The connection to the daemon's helper process (the keeper). Undefined until the keeper has
+   * confirmed that it uses the same protocol version.
    */
   #socket: Socket | undefined
   #nextId = 1
@@ -73,8 +79,9 @@ export class KeeperConnection {
   }
 
   /**
-   * Sends a request and returns the keeper's answer. Throws the SwarmError from the answer, or
-   * `unavailable` if no keeper can be reached.
+   * Sends a request to the daemon's helper process (the keeper) and returns the answer. If the
+   * answer is a SwarmError, throws that error. Throws `unavailable` if the keeper cannot be
+   * reached.
    */
   call(request: KeeperRequest): Promise<Fields> {
     if (this.#isClosed) return Promise.reject(newUnavailable('the connection to it was closed'))
@@ -109,19 +116,26 @@ export class KeeperConnection {
   }
 
   /**
-   * Calls the listener for each process that exits while the daemon is connected to the keeper.
-   * Exits are missed while disconnected, so the caller must query for them after every reconnect.
+   * Calls the listener for each process that exits while the daemon is connected to its helper
+   * process (the keeper). Exits during a disconnection are not reported, so the caller must query
+   * for them after every reconnect.
    */
   onProcessExit(listener: (process: ProcessStatus) => void): void {
     this.#exitListeners.add(listener)
   }
 
-  /** Calls the listener each time the daemon connects to the keeper, including the first time. */
+  /**
+   * Calls the listener each time the daemon connects to its helper process (the keeper), including
+   * the first time.
+   */
   onConnect(listener: () => void): void {
     this.#connectListeners.add(listener)
   }
 
-  /** Closes the connection without reconnecting. The keeper keeps running. */
+  /**
+   * Closes the connection without reconnecting. The daemon's helper process (the keeper) continues
+   * to run.
+   */
   close(): void {
     this.#isClosed = true
     this.#socket?.destroy()

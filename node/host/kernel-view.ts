@@ -47,8 +47,8 @@ const FORWARDING = '/proc/sys/net/ipv4/ip_forward'
 const MTU_DEFAULT = 1_500
 /**
  * The maximum number of concurrent commands that read the kernel's network state. The keeper (the
- * daemon's helper process) runs all commands and has a higher overall limit. This leaves room for
- * network changes, so they need not wait for reads.
+ * daemon's helper process) runs all commands and has a higher overall limit. The difference leaves
+ * room for commands that change the network, so they need not wait for reads.
  */
 const READERS = 4
 

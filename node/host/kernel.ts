@@ -1,7 +1,8 @@
 /**
- * Implements `Kernel`, which changes the host's network by running commands through the keeper.
- * Independent changes run in parallel, and the failed ones are returned.
- * `agent/network/commands.ts` builds the commands, and `kernel-view.ts` reads the current state.
+ * Implements `Kernel`, which changes the host's network by running commands through the daemon's
+ * helper process (the keeper). Independent changes run in parallel, and the failed ones are
+ * returned. `agent/network/commands.ts` builds the commands, and `kernel-view.ts` reads the current
+ * state.
  */
 import type { NetworkCommand } from '../../agent/network/command.ts'
 import {

@@ -73,11 +73,11 @@ export class KnownKernel {
   /** The network changes currently in progress. */
   #underWay: readonly NetworkChange[] = []
   /**
-   * For each running read of the kernel's state, the list of network changes that overlapped with
-   * it. The result of the read may not include these changes.
+   * For each read of the kernel's state that is in progress, the network changes that overlapped
+   * with the read. These changes might be missing from the read's result.
    */
   readonly #missed: Set<NetworkChange[]> = new Set()
-  /** Pending conntrack removals. */
+  /** Changes that flush conntrack entries and have not been applied yet. */
   readonly #flushes: NetworkChange[] = []
   #flushing: Promise<unknown> = Promise.resolve()
 
@@ -128,10 +128,10 @@ export class KnownKernel {
   }
 
   /**
-   * Updates the cached kernel state. Call it before each round of network changes.
+   * Updates the cached kernel state. Must be called before each batch of network changes.
    *
-   * If `check` has read the kernel since the last round, its result is merged into the cache. If
-   * the cache may be wrong, the kernel is read again. This extra read is skipped if `check` has
+   * If `check` has read the kernel since the last batch, the result is merged into the cache. If
+   * the cache might be wrong, the kernel is read again. This extra read is skipped if `check` has
    * read the kernel while no changes were in progress.
    */
   async begin(): Promise<void> {
@@ -144,7 +144,7 @@ export class KnownKernel {
 
   /**
    * Applies the network plan to the kernel, and returns the changes that failed. `live` is the set
-   * of running tasks. While it is undefined, the interfaces and namespaces of exited tasks are not
+   * of running tasks. If `live` is undefined, the interfaces and namespaces of exited tasks are not
    * removed. The conntrack entries of exited tasks stay until `flushRemovedBackends` is called.
    */
   async carryOut(
@@ -196,8 +196,8 @@ export class KnownKernel {
   }
 
   /**
-   * Reads the kernel's network state. Each call reads the firewall tables of a different subset of
-   * the tasks, so that all are covered over several calls.
+   * Reads the kernel's network state. Each call reads the firewall tables of only some of the
+   * tasks, so it takes several calls to cover all tasks.
    */
   async #read(): Promise<Omit<Reading, 'missed'>> {
     const taskIds = [...this.#known.taskTables.keys()].filter(
@@ -297,9 +297,9 @@ function withoutLost(view: KernelView, link: TaskLink): TaskLink {
 }
 
 /**
- * Fills in the networks of a task whose interface to the host has been removed. The list of its
- * macvlan networks was stored in that interface's alias, so it now comes from the daemon's cache.
- * The other networks come from the kernel.
+ * Rebuilds a task's list of networks after the interface between the task and the host has been
+ * removed. The macvlan networks were listed in that interface's alias, so they are now taken from
+ * the daemon's cache. The other networks are read from the kernel.
  */
 function withBareNetworks(view: KernelView, link: TaskLink): TaskLink {
   const { networks } = withNetworksOf(view, link)

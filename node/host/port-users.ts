@@ -69,8 +69,8 @@ async function findUsers(
   if (ports.length === 0) return new Map()
   const filter = ports.map(({ publishedPort }) => `sport = :${publishedPort}`).join(' or ')
   const { stdout } = await keeper.run(['ss', '-Hantup', `( ${filter} )`]).catch((error) => {
-    // If `ss` is not installed or the keeper is unreachable, report the port without naming the
-    // program.
+    // If `ss` is not installed or the helper process that runs it is unreachable, report the port
+    // without naming the program.
     if (!(error instanceof SwarmError)) throw error
     return { stdout: '' }
   })

@@ -18,8 +18,7 @@ type StoreOptions = { readonly kernel: Kernel; readonly stateDirectory: string }
 
 /**
  * Returns this node's existing network settings, including the address pool for task interfaces.
- * The pool is derived from the existing task interfaces. If there are no such interfaces, it is
- * loaded from disk.
+ * The pool is derived from the existing task interfaces, or loaded from disk if there are none.
  *
  * Returns undefined if no pool is stored, or if another network took the pool's addresses after a
  * reboot.

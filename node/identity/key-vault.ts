@@ -1,12 +1,12 @@
 /**
  * KeyVault stores the node's secrets in `STATE/identity/`: its private key, and the keys that
- * encrypt its data on disk. An open vault has one file of mode 0600 for each secret. With autolock,
- * managers have a locked vault. It is a single file that contains all secrets, encrypted with the
- * swarm's unlock key. The node cannot read it until an operator enters that key.
+ * encrypt its data on disk. Normally, each secret has its own plaintext file of mode 0600. With
+ * autolock, a manager instead stores all secrets in a single file, encrypted with the swarm's
+ * unlock key. The node cannot read that file until an operator enters the key.
  *
  *   identity/node.pem, raft.key, agent.key  ◀─ setLock() ─▶  identity/locked
  *
- * After a crash during the change, one of the two forms is complete.
+ * If the node crashes while switching between these two forms, one of them is still complete.
  */
 import { randomBytes } from 'node:crypto'
 import { existsSync, mkdirSync, readFileSync } from 'node:fs'
@@ -20,9 +20,10 @@ import { newStateSeal } from '../io/state-seal.ts'
 export type SecretName = 'node.pem' | 'raft.key' | 'agent.key'
 
 /**
- * A crash while encrypting or decrypting the secrets can leave both forms on disk. If this secret's
- * plaintext file exists, the plaintext files are valid. Otherwise the encrypted file is valid. This
- * secret's file is therefore written last when decrypting, and removed first when encrypting.
+ * The secret whose file shows which form of the secrets is valid. A crash while encrypting or
+ * decrypting can leave both forms on disk. If this secret's plaintext file exists, the plaintext
+ * files are valid. Otherwise the encrypted file is valid. This secret's file is therefore written
+ * last when decrypting, and removed first when encrypting.
  */
 const FIRST: SecretName = 'node.pem'
 const NAMES: readonly SecretName[] = [FIRST, 'raft.key', 'agent.key']

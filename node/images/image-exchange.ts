@@ -62,7 +62,7 @@ export class ImageExchange {
 
   /**
    * Opens the port on which a worker serves images to other nodes. Does nothing if the port is
-   * already open, or if this node needs it as a manager.
+   * already open, or if this node is a manager and needs the port number for its cluster port.
    */
   open(): Promise<void> {
     return this.#port.open()

@@ -30,8 +30,8 @@ export class ImagePort {
   #listener: Listener | undefined
   #retryAtMs = 0
   /**
-   * Whether this port must stay closed because the node is a manager, which sends images through
-   * its own port. While this is true, `open` does nothing.
+   * Whether this port must stay closed because the node is a manager. A manager serves images on
+   * its cluster port instead. While this is true, `open` does nothing.
    */
   #isYielded = false
 

@@ -1,7 +1,7 @@
 /**
- * ImageReader fetches images for this node's tasks from other nodes. A manager says which nodes may
- * have an image. Connections use mutual TLS, and the peer's certificate must match the node that
- * the manager named.
+ * ImageReader fetches images for this node's tasks from other nodes. A manager says which nodes
+ * might have an image. Connections use mutual TLS, and the peer's certificate must match the node
+ * that the manager named.
  */
 import type {
   ImagePartRequest,
@@ -49,9 +49,9 @@ const FIND_MS = 5_000
 const WINDOW_BYTES: number = 4 * 1024 * 1024
 const KEEPALIVE_MS = 10_000
 /**
- * How long to avoid fetching images from a node after it was unreachable. A firewall may block its
- * port permanently, and each pull would otherwise wait for it again. The node is still tried if the
- * registry also fails.
+ * How long to avoid fetching images from a node that was found to be unreachable. A firewall might
+ * block the node's port permanently, and every pull would then wait for a timeout. The node is
+ * still tried if the registry also fails.
  */
 const SILENT_MS = 300_000
 

@@ -1,6 +1,6 @@
 /**
  * Explains why this host cannot listen on a TCP port. If another program is using the port, the
- * message names it, as long as this process has permission to see it.
+ * message names that program, provided that this process has permission to see it.
  */
 import { readdir, readFile, readlink } from 'node:fs/promises'
 import { createServer } from 'node:net'

@@ -201,8 +201,8 @@ export class RaftTransport {
   }
 
   /**
-   * Records that a node has moved to `host`, and connects to it there. This overrides the node's
-   * address in the Raft configuration until the configuration changes.
+   * Records that a node has moved to `host`, and connects to the node at its new address. The new
+   * address overrides the one in the Raft configuration until the configuration changes.
    */
   found(nodeId: string, host: string): void {
     for (const peer of this.#peers.values()) {
@@ -413,9 +413,9 @@ export class RaftTransport {
   }
 
   /**
-   * Reports that this manager must stop if the peer's `epoch` is higher than its own. The epoch is
-   * the Raft group's generation number. A higher one means that `force-new-cluster` has replaced
-   * this manager's group.
+   * If the peer's `epoch` is higher than this manager's, reports that this manager must stop. The
+   * epoch is the Raft group's generation number. A higher one means that `force-new-cluster` has
+   * replaced this manager's group.
    */
   #noteEpoch(epoch: number): void {
     if (epoch > this.#config.epoch && !this.#isClosed) this.#config.onShutOut(epoch)
@@ -482,8 +482,8 @@ export class RaftTransport {
       else incoming.raftId = said
       return
     }
-    // Remember the connection for replies to this peer, unless it carries a snapshot. A snapshot's
-    // connection is closed right afterwards.
+    // Remember this connection so that replies to the peer can use it. Skip a connection that
+    // carries a snapshot, because it is closed right after the transfer.
     if (kind !== KIND.snapshot) this.#callers.set(from, socket)
     if (kind === KIND.ping) socket.write(frameOf(KIND.pong, NO_BODY))
     if (kind !== KIND.message && kind !== KIND.snapshot) return

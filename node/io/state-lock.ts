@@ -1,7 +1,7 @@
 /**
  * Ensures that only one daemon uses a state directory. The daemon listens on a unix socket in that
- * directory, and a second daemon refuses to start if it can connect to it. A crash leaves a stale
- * socket file with no listener, which the next daemon removes.
+ * directory. A second daemon refuses to start if it can connect to that socket. A crash leaves a
+ * stale socket file with no listener, and the next daemon removes the file.
  */
 
 import { rmSync } from 'node:fs'

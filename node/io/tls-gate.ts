@@ -179,11 +179,11 @@ export class TlsGate {
 }
 
 /**
- * Waits for a client's TLS ClientHello and then calls `onHello`. It then keeps reading the socket,
- * to notice if the client disconnects.
+ * Waits for a client's TLS ClientHello and then calls `onHello`. Keeps reading the socket
+ * afterwards, to notice if the client disconnects.
  *
- * Call the returned function before the TLS handshake. It stops the reading and pushes all received
- * bytes back into the socket.
+ * The caller must call the returned function before the TLS handshake. That function stops the
+ * reading and pushes all received bytes back into the socket.
  */
 function hear(socket: Socket, onHello: (hello: Buffer) => void): () => void {
   let heard: Buffer = Buffer.alloc(0)
