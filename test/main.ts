@@ -61,8 +61,9 @@ const E2E_COMMANDS = [
 /** Exit status of `deploy/packages.sh` if commands are missing and the system has no apt-get. */
 const NO_APT_STATUS = 2
 /**
- * Runs its arguments at the lowest priority, and ends them if this process ends. Linux shares the
- * processors between sessions first (autogroups), so the session needs a low priority too.
+ * A shell script that runs a command at the lowest priority, and kills the command if this process
+ * exits. Linux first divides CPU time among sessions (autogroups), so the script lowers its
+ * session's priority too.
  */
 const WHEN_IDLE =
   '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec setpriv --pdeathsig KILL nice -n 19 "$@"'
@@ -101,8 +102,8 @@ function runProject(name: string): Count {
 }
 
 /**
- * Runs the simulator, and prints its output when it has finished. With `isIdle`, it gets only the
- * processor time that other programs leave unused, which requires Linux.
+ * Runs the simulator, and prints its output when it has finished. With `isIdle`, the simulator gets
+ * only the CPU time that other programs leave unused. This option requires Linux.
  */
 async function runSimulator(isIdle: boolean): Promise<Count> {
   const log = join(REPORTS, 'sim.log')
@@ -129,7 +130,10 @@ async function runSimulator(isIdle: boolean): Promise<Count> {
   }
 }
 
-/** Runs the end-to-end tests if possible. The simulator uses the time in which they wait. */
+/**
+ * Runs the end-to-end tests, if possible, and the simulator. The simulator runs at the same time
+ * and uses the CPU while those tests are waiting.
+ */
 async function runE2eAndSimulator(): Promise<readonly Count[]> {
   const why = findObstacle()
   if (why !== undefined) {

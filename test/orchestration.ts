@@ -84,8 +84,9 @@ export function changedTasks(tasks: readonly string[]): Changed {
 }
 
 /**
- * Runs a new control loop over all objects, for as many rounds as it needs, and returns the changes
- * that it proposes. The changes are not applied, so every round sees the same state.
+ * Runs a new control loop over all objects until the loop needs no more iterations. Returns the
+ * changes that the loop proposes. The changes are not applied, so every iteration sees the same
+ * state.
  */
 export function lookAtAll(reconcile: Reconcile, view: View, now = 1_000): Outcome {
   const random = newSeededRandom('look')

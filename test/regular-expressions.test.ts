@@ -63,8 +63,8 @@ const SAMPLES: Readonly<Record<string, string>> = {
 }
 
 /**
- * Returns a short string that makes the expression too slow when repeated many times, or undefined
- * if there is none.
+ * Returns a short string whose repetition makes the regular expression too slow, or undefined if
+ * there is none.
  */
 function findSlowPiece({ pattern, flags }: Found): string | undefined {
   if (!/[*+]|\{\d+,/.test(pattern)) return undefined

@@ -114,8 +114,8 @@ const NODE_MODULES_ALLOWED = [
  */
 const SPAWN_ALLOWED = [
   'node/keeper/',
-  // This file may spawn a process, because it does so on a separate thread and does not block the
-  // event loop.
+  // This file is allowed to spawn a process, because it does so on a separate thread and does not
+  // block the event loop.
   'node/log-shipping/unix-datagrams.ts',
   'cli/',
   'test/',

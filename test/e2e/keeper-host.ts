@@ -18,7 +18,10 @@ export type TestHost = {
   readonly paths: HostPaths
   readonly keeper: KeeperClient
   restartContainerd(): Promise<void>
-  /** Removes everything that this test host created on the machine. Remove its containers first. */
+  /**
+   * Removes everything that this test host created on the machine. The caller must remove the
+   * host's containers first.
+   */
   close(): Promise<void>
 }
 

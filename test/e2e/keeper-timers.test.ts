@@ -1,6 +1,7 @@
 /**
- * Tests a real keeper's periodic work: rotating containerd's log, and exiting when it is no longer
- * needed. The test shortens the keeper's intervals and advances its clock.
+ * Tests the periodic work of a real keeper, the daemon's helper process. The keeper rotates
+ * containerd's log, and exits when it is no longer needed. The test shortens the keeper's intervals
+ * and advances its clock.
  */
 import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'

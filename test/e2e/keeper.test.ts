@@ -61,8 +61,9 @@ const INTERNET_ADDRESS = '198.51.100.1'
  */
 const KILLS = 4
 /**
- * How long the keeper may be down after a kill, and how long a task's write may block meanwhile.
- * Both usually take under a second, but a busy machine is slower.
+ * The time limit for the keeper (the process that stores container output) to come back after a
+ * kill. The same limit applies to a task's write that blocks meanwhile. Both usually take under a
+ * second, but a busy machine is slower.
  */
 const OUTAGE_MAX_MS = 2_000
 

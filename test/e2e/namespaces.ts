@@ -156,8 +156,8 @@ function start(namespace: string, script: string): Promise<ChildProcess> {
 }
 
 /**
- * Starts a program and waits until it prints that it is ready. It runs until `endServers` is
- * called.
+ * Starts a program and waits until the program prints `ready`. The program runs until `endServers`
+ * is called.
  */
 export async function startIn(
   namespace: string,

@@ -303,7 +303,7 @@ test('an ingress port leads to tasks on all nodes, from any node', async () => {
   ip('-n', first.namespace, 'address', 'replace', 'fd99::1/64', 'dev', 'eth0', 'nodad')
   ip('-n', OUTSIDE, 'address', 'replace', 'fd99::77/64', 'dev', 'br0', 'nodad')
   expect(await spread(OUTSIDE, 'fd99::1', 8_080)).toEqual(atFirst)
-  // An external client's address may fall within the overlay network's subnet.
+  // Test an external client whose address falls within the overlay network's subnet.
   ip('-n', OUTSIDE, 'address', 'add', '10.9.0.77/32', 'dev', 'lo')
   ip('-n', first.namespace, 'route', 'add', '10.9.0.77', 'via', OUTSIDE_ADDRESS)
   expect(await spread(OUTSIDE, first.address, 8_080, '10.9.0.77')).toEqual(atFirst)

@@ -1,7 +1,7 @@
 /**
- * Tests a node that suddenly stops responding. Calls through the other nodes may fail only briefly,
- * so those nodes must detect the failure themselves, long before the managers mark the node as
- * down.
+ * Tests a node that suddenly stops responding. Calls through the other nodes are allowed to fail
+ * only briefly. Those nodes must therefore detect the failure themselves, long before the managers
+ * mark the node as down.
  */
 import { get } from 'node:http'
 import { afterAll, beforeAll, expect, test } from 'vitest'

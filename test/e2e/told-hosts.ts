@@ -101,7 +101,8 @@ async function openHost(
 }
 
 /**
- * Removes the hosts' networks and stops their keeper processes. The hosts' state directory is kept.
+ * Removes the hosts' networks and stops their helper processes (keepers). The hosts' state
+ * directory is not removed.
  */
 export async function closeHosts(net: Net, hosts: readonly ToldHost[]): Promise<void> {
   for (const { host, keeper } of hosts) {

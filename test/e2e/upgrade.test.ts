@@ -67,8 +67,8 @@ test('during an upgrade nothing is written that the older version cannot read', 
 })
 
 test('new fields pass through the older version', async () => {
-  // Make the third host the leader, because it still runs the older version. Restart any other
-  // leader until the third host wins an election.
+  // Make the third host the leader, because it still runs the older version. To do so, keep
+  // restarting the current leader until the third host wins an election.
   for (let leader = await cluster.leader(third); leader !== third; ) {
     await change(leader, newer)
     leader = await cluster.leader(third)

@@ -75,8 +75,9 @@ test('a single manager renews its own certificate after it has expired', async (
     new X509Certificate(
       readFileSync(join(manager.stateDirectory, 'identity', 'node.pem')),
     ).validToDate.getTime()
-  // The manager's clock goes back by 12 hours, so a new certificate for one hour has already
-  // expired. The trial certificates of a root rotation last a day, so the rotation can begin.
+  // Set the manager's clock back by 12 hours. A new certificate that is valid for one hour has then
+  // already expired in real time. A root rotation can still begin: it first tests the new root with
+  // trial certificates, and those are valid for a day.
   setWallClock(manager, -12 * HOUR_MS)
   const readClock = async (): Promise<number> =>
     Date.parse(String(asJson(await cluster.call(manager, 'GET', '/info'))['SystemTime']))

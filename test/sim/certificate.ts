@@ -8,7 +8,7 @@ import { signingRoot, trustedRoots } from '../../manager/model/root-ca.ts'
 import { emptyRootCa, type RootCa } from '../../proto/gen/objects.ts'
 
 export type SimCertificate = CertificateClaims & {
-  /** The root that signed this certificate, plus any older root that cross-signed that root. */
+  /** The root CA that signed this certificate, plus any older root that cross-signed this CA. */
   readonly signers: readonly string[]
   /** The root certificates that this node trusts, as last received from the managers. */
   readonly roots: string

@@ -54,8 +54,8 @@ function settle(world: World, workload: Workload, limitMs: number): void {
   const strangers = new StrangerWatch(world)
   let missing: string | undefined = 'L6: not checked yet'
   while (world.violations.length === 0 && world.schedule.nowMs < untilMs) {
-    // A request from the fault phase, such as a drain, may still commit late, so reset all nodes to
-    // active on each pass.
+    // A request from the fault phase, such as a drain, might still be committed late. So reset all
+    // nodes to active on each pass.
     workload.settle()
     strangers.look()
     world.run(world.schedule.nowMs + QUIET_STEP_MS)
@@ -145,8 +145,8 @@ function findWrongContainer(world: World, view: View, host: SimNode): string | u
 }
 
 /**
- * Checks that each running task has a container (rule L2). Skips nodes that are down or have no
- * host.
+ * Checks that each running task has a container (rule L2). Skips nodes that stay broken after the
+ * fault phase, and nodes that have no host.
  */
 function findLostTask(world: World, view: View): string | undefined {
   const isThere = (nodeId: string): boolean => isHealed(world, nodeId) && world.nodes.has(nodeId)

@@ -228,8 +228,9 @@ test.for(SEEDS)(
     until(world, () => world.findLeader() === survivor)
     watchOverRest(world, 1, gone)
 
-    // Twice, promote the node again before it notices that it was demoted. The first demotion
-    // happened before the quorum was lost. The simulated operator makes the second one.
+    // The node is demoted twice, and each time the test promotes it again before it notices. The
+    // first demotion happened above, before the quorum was lost. The simulated operator performs
+    // the second demotion.
     setRole(world, id, { role: 'manager' })
     until(world, () => stored()?.spec?.role === 'manager')
     world.network.heal()

@@ -66,7 +66,7 @@ test.for([1, 2, 3])(
     const refused = said()
     until(world, () => worker.agent?.status().session === 'running')
     // The clone, a second host with the same identity, tries repeatedly to take over the node's
-    // session. The original host must keep it.
+    // session. The original host must keep the session.
     const lostMs = runWhile(world, 20_000, () => worker.agent?.status().session === 'running')
     clone.crash('none')
     world.run(world.schedule.nowMs + 30_000)

@@ -20,7 +20,7 @@ import { runSolo, type SoloOutcome } from './solo/solo.ts'
 
 const TWICE_EVERY = 10
 /**
- * A range with at least this many seeds must cover every required fault class. Smaller ranges may
+ * A range with at least this many seeds must cover every required fault class. Smaller ranges might
  * miss one by chance.
  */
 const COVERAGE_SEEDS_MIN = 100

@@ -169,7 +169,8 @@ test("a manager's agent also finds managers that only its own log names", () => 
   breakAgain()
   world.join('m4', 'manager')
   until(world, () => node.manager?.status().members.length === 4)
-  // Cut the node off from all managers that its agent has heard about in a session.
+  // Cut the node off from every manager that its agent learned about through a session. Only the
+  // new manager, m4, stays reachable.
   for (const other of others) {
     world.network.cut(node.id, other.id)
     world.network.cut(other.id, node.id)

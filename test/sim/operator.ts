@@ -61,8 +61,8 @@ export function bringIn(world: World, role: NodeRole): SimNode | undefined {
 }
 
 /**
- * Retries a role change until the node has the role, the node is removed, or the role is no longer
- * wanted.
+ * Retries a role change until the node has the role, the node is removed, or the `isWanted`
+ * callback returns false.
  */
 export function setRole(
   world: World,

@@ -47,8 +47,8 @@ type Underway = {
   readonly carryOut: () => OperationResult
   readonly done: (result: OperationResult) => void
   /**
-   * Whether a runtime hang delayed the operation. If so, the runtime may or may not have started
-   * it.
+   * Whether a runtime hang delayed the operation. If so, it is unknown whether the runtime has
+   * started the operation.
    */
   isHeld: boolean
 }
@@ -249,8 +249,8 @@ export class SimRuntime {
   }
 
   /**
-   * Allows a task to start a second time. Called just before the agent forgets a task whose
-   * assignment the managers lost, because they may assign the task again.
+   * Allows a task to start a second time. Called just before the agent forgets a task because the
+   * managers lost its assignment. The managers might assign that task again.
    */
   startLost(taskId: string): void {
     this.#started.delete(taskId)
@@ -346,8 +346,8 @@ export class SimRuntime {
 
   /**
    * Replaces the host's containers with an older copy, as if the machine had been restored from a
-   * backup. A task that started after the backup may start a second time, unless `isStartKnown`
-   * says that the managers know it started.
+   * backup. A task that started after the backup is allowed to start a second time. The exception
+   * is a task for which `isStartKnown` returns true, because the managers know that it started.
    */
   restoreContainers(copy: ContainersCopy, isStartKnown: (taskId: string) => boolean): void {
     this.#containers = new Map([...copy].map(([taskId, container]) => [taskId, { ...container }]))

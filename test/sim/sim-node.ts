@@ -462,8 +462,8 @@ export class SimNode {
 
   restoreContainers(copy: ContainersCopy): void {
     const { tasks } = this.#world.checkers.reference.view()
-    // If the managers have already removed a task, assume that they know it started. Starting it
-    // again is then reported as a violation.
+    // If the managers have already removed a task, assume that they knew the task had started.
+    // Starting the task again is then reported as a violation.
     const isStartKnown = (taskId: string): boolean =>
       TaskStateNumber[tasks.get(taskId)?.status?.state ?? 'remove'] >= TaskStateNumber.starting
     this.runtime.restoreContainers(copy, isStartKnown)
@@ -781,7 +781,7 @@ export class SimNode {
     return true
   }
 
-  /** Passes the Raft member list from the manager to the agent, and saves it. */
+  /** Passes the Raft member list from the manager to the agent, and saves the list. */
   #tellMembers({ agent, manager }: Daemon): void {
     const members = manager?.status().members ?? []
     this.heardOf.told(members)

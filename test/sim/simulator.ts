@@ -109,8 +109,8 @@ function form(world: World): void {
 }
 
 /**
- * Runs faults and clients for the planned duration, and extends it if there were too few operations
- * or faults.
+ * Injects faults and sends client requests for the planned duration. This phase is extended if
+ * there were too few requests or faults.
  */
 function play(world: World, workload: Workload, chaos: Chaos): void {
   const random = world.random.split('play')
@@ -146,8 +146,8 @@ function play(world: World, workload: Workload, chaos: Chaos): void {
 
 /**
  * Chooses which nodes will recover after the faults (`world.core`). If no valid choice exists yet,
- * it waits for one, without starting new faults or requests. If the wait times out, all nodes will
- * recover.
+ * the simulation continues without new faults or requests until there is one. If this wait times
+ * out, all nodes will recover.
  */
 function findCore(world: World): void {
   const random = world.random.split('core of nodes')

@@ -7,8 +7,8 @@ import type { SimNode } from './sim-node.ts'
 import type { World } from './world.ts'
 
 /**
- * If two different snapshots are sent to the same member within this time, the fault coverage
- * counts them as back-to-back snapshots.
+ * If two different snapshots are sent to the same member within this time, the coverage statistics
+ * count them as back-to-back snapshots.
  */
 const SHORTLY_MS = 5_000
 

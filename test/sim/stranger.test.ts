@@ -10,7 +10,10 @@ import { setRole } from './operator.ts'
 import { StrangerWatch } from './stranger.ts'
 import type { World } from './world.ts'
 
-/** Replaces the managers while the worker w1 is down: adds `m4` and keeps only those in `kept`. */
+/**
+ * Replaces the managers while the worker w1 is down. It adds `m4`, and demotes all other managers
+ * except those in `kept`.
+ */
 function replaceManagers(world: World, kept: readonly string[] = []): void {
   world.nodes.get('w1')?.crash('all')
   const before = world.listManagers().filter(({ id }) => ![...kept, 'm4'].includes(id))

@@ -13,8 +13,8 @@ import type { World } from './world.ts'
 
 /**
  * How long the simulated operator waits before making a stranded host rejoin the cluster. A host is
- * stranded if it knows none of the current managers. Waiting may be enough, because a node that the
- * host knows may become a manager.
+ * stranded if it knows none of the current managers. The wait can solve the problem, because a node
+ * that the host knows might become a manager.
  */
 const STRANGE_MS = 30_000
 
@@ -65,8 +65,8 @@ export class HeardOf {
 }
 
 /**
- * Simulates an operator who finds strangers (hosts that know none of the current managers), removes
- * them and has them rejoin. Call `look` every few seconds.
+ * Simulates an operator who looks for hosts that know none of the current managers. The operator
+ * removes these hosts and has them rejoin. The caller must call `look` every few seconds.
  */
 export class StrangerWatch {
   #world: World

@@ -91,8 +91,8 @@ export class Threads {
   }
 
   /**
-   * Called when the manager shuts down but its process keeps running. Flushes the batched messages
-   * to other managers.
+   * Called when the manager shuts down but its process keeps running. Sends any buffered messages
+   * to the other managers.
    */
   close(): void {
     this.#transmit(this.#coalescer.flush())

@@ -185,8 +185,8 @@ export class Workload {
   // The following methods send requests about services.
 
   /**
-   * Creates a service. It usually picks a free name, which a removed service may have had.
-   * Sometimes it picks a name that is in use, and the request must then fail.
+   * Creates a service. The name is usually free, although a removed service might have used it
+   * before. Sometimes the name is in use, and the request must then fail.
    */
   #createService({ at, view }: Turn): void {
     const isFree = (name: string): boolean => [...view.services.by('name', name)].length === 0

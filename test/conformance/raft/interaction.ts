@@ -56,7 +56,8 @@ export function newInteraction(): (next: Case) => string {
 }
 
 /**
- * Runs one command. If it fails with an error that etcd would also report, returns the error text.
+ * Runs one command. If the command fails with an error that etcd would also report, returns the
+ * error text.
  */
 function run(environment: Environment, next: Case): string | undefined {
   switch (next.command) {

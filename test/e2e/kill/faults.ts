@@ -113,8 +113,8 @@ async function pauseLeader(world: World): Promise<string> {
   const { clients, leader } = world
   const longerMs = drawMs(world, 0, 3_000)
   const stoppedMs = performance.now()
-  // Up to 20 writes may be in flight when the leader is paused, and they may still be acknowledged.
-  // So once more than 20 writes are acknowledged, there must be a new leader.
+  // At most 20 writes can be in flight when the leader is paused, and these might still be
+  // acknowledged. So once more than 20 writes are acknowledged, there must be a new leader.
   const enough = clients.writes + 20
   kill(leader.pid, 'SIGSTOP')
   try {

@@ -21,8 +21,8 @@ import { CLOCK_ENVIRONMENT } from './wall-clock.ts'
 const MANAGERS = 3
 const SETTLE_MS = 90_000
 /**
- * How many acknowledged writes a round waits for before its fault, and again after it. This ensures
- * that every round has writes that could be lost.
+ * How many writes must be acknowledged before each fault is injected, and again after the fault.
+ * This ensures that every test round has writes that could be lost.
  */
 const WRITES_AROUND = 20
 /** How many characters of each daemon's log tail to print if the cluster does not recover. */

@@ -42,8 +42,9 @@ export class AgentDiskChecker {
   }
 
   /**
-   * Checks that the agent saved the reason for a container operation before running it. If its disk
-   * is full, the agent may stop any task and remove any started task without saving first.
+   * Checks that the agent saved the reason for a container operation before running the operation.
+   * If the agent's disk is full, it is allowed to stop any task and remove any started task without
+   * saving first.
    *
    * `hasRun` says whether the host has started the container. An agent that lost its saved state
    * can still find this out by inspecting the container.

@@ -87,8 +87,8 @@ function* checkService(
 
 /**
  * Whether the cluster lacked the resources to run the slot's new task alongside the old one. The
- * checker also assumes so if one log entry stops the old task and creates the new one on the same
- * node.
+ * checker also assumes a lack of resources if one log entry stops the old task and creates the new
+ * task on the same node.
  */
 function isCrowded({ before, after }: Pick<Step, 'before' | 'after'>, slot: string): boolean {
   const ended = [...before.tasks.by('slot', slot)].filter(runs)
@@ -101,9 +101,9 @@ function isCrowded({ before, after }: Pick<Step, 'before' | 'after'>, slot: stri
 }
 
 /**
- * Counts the slots that have no running task both before and after the log entry. Slots in `taken`
- * are excluded. So are slots that the entry removed and recreated by scaling the service down and
- * up again.
+ * Counts the slots that had no running task before the log entry and still have none after it.
+ * Slots in `taken` are excluded. So are slots that the entry removed and recreated by scaling the
+ * service down and up again.
  */
 function countDown(before: View, after: View, id: string, taken: ReadonlySet<string>): number {
   const then = listDown(before, id)

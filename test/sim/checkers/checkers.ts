@@ -226,8 +226,8 @@ export class Checkers {
       for (const entry of log.entries) if (entry.index > view.index) this.#extend(wordsOf(entry))
     } else this.#goBack(log)
     this.#beginEpoch()
-    // The new Raft group knows only the tasks in the surviving manager's log. It cannot wait for
-    // the containers of other tasks to stop, so the checks must allow for that.
+    // The new Raft group knows only the tasks in the surviving manager's log. So it cannot wait for
+    // the containers of any other tasks to stop, and the checks must not expect it to.
     const { tasks } = this.#reference.view()
     for (const { runtime } of this.#world.nodes.values()) {
       const running = runtime.listRunning()

@@ -1,11 +1,11 @@
 /**
  * Checks how the managers treat tasks on nodes that are down (docs/disconnect.md). A task counts as
- * lost once its node has been down for as long as the task's spec allows.
+ * lost once its node has been down for a time that the task's spec defines.
  * - D1: a task is not replaced before it is lost.
  * - D2: a lost task is replaced promptly.
  * - D4: when the node returns, the spec decides whether the original task or its replacement
  *   survives.
- * - D5: a task is not shut down while its node may still return in time.
+ * - D5: a task is not shut down while its node still has time to return.
  *
  * The checker has its own copy of the timeouts, so that it can detect a wrong constant in the
  * production code.
@@ -45,8 +45,8 @@ export class DisconnectChecker implements StepChecker {
 }
 
 /**
- * Returns when the task counts as lost, in cluster time. Returns undefined if its node is drained
- * or is not down.
+ * Returns the cluster time from which the task counts as lost. Returns undefined if the task's node
+ * is drained or is not down.
  */
 function findLostMs(view: View, task: Task): number | undefined {
   const node = view.nodes.get(task.nodeId)
@@ -56,8 +56,8 @@ function findLostMs(view: View, task: Task): number | undefined {
 }
 
 /**
- * Checks that a task is not replaced until its node has been down for as long as the task's spec
- * allows (rule D1).
+ * Checks that a task on a down node is not replaced too early (rule D1). The task's spec says how
+ * long the node must be down first.
  */
 function* checkSuccessor({ before, after }: Step, made: Task): Iterable<string> {
   const was = before.tasks.get(made.replaces)
@@ -131,7 +131,7 @@ function mayBeKept(view: View, service: Service, task: Task): boolean {
   )
 }
 
-/** Whether the node is down, but may still return in time to keep its task. */
+/** Whether the node is down, but still has time to return and keep its task. */
 function isInTime(view: View, { status, stateSinceMs }: Node, task: Task): boolean {
   return status?.state === 'down' && view.timeMs < stateSinceMs + keepMsOf(task)
 }

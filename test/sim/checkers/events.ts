@@ -22,13 +22,14 @@ const BYTES_MAX = 48 * 1024
 const EVENTS_WAITING_MAX = 1_000
 const FOLLOWED_MAX = 2
 /**
- * The checker watches two managers at a time. If one of them applies no log entries during this
- * many checks, another manager takes its place. A check runs whenever any manager applies entries.
+ * The checker watches two managers at a time. If one of them applies no log entries for this many
+ * checks, the checker watches another manager instead. A check runs whenever any manager applies
+ * entries.
  */
 const SILENT_MAX = 100
 /**
- * A simulated client reads events from one manager after another. It reads once in this many
- * checks.
+ * A simulated client reads events from one manager after another. This is the number of checks
+ * between two of its reads.
  */
 const ROUNDS_BETWEEN_READS = 40
 

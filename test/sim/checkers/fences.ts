@@ -13,8 +13,8 @@ import { slotOf } from './slots.ts'
 import { isFenced } from './task-facts.ts'
 
 /**
- * How long a daemon that recovers from a failure has to stop overdue containers: the stop grace
- * period plus a margin.
+ * The time limit for a daemon to stop overdue containers after it recovers from a failure. It is
+ * the stop grace period plus a margin.
  */
 const STOP_MAX_MS = 15_000
 /**
@@ -40,9 +40,9 @@ type Contact = {
   readonly sent: Map<number, number>
   isTold: boolean
   /**
-   * When the agent sent its latest heartbeat that got an answer. Until one is answered, this is
-   * when the agent opened the session. This time counts as contact with the managers only after the
-   * agent has received its complete task list.
+   * The send time of the agent's latest answered heartbeat. Until a heartbeat is answered, it is
+   * the time when the agent opened the session. The time counts as contact with the managers only
+   * after the agent has received its complete task list.
    */
   pendingMs: number | undefined
   lastMs: number | undefined
@@ -137,8 +137,9 @@ export class FenceChecker {
   }
 
   /**
-   * Returns whether the agent may stop the task because it has lost contact with the managers. This
-   * applies only to fenced tasks, which must stop after a set time without contact.
+   * Returns whether the agent is allowed to stop the task because the agent has lost contact with
+   * the managers. This applies only to fenced tasks, which must stop after a set time without
+   * contact.
    *
    * The checker forgets the last contact when an agent restarts. It therefore lets a restarted
    * agent stop fenced tasks at any time until the agent reaches a manager.

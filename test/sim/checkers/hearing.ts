@@ -65,8 +65,8 @@ export class HearingChecker {
   }
 
   /**
-   * Records that the manager refused an agent process as a clone (a second host with the same
-   * identity).
+   * Records that the manager refused an agent process because it runs on a clone (a second host
+   * with the same identity).
    */
   refused(agent: { nodeId: string; instance: string }, manager: SimNode): void {
     if (manager === this.#leader) this.#refused.set(agent.nodeId, agent.instance)
@@ -77,9 +77,9 @@ export class HearingChecker {
    */
   turnedDown(nodeId: string, manager: SimNode): string | undefined {
     if (manager !== this.#leader) return undefined
-    // The leader may have been refusing a clone of this node (a second host with the same
-    // identity). Forget that refusal, because the leader may accept the clone once the node is
-    // marked as down.
+    // The leader might have been refusing a clone of this node (a second host with the same
+    // identity). Forget that refusal, because the leader is allowed to accept the clone once the
+    // node is marked as down.
     this.#refused.delete(nodeId)
     const { nowMs } = this.#world.schedule
     const heard = this.#heard.get(nodeId) ?? []

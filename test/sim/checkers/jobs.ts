@@ -15,9 +15,9 @@ import type { Step, StepChecker } from './step.ts'
 import { isWanted, stateOf } from './task-facts.ts'
 
 /**
- * How long the leader may take to shut down the old tasks when a job is rerun. A stalled leader is
- * not to blame for missing this deadline. So a violation also requires that `ENDING_ENTRIES` log
- * entries were written since the rerun.
+ * The time limit for the leader to shut down the old tasks when a job is rerun. A stalled leader
+ * cannot meet this limit. So the checker reports a violation only if `ENDING_ENTRIES` log entries
+ * have also been written since the rerun.
  */
 const ENDING_MS = 5_000
 const ENDING_ENTRIES = 20
@@ -97,8 +97,8 @@ export class JobChecker implements StepChecker {
 }
 
 /**
- * Checks that a task is not started if its slot is completed (rule J2) or it belongs to an earlier
- * run of the job (rule J4).
+ * Checks that a task is not started in a completed slot (rule J2). Also checks that no task from an
+ * earlier run of the job is started (rule J4).
  */
 function* checkLetRun({ before }: Step, task: Task): Iterable<string> {
   const { id, serviceId, jobIteration } = task
@@ -134,8 +134,8 @@ function* checkCounts(view: View, id: string): Iterable<string> {
 }
 
 /**
- * Searches the given cluster states for the task's job. Returns the first version of the job that
- * is in the same run (iteration) as the task.
+ * Looks up the task's job in each of the given cluster states. Returns the first result whose run
+ * number (iteration) equals the task's.
  */
 function findService(views: readonly View[], task: Task): Service | undefined {
   return views

@@ -6,8 +6,9 @@
  * possible configurations. A configuration is an object state plus the pending operations that
  * already took effect. Operations are ordered only when a response requires it.
  *
- * Equal configurations are merged. If two differ only in that one applied extra unanswered
- * operations, that one is dropped. The other can still apply those operations later, or never.
+ * Equal configurations are merged. Configuration B is also dropped if it equals configuration A,
+ * except that B has applied additional unanswered operations. Nothing is lost, because A can still
+ * apply those operations later.
  */
 export type Operation<S extends string> = {
   readonly invokedAt: number
@@ -79,9 +80,10 @@ export function judge<S extends string>(
 }
 
 /**
- * Processes the response to `operations[wanted]`, which must have taken effect by now. Returns the
- * configurations in which it has, or undefined if there are too many to search. A configuration is
- * a possible state of the object, plus the pending operations that led to that state.
+ * Processes the response to `operations[wanted]`. That operation must have taken effect by now.
+ * Returns the configurations in which it has taken effect, or undefined if there are too many to
+ * search. A configuration is a possible state of the object, plus the pending operations that led
+ * to that state.
  */
 function demand<S extends string>(
   wanted: number,
@@ -150,8 +152,9 @@ function after<S extends string>(
 class Least<S extends string> {
   size = 0
   /**
-   * Groups the search configurations by their `early` and `state` fields. For each configuration,
-   * it stores the `lost` field: the unanswered operations that are assumed to have taken effect.
+   * Holds the search configurations, grouped by their `early` and `state` fields. Each group lists
+   * the `lost` field of its configurations. `lost` contains the unanswered operations that are
+   * assumed to have taken effect.
    */
   #lost = new Map<string, (readonly number[])[]>()
 

@@ -38,8 +38,8 @@ export class LogEnds {
   /**
    * Whether the disk has stored enough for the node to acknowledge log entry `index` in `term`. One
    * of these must be true:
-   * - The log reached `index` after the last write in that term.
-   * - The log reaches `index` now, and the stored term is at least `term`.
+   * - When the last write in `term` was synced, the log's last index was at least `index`.
+   * - The log's last index is now at least `index`, and the stored term is at least `term`.
    */
   reached(term: number, index: number): boolean {
     const isNow = term <= this.#term && index <= this.#index

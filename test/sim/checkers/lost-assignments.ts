@@ -39,9 +39,9 @@ export class LostAssignments implements StepChecker {
   }
 
   /**
-   * Whether the agent may stop the task because the task's assignment was lost in a quorum loss. It
-   * may do so until it receives a task list with the new assignment. `index` is the log index of
-   * the agent's latest task list.
+   * Whether the agent is allowed to stop the task because the task's assignment was lost in a
+   * quorum loss. This is allowed until the agent receives a task list with the new assignment.
+   * `index` is the log index of the agent's latest task list.
    */
   isLost(taskId: string, { index }: Pick<AssignmentMark, 'index'>): boolean {
     const assignedAt = this.#assignedAt.get(taskId)

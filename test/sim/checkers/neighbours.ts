@@ -40,8 +40,8 @@ function* checkFar(view: View, task: Task): Iterable<string> {
 
 /**
  * Checks that a task with an affinity was placed on a node that has a task of the target service.
- * The check is skipped if the same log entry changed any task of the target service. That task may
- * have been on the node when the placement was decided.
+ * The check is skipped if the same log entry changed any task of the target service. The changed
+ * task might still have been on the node when the scheduler chose that node.
  */
 function* checkNear({ before, after, tasks }: Step, task: Task): Iterable<string> {
   for (const { service, isAnti } of task.spec?.placement?.affinities ?? []) {
@@ -58,8 +58,8 @@ function* checkNear({ before, after, tasks }: Step, task: Task): Iterable<string
 }
 
 /**
- * Whether the task's own affinities, and those of the tasks already on the node, allow placing it
- * there.
+ * Whether the task can be placed on the node without violating its own affinities or those of the
+ * tasks already there.
  */
 export function mayBeBeside(view: View, task: Task, nodeId: string): boolean {
   const { affinities = [] } = task.spec?.placement ?? {}

@@ -67,8 +67,8 @@ function listHeld(view: View, table: string, id: string): readonly NetworkAddres
 }
 
 /**
- * Whether the task's network interfaces may still exist on its node. They may exist until the
- * task's agent reports that the task has ended.
+ * Whether the task's network interfaces might still exist on its node. They are certainly gone only
+ * once the task's agent reports that the task has ended.
  */
 function mayBeThere(task: Task): boolean {
   const isManagersWord =
@@ -185,7 +185,7 @@ function isReachable(view: View, nodeId: string): boolean {
   return (view.nodes.get(nodeId)?.status?.addr ?? '') !== ''
 }
 
-/** Whether the task is assigned to a node and may still run there. */
+/** Whether the task is assigned to a node and might still be running there. */
 function isThere(task: Task): boolean {
   return TaskStateNumber[stateOf(task)] >= TaskStateNumber.assigned && mayBeThere(task)
 }

@@ -99,9 +99,9 @@ function isSame({ kind }: Register, label: string, creation: string): boolean {
 }
 
 /**
- * Whether the recorded refusal is valid if the object held the write identified by `label`. A
- * version conflict is always valid for services and nodes, because the cluster also updates them on
- * its own.
+ * Whether the request could have been refused while the object's latest write was the one
+ * identified by `label`. A version conflict is always possible for services and nodes, because the
+ * cluster also updates them on its own.
  */
 function isRefusalPossible(
   register: Register,

@@ -55,8 +55,8 @@ type Report = {
 }
 
 /**
- * Records that the current leader refuses an agent process as a clone (a second host with the same
- * identity).
+ * A record that the current leader refuses an agent process because it runs on a clone (a second
+ * host with the same identity).
  */
 type Refusal = {
   readonly instance: string
@@ -218,9 +218,9 @@ export class ReporterChecker {
     const { term, leaderId } = held.manager.manager?.status() ?? { term: 0, leaderId: 0 }
     const isPresent = this.#leader?.term === term && this.#leader.node.raftId === leaderId
     if (heardMs === undefined || !isPresent) return
-    // A clone is a second host with the same node identity. The leader must refuse it until
-    // `certainMs`, but may accept it afterward. So stop tracking the refusal once that time has
-    // passed.
+    // A clone is a second host with the same node identity. The leader must refuse the clone until
+    // `certainMs`, and is free to accept it afterward. So stop tracking the refusal once that time
+    // has passed.
     if (this.#world.schedule.nowMs > refusal.certainMs) this.#refusals.delete(held.node.id)
     else refusal.certainMs = Math.max(refusal.certainMs, heardMs + REFUSED_MS)
   }

@@ -23,8 +23,8 @@ import {
 } from './task-facts.ts'
 
 /**
- * How long a new task must wait for the old task in its slot if the old task is never reported as
- * ended. The wait begins with the stop request.
+ * How long a new task must wait for the old task in its slot to stop. The limit applies if the old
+ * task is never reported as ended. The wait begins when the old task is told to stop.
  */
 const STOP_WAIT_MS = 60_000
 const STOP_GRACE_MS = 10_000
@@ -32,8 +32,7 @@ const STOP_MARGIN_MS = 10_000
 
 export class SlotChecker implements StepChecker {
   /**
-   * How many slots the update of each service was replacing after the last log entry, by service
-   * id.
+   * Maps each service id to the number of slots that were being updated after the last log entry.
    */
   readonly #taken: Map<string, number> = new Map()
   /**
@@ -68,8 +67,8 @@ export class SlotChecker implements StepChecker {
     }
     const before = this.#taken.get(id) ?? 0
     const now = this.#countTaken(view, service)
-    // Save the count for the next check, and add the tasks that are waiting for a node. The next
-    // log entry may place all of them, which legitimately raises the number of slots being
+    // Save the count for the next check, plus the number of tasks that are waiting for a node. The
+    // next log entry might place all of them, which legitimately raises the number of slots being
     // replaced.
     this.#taken.set(id, now + countWaiting(view, id))
     const { parallelism = 1, order = 'stop-first' } = configOf(service) ?? {}
@@ -78,11 +77,11 @@ export class SlotChecker implements StepChecker {
   }
 
   /**
-   * Returns how many slots the update is replacing. A slot counts until its new task has run or
-   * failed. It does not count if that task fits on no node.
+   * Returns how many slots the update is replacing. A slot counts until its new task has started
+   * running or has failed. A slot does not count if its new task fits on no node.
    *
-   * A slot that is being replaced has either no running task or two tasks. The parallelism limits
-   * these two groups separately, so the result is the size of the larger group.
+   * During a replacement, a slot has either no running task or two tasks. The update's parallelism
+   * limits these two groups of slots separately, so the result is the size of the larger group.
    */
   #countTaken(view: View, service: Service): number {
     const down = new Set<string>()
@@ -154,8 +153,8 @@ function isTaker({ before, after }: Step, was: Task | undefined, task: Task): bo
 }
 
 /**
- * Whether the task merely takes the place of another new task that never ran. An update must have
- * created that other task, in the same slot and with the current spec.
+ * Whether the task merely takes the place of an earlier replacement task that never ran. The
+ * earlier task counts only if an update created it in the same slot and with the current spec.
  */
 function standsIn({ before, after }: Pick<Step, 'before' | 'after'>, task: Task): boolean {
   const service = after.services.get(task.serviceId)
@@ -184,8 +183,8 @@ export function mustLeave(view: View, task: Task): boolean {
 }
 
 /**
- * Whether the log entry sets the task's desired state to `running`, either for a new task or for
- * one that was held back.
+ * Whether the log entry sets the task's desired state to `running`. The task is either new or had
+ * another desired state before.
  */
 function isLetRun(task: TaskStep): task is TaskStep & { readonly after: Task } {
   const { before, after } = task
@@ -193,10 +192,13 @@ function isLetRun(task: TaskStep): task is TaskStep & { readonly after: Task } {
 }
 
 /**
- * Checks a task that the managers have just allowed to run. All other tasks of its slot must have
- * stopped, with two exceptions:
+ * Checks a task that the managers have just allowed to run. The other tasks of its slot must have
+ * stopped. The main exceptions are:
  * - The update order is `start-first`.
  * - The other task has to leave its node.
+ * - The other task's node is down or was removed.
+ *
+ * These exceptions do not apply if the other task is fenced (must never run twice).
  */
 function* checkLetRun({ before, after }: Step, task: Task): Iterable<string> {
   // With `start-first`, a new task may overlap with the old task in its slot, and with tasks that

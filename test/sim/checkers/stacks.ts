@@ -26,9 +26,9 @@ export class StackChecker implements StepChecker {
   /** The images whose migration has completed. */
   readonly #migrated = new Set<string>()
   /**
-   * The images whose migration job must never run again, because it reported success before it was
-   * rerun. A success that an unreachable node reports after the rerun does not count. A user may
-   * have redeployed by then, unaware of the success.
+   * The images whose migration job must never run again, because the job has reported success. A
+   * success counts only if it is reported before the job is rerun. An unreachable node can report
+   * it later, and by then a user might have redeployed without knowing of the success.
    */
   readonly #confirmed = new Set<string>()
   /** The images restored by a rollback. The start order rules do not apply to them. */

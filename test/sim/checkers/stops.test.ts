@@ -1,4 +1,4 @@
-/** Tests when an agent may stop a container, depending on the committed state. */
+/** Tests which committed states allow an agent to stop a container. */
 import { expect, test } from 'vitest'
 import { Store } from '../../../manager/store/store.ts'
 import type { View } from '../../../manager/store/view.ts'

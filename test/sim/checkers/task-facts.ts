@@ -46,8 +46,9 @@ export function isFenced(task: Task): boolean {
 }
 
 /**
- * Returns how long the task's node may be down before the task can no longer take its slot back
- * from a replacement, in milliseconds. Returns 0 if the task can never take its slot back.
+ * Returns the time limit, in milliseconds, for the task's node to return from an outage. Within
+ * this limit, the task can take its slot back from a replacement. Returns 0 if the task can never
+ * take its slot back.
  */
 export function keepMsOf({ spec, jobIteration }: Task): number {
   const { disconnect } = spec ?? {}
@@ -56,8 +57,9 @@ export function keepMsOf({ spec, jobIteration }: Task): number {
 }
 
 /**
- * Returns how long after its node is marked as down a fenced task is guaranteed to have stopped, in
- * milliseconds. A task is fenced if its agent must stop it after losing contact with the managers.
+ * Returns the time, in milliseconds, within which a fenced task is guaranteed to stop. The time
+ * starts when the task's node is marked as down. A task is fenced if its agent must stop it after
+ * losing contact with the managers.
  */
 export function fenceMsOf({ spec }: Task): number {
   const graceMs = spec?.container?.stopGraceMs ?? 10_000
@@ -75,8 +77,8 @@ export function isUpToDate(task: Task, service: Service): boolean {
 }
 
 /**
- * Whether the task was replaced because its node went down, but may still come back if the node
- * returns.
+ * Whether the task was replaced because its node went down, but can still take its slot back if the
+ * node returns.
  */
 export function isMissing(task: Task): boolean {
   return task.lostClusterMs > 0 && isWanted(task)

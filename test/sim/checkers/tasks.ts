@@ -199,8 +199,9 @@ function* checkPorts(before: Task, after: Task): Iterable<string> {
 }
 
 /**
- * Whether the managers may mark the task as orphaned and stop waiting for it to end. This requires
- * that its node was removed or has been down long enough.
+ * Whether the managers are allowed to mark the task as orphaned and stop waiting for it to end.
+ * They are if the task's node was removed. They also are if the node is down and the task's desired
+ * state was set at least `ORPHAN_MS` ago.
  */
 function mayBeOrphaned({ before, after }: Step, task: Task): boolean {
   const isLost = (view: Step['after']): boolean => {

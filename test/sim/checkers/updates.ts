@@ -21,8 +21,8 @@ import { hasEnded, isUpToDate, isWanted, stateOf } from './task-facts.ts'
 /** How long an update monitors its new tasks if the service has no update config. */
 const MONITOR_MS = 5_000
 /**
- * The margin by which an update's monitor period must exceed its delay between tasks. If the
- * configured period is too short, the update uses the delay plus this margin instead.
+ * If an update's monitor period is too short for its delay between tasks, the update monitors for
+ * the delay plus this margin instead.
  */
 const MARGIN_MS = 1_000
 
@@ -34,8 +34,8 @@ type State = UpdateStatus['state'] | 'none'
  */
 const FROM: Readonly<Record<State, readonly State[]>> = {
   none: [],
-  // A completed update restarts if tasks with an old spec turn up later, for example because their
-  // node was paused during the update.
+  // A completed update restarts if tasks with an old spec turn up later. This happens, for example,
+  // if their node was paused during the update.
   updating: ['none', 'completed', 'rollback-completed'],
   paused: ['none', 'updating', 'completed', 'rollback-completed'],
   completed: ['updating'],
@@ -89,8 +89,9 @@ function* checkStatus(before: Service, after: Service): Iterable<string> {
 }
 
 /**
- * Whether the update may have reached the new state `is` by way of `rollback-completed`. Both
- * transitions can happen in one log entry, and the checker then sees only the final state.
+ * Whether the update might have passed through `rollback-completed` on its way to the new state,
+ * the parameter `is`. Both transitions can happen in one log entry, and the checker then sees only
+ * the final state.
  */
 function isByCompletion(before: Service, is: State): boolean {
   const hasConverged = (before.updateStatus?.convergedClusterMs ?? 0) > 0
@@ -164,8 +165,8 @@ function* checkCounted({ before, after }: Step, { before: was, after: task }: Ta
 }
 
 /**
- * Whether a global service still needs its task on the node. The node must accept tasks and satisfy
- * the constraints.
+ * Whether a global service still needs its task on the node. It does if the node accepts tasks and
+ * satisfies the service's constraints.
  */
 function isToRun(view: View, { nodeId, serviceId }: Task): boolean {
   const node = view.nodes.get(nodeId)
@@ -174,8 +175,8 @@ function isToRun(view: View, { nodeId, serviceId }: Task): boolean {
 }
 
 /**
- * Whether a manager may have told the task to stop before the task ended. If the stop request and
- * the task's end are in the same log entry, either may have come first.
+ * Whether it is possible that a manager told the task to stop before the task ended. If one log
+ * entry contains both the stop request and the task's end, their order is unknown.
  */
 function isToldInTime(was: Task, task: Task): boolean {
   const wasOver = TaskStateNumber[stateOf(was)] >= TaskStateNumber.complete
@@ -199,7 +200,7 @@ function countSlots(view: View, id: string): number {
 
 /**
  * Whether this new task is the first that the update creates in its slot. It is not the first if
- * the task that it replaces was also created by an update to the same spec.
+ * its predecessor was also created by an update with the same target spec.
  */
 function isBegun({ before: view, after: now }: Step, { before, after }: TaskStep): boolean {
   if (before !== undefined || after?.madeByUpdate !== true) return false
@@ -224,8 +225,9 @@ function isRestarted(view: View, serviceId: string, slot: string): boolean {
 }
 
 /**
- * Checks that an update waits for its delay after each slot (rule U3). The delay begins when the
- * slot's new task starts. Until it ends, the slot counts toward the update's parallelism.
+ * Checks that an update waits for its configured delay after replacing each slot (rule U3). The
+ * delay begins when the slot's new task starts. Until the delay ends, the slot counts toward the
+ * update's parallelism.
  */
 function* checkDelay({ before, after }: Step, id: string): Iterable<string> {
   const [was, service] = [before.services.get(id), after.services.get(id)]
@@ -235,8 +237,8 @@ function* checkDelay({ before, after }: Step, id: string): Iterable<string> {
   if (parallelism === 0 || delayMs === 0) return
   const known = listBusy(before, was, { timeMs: after.timeMs, delayMs })
   const now = listBusy(after, service, { timeMs: after.timeMs, delayMs })
-  // An earlier update to the same spec may already have been replacing some slots. Do not count
-  // those as newly started by the current update.
+  // An earlier update with the same target spec might already have been replacing some slots. Do
+  // not count those slots as newly started by the current update.
   const begun = listBusy(before, was, { timeMs: after.timeMs, delayMs, isAnyVersion: true })
   const isNew = [...now].some((slot) => !begun.has(slot) && !isRestarted(after, id, slot))
   const waiting = [...after.tasks.by('service', id)].filter((task) => isWaiting(after, task))
@@ -249,8 +251,8 @@ type Busy = { readonly timeMs: number; readonly delayMs: number; readonly isAnyV
 
 /**
  * Returns the slots that the update is currently replacing. These are the slots whose new task has
- * not started yet, or started less than `delayMs` ago. If `isAnyVersion` is set, the new task may
- * also come from an earlier update to the same spec.
+ * not started yet, or started less than `delayMs` ago. If `isAnyVersion` is set, new tasks from an
+ * earlier update with the same target spec count too.
  */
 function listBusy(
   view: View,
@@ -268,8 +270,8 @@ function listBusy(
 }
 
 /**
- * Whether the task belongs to the current update. This excludes a task that was replaced because
- * its node went down, even though the node may still return.
+ * Whether the task belongs to the current update. A task no longer belongs to it once the task has
+ * been replaced because its node went down. This holds even if the node might still return.
  */
 function isOfUpdate(task: Task, { specVersion }: Service): boolean {
   return task.madeByUpdate && task.specVersion === specVersion && task.lostClusterMs === 0

@@ -78,7 +78,8 @@ function signWrong(context: FaultContext, node: SimNode): boolean {
 
 /**
  * Returns a random clock jump in milliseconds, negative for a backward jump. Backward jumps are
- * limited, because managers use this clock to sign certificates.
+ * limited, because a manager whose clock is far behind would sign certificates that have already
+ * expired.
  */
 function drawJumpMs(context: FaultContext): number {
   const decades = context.random.fraction() * JUMP_DECADES

@@ -97,7 +97,10 @@ function countVoters(node: SimNode): number {
   return (node.manager?.status().members ?? []).filter((member) => member.isVoter).length
 }
 
-/** Replays the agent's next complete task list after newer lists have arrived. */
+/**
+ * Delivers the agent's next complete task list a second time after a delay. Newer lists might
+ * arrive in between.
+ */
 function repeatSet({ random }: FaultContext, node: SimNode): boolean {
   if (!node.isUp) return false
   node.repeatSetMs = 500 + random.integer(8_000)

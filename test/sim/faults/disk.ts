@@ -93,7 +93,8 @@ function slowDown(context: FaultContext, node: SimNode): boolean {
  * Damages a manager's log, provided that the Raft group can survive without that log.
  *
  * The fault first stops the manager and waits for the leader to notice. Otherwise, the leader might
- * still count this manager toward the quorum, and so let another member be demoted.
+ * still count this manager toward the quorum, and wrongly consider it safe to demote another
+ * member.
  */
 function damageLog(
   context: FaultContext,

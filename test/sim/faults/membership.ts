@@ -53,7 +53,7 @@ function loseLog(context: FaultContext, node: SimNode): boolean {
 /**
  * Crashes the node, waits until the leader notices, and then calls `act` if all other members are
  * healthy. Without the wait, the leader might still count the crashed node toward the quorum, and
- * so let another member be demoted.
+ * wrongly consider it safe to demote another member.
  */
 function whenMissed({ world, later }: FaultContext, node: SimNode, act: () => void): void {
   node.crash('none')

@@ -1,7 +1,7 @@
 /**
  * Tests how the simulated operator brings back the old managers after `--force-new-cluster`
  * (docs/disasters.md). Two old managers could form a quorum of the old Raft group. So the second
- * one may start only after the first has learned that its group was replaced.
+ * one must not start until the first has learned that its group was replaced.
  */
 import { expect, test } from 'vitest'
 import { calmCluster, leaderOf, until } from '../calm.ts'

@@ -3,10 +3,10 @@
  * alone as a new Raft group (docs/disasters.md).
  *
  * The simulated operator later brings the other managers back one at a time, so that they never
- * form a quorum of the old group. It then handles each one in one of these ways:
- * - It rebuilds the manager's log.
- * - It demotes the manager to a worker, and may promote it again.
- * - If the manager knows no member of the new group, it removes the node and has the host rejoin.
+ * form a quorum of the old group. For each manager, the operator then does one of the following:
+ * - Rebuilds the manager's log.
+ * - Demotes the manager to a worker, and sometimes promotes it again.
+ * - Removes the node and has the host rejoin, if the manager knows no member of the new group.
  */
 import { findVoters } from '../core.ts'
 import { forceNewCluster } from '../force.ts'
@@ -30,9 +30,9 @@ const LAG_MAX_MS = 3_000
 const LOOK_MS = 500
 const RETURN_SPREAD_MS = 20_000
 /**
- * After `--force-new-cluster`, an old manager can learn that its Raft group was replaced only from
- * a member of the new group. If it knows no such member for this long, the simulated operator
- * removes the node. The host then rejoins as a new manager.
+ * After `--force-new-cluster`, only a member of the new Raft group can tell an old manager that its
+ * group was replaced. If the old manager knows no such member for this long, the simulated operator
+ * removes its node. The host then rejoins as a new manager.
  */
 const STRANGER_MS = 10_000
 
@@ -133,8 +133,8 @@ function isOld(world: World, { raftId, epoch }: SimNode): boolean {
 }
 
 /**
- * After `--force-new-cluster`, watches each node of the old Raft group until it learns that its
- * group was replaced. This includes nodes that were removed from the old group but have not
+ * After `--force-new-cluster`, watches each node of the old Raft group until the node learns that
+ * its group was replaced. This includes nodes that were removed from the old group but have not
  * noticed. The nodes in `gone` are skipped, because they are not back yet.
  */
 export function watchOverRest(world: World, epoch: number, gone: readonly SimNode[]): void {

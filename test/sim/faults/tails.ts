@@ -29,12 +29,12 @@ const AWAY_MS = 200
  * How long a member stays partitioned or has a slow disk. This is long enough for two elections.
  */
 const TAIL_MS = 8_000
-/** The maximum time that a member stays partitioned, even if the expected leader is not elected. */
+/** The maximum time that a member stays partitioned while the fault waits for a new leader. */
 const PARTED_MS = 5_000
 const LOOK_MS = 20
 /**
- * How long a restarted member stays partitioned and has its main thread stalled. The stall is too
- * short to keep the member from being elected.
+ * How long a restarted member stays partitioned and has its main thread stalled. The stall is short
+ * enough that the member can still be elected.
  */
 const STALL_MS = 2_800
 /** How long to wait before promoting a demoted manager again. */
@@ -60,10 +60,10 @@ export const tailFaults: readonly Fault[] = [
 /**
  * Leaves log entries on only one follower, which has a slow disk, and makes a new leader overwrite
  * them. This covers two cases:
- * - The new leader's log is too short to conflict with these entries at first. The follower then
- *   writes the old entries and their replacements to disk together.
- * - The new leader has different entries at the same indexes. The follower then rejects the
- *   leader's first append, but cannot send the rejection until its disk catches up.
+ * - At first, the new leader has no entries at those indexes, so there is no conflict yet. The
+ *   follower later writes the old entries and their replacements to disk together.
+ * - The new leader has different entries at those indexes. The follower then rejects the leader's
+ *   first append, but cannot send the rejection until its disk catches up.
  */
 function leaveTail(context: FaultContext): boolean {
   const { world, later } = context
@@ -91,8 +91,9 @@ function leaveTail(context: FaultContext): boolean {
 }
 
 /**
- * Calls `done` when one of the nodes becomes the leader, or after a timeout of a few seconds. With
- * a probability of 50%, it waits for the second leader instead of the first.
+ * Calls `done` when one of the nodes becomes the leader, or after a timeout of a few seconds. Half
+ * of the time, this function makes that leader transfer its leadership, and waits for the next
+ * leader instead.
  */
 function whenLed(
   { world, random, later }: FaultContext,

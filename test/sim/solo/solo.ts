@@ -202,7 +202,8 @@ class Solo {
   }
 
   /**
-   * Replaces the leader. Some of its proposed entries are still committed, and the others are lost.
+   * Replaces the leader. Some of the old leader's pending entries get committed anyway, and the
+   * others are lost.
    */
   #depose(): void {
     this.#commit(this.#random.integer(this.#flying.length + 1))

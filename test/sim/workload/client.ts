@@ -49,8 +49,8 @@ export type Creation = Write & {
 }
 
 /**
- * Returns the write that creates a service with this spec. `label` is a unique string that lets
- * later reads identify this write. The spec must already contain it.
+ * Returns the write request that creates a service with this spec. `label` is a unique string that
+ * lets later reads identify this write. The spec must already contain the label.
  */
 export function newCreation(spec: ServiceSpec, label: string): Creation {
   return {
@@ -188,7 +188,7 @@ export function findLabel(view: View, kind: Kind, name: string): string {
 
 /**
  * Converts a request's outcome to the form that `checkers/history.ts` records. Returns undefined if
- * no manager processed the request.
+ * the request had no effect and its error says nothing about the object's state.
  */
 function answerOf(outcome: WriteReply | SwarmError): Answer | undefined {
   if (!(outcome instanceof SwarmError)) return { kind: 'done' }

@@ -154,7 +154,7 @@ function drawRestart(random: SeededRandom): RestartPolicy | undefined {
 
 /**
  * Chooses a service's update config or rollback config. The failure action is `pause`, `continue`
- * or the value of `last`. Pass `rollback` as `last` only for an update config, because a rollback
+ * or the value of `last`. For a rollback config, `last` must not be `rollback`, because a rollback
  * cannot be rolled back.
  */
 function drawUpdate(

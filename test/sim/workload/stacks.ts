@@ -69,8 +69,8 @@ export class StackWorkload {
   }
 
   /**
-   * Deploys new images if the last deployment has failed, as a user would. Otherwise it does
-   * nothing, because the cluster must finish the deployment without help.
+   * Deploys new images if the last deployment has failed, as a user would. Otherwise this method
+   * does nothing, because the cluster must finish the deployment without help.
    */
   settle(): void {
     if (hasFailed(this.#world.checkers.reference.view()))
@@ -84,7 +84,7 @@ export class StackWorkload {
       (isNew ? '' : imageOf(findPart(view, part))) || `${part}:${number}`
     const release = { number, db: choose('db', isDbNew), app: choose('web', isAppNew) }
     // Include the current revision, so that the request fails if it arrives after a newer
-    // deployment. Otherwise, it could bring back an old image.
+    // deployment. Otherwise, a late request could bring back an old image.
     const expectedRevision = listRevisions(view, STACK)[0]?.revision ?? 0
     this.#send(
       `deploy ${release.db} and ${release.app} in`,
