@@ -1,7 +1,7 @@
 /**
  * Tests how a manager decides that its copy of the state has diverged, by comparing digests
- * (hashes). A majority of all Raft members must disagree with it, not just a majority of those that
- * answered.
+ * (hashes). A majority of all Raft members must disagree with the manager. A majority of the
+ * members that answered is not enough.
  */
 import { expect, test } from 'vitest'
 import { type DigestVerdict, DigestVote } from './digest-vote.ts'

@@ -75,9 +75,9 @@ export class DigestWatch {
   }
 
   /**
-   * Answers another manager that found a state mismatch and asks for this manager's state digest
-   * (hash). This manager may be the one with the wrong state, so it also asks all other managers
-   * for their digests.
+   * Answers a request for this manager's state digest (hash). Another manager sends such a request
+   * when it finds a state mismatch. The wrong state might be this manager's, so this manager also
+   * asks all others for their digests.
    */
   asked(id: number, index: number, situation: DigestSituation): readonly DigestEffect[] {
     const digest = this.#findDigest(index) ?? NO_BYTES
@@ -110,7 +110,7 @@ export class DigestWatch {
 
   /**
    * Checks whether the digests (hashes) received so far show which manager has the wrong state. If
-   * this manager does, schedules the process to exit.
+   * the wrong state is this manager's, schedules the process to exit.
    */
   #judge({ isRaftLeader, nowMs }: DigestSituation): readonly DigestEffect[] {
     const verdict = this.#vote?.verdict()

@@ -1,8 +1,8 @@
 /**
  * Splits a large batch of committed log entries into slices, which the main thread applies in
- * order. After a stall, several megabytes of entries may be committed at once. Applying them in one
- * step would block the main thread for too long. With slices, it can check the elapsed time and
- * yield in between.
+ * order. After a stall, several megabytes of entries can be committed at once. Applying them in one
+ * step would block the main thread for too long. Between slices, the main thread can check the
+ * elapsed time and yield.
  */
 import type { CommittedEntry, MainEvent } from './consensus/consensus-interface.ts'
 

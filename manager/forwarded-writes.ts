@@ -1,9 +1,9 @@
 /**
  * ForwardedWrites holds the writes that this manager cannot process because it is not the leader.
- * They wait until there is a leader and are then forwarded to it. A write is retried only if the
- * leader reports that it did not process it. Any other result is returned to the caller. If no
- * leader accepts a write in time, the write is refused. `manager.ts` finds the leader and sends the
- * requests.
+ * The writes wait until there is a leader, and are then forwarded. A write is retried only if the
+ * leader reports that the write was not processed. Any other result is returned to the caller. If
+ * no leader accepts a write in time, the write is refused. `manager.ts` finds the leader and sends
+ * the requests.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { WriteReply, WriteRequest } from '../proto/gen/control.ts'

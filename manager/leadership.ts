@@ -1,8 +1,8 @@
 /**
- * Leadership holds the components that run only on the leader: the write queue (the writer), the
- * control loops, and node liveness tracking. A new leader creates it after applying the first entry
- * of its term. It is discarded when the manager loses leadership. `manager.ts` passes writes and
- * committed entries directly to the writer.
+ * The `Leadership` class holds the components that run only on the leader: the write queue (the
+ * writer), the control loops, and node liveness tracking. A new leader creates an instance after
+ * applying the first entry of its term. The instance is discarded when the manager loses
+ * leadership. `manager.ts` passes writes and committed entries directly to the writer.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { RelayReply, RelayRequest, WriteRequest } from '../proto/gen/control.ts'

@@ -2,9 +2,10 @@
  * LinearizableReads tracks the main thread's reads until a quorum confirms them. The confirmation
  * carries a log index, the ReadIndex. A read is answered once the local store reaches that index.
  *
- * Some replies from the leader, such as refusals, depend on its state but write no log entry. A
- * deposed leader could base them on stale state. They therefore also wait until a quorum confirms
- * that this manager is still the leader. `consensus.ts` obtains the confirmations.
+ * Some replies from the leader, such as refusals, depend on the leader's state but write no log
+ * entry. A deposed leader could base such a reply on stale state. These replies therefore also wait
+ * until a quorum confirms that this manager is still the leader. `consensus.ts` obtains the
+ * confirmations.
  */
 import type { SwarmError } from '../lib/errors.ts'
 import type { WriteReply } from '../proto/gen/control.ts'

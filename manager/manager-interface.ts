@@ -136,8 +136,8 @@ export type ManagerOutput =
   | { readonly kind: 'ask-digest'; readonly to: Member; readonly index: number }
   | { readonly kind: 'digest-answer'; readonly id: number; readonly digest: Uint8Array }
   /**
-   * Connects to another manager, so that the other manager learns that it is reachable. The other
-   * manager receives a `probed` input and sends no answer.
+   * Connects to another manager, to show that manager that others can reach it. The other manager
+   * receives a `probed` input and sends no answer.
    */
   | { readonly kind: 'probe'; readonly to: Member }
   /** Terminates the node's process. */

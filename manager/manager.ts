@@ -1,8 +1,8 @@
 /**
- * Manager is the state machine on the main thread. It contains every part of a manager except the
- * Raft core. It applies committed log entries, answers linearizable reads, and manages agent
- * sessions. Once it is elected and has applied the first entry of its term, it acts as the leader
- * (`leadership.ts`). Otherwise it forwards writes to the leader.
+ * The `Manager` class is the state machine on the main thread. It contains every part of a manager
+ * except the Raft core. It applies committed log entries, answers linearizable reads, and manages
+ * agent sessions. Once it is elected and has applied the first entry of its term, it acts as the
+ * leader (`leadership.ts`). Otherwise it forwards writes to the leader.
  *
  * This file only routes inputs to the components in the other files of this folder.
  * `node/manager/manager-shell.ts` or the simulator carries out the outputs of `ready()`.
@@ -276,9 +276,9 @@ export class Manager {
   }
 
   /**
-   * Tells the dispatcher whether it can forward heartbeats to the leader, which requires the
-   * leader's address. The address can be unknown even though the leader's Raft id is known, if the
-   * leader or this manager has only just joined.
+   * Tells the dispatcher whether heartbeats can be forwarded to the leader. Forwarding requires the
+   * leader's address. If the leader or this manager has only just joined, the address can be
+   * unknown even though the leader's Raft id is known.
    */
   #tellSessionsOfLeader(): void {
     const isKnown = this.#isRaftLeader || this.#findLeader() !== undefined
@@ -372,8 +372,8 @@ export class Manager {
     if (this.#leadership === undefined && isForwarded) {
       this.#answer(origin, newNotLeader())
     } else if (this.#leadership === undefined) {
-      // The leader may run an older version, which would accept the request but ignore any newer
-      // fields. Refuse such a request here instead of forwarding it.
+      // The leader might run an older version, which would accept the request but ignore any newer
+      // fields. So if the request uses such fields, refuse it here instead of forwarding it.
       const unspoken = refuseUnspoken(this.view(), request)
       if (unspoken === undefined) this.#queueWrite(origin, request)
       else this.#answer(origin, unspoken)

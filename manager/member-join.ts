@@ -1,7 +1,7 @@
 /**
  * Decides which membership change is needed when a node asks to join the Raft group. A Raft id is
  * tied to one data directory, which leads to these rules:
- * - A member that returns with its directory keeps its Raft id. Only its address may change.
+ * - A member that returns with its directory keeps its Raft id. Only its address can change.
  * - A member that returns with an empty directory gets a new Raft id. The same membership change
  *   removes its old id.
  * - A node whose Raft id was removed from the group must rejoin with an empty directory.
@@ -23,7 +23,7 @@ export type JoinPlan =
    * undefined if the member is already in the group with the right addresses.
    */
   | { readonly member: Member; readonly change: MembershipChange | undefined }
-  /** The Raft id in the join request is no longer a member of the group. */
+  /** The Raft id in the join request no longer belongs to a member of the group. */
   | { readonly member: undefined; readonly change: undefined }
 
 export function planMemberJoin(

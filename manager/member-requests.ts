@@ -1,8 +1,8 @@
 /**
  * MemberRequests tracks requests to add or remove Raft members. It runs on the leader's main
  * thread. A joining node gets its answer once the membership change is applied. When a node is
- * demoted to worker, its removal is retried until it succeeds. `member-join.ts` decides which
- * change is needed, and `consensus.ts` carries it out.
+ * demoted to worker, its removal from the Raft group is retried until the removal succeeds.
+ * `member-join.ts` decides which change is needed, and `consensus.ts` carries it out.
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { Random } from '../lib/random.ts'

@@ -120,8 +120,7 @@ function checkOverlay(view: View, spec: NetworkSpec): void {
   if (spec.driver !== 'overlay')
     throw refusal(
       `driver "${spec.driver}" is not supported in swarm mode, only "overlay" and "macvlan"`,
-      // Docker treats an unknown driver name as a missing plugin, so it gets the error code
-      // `not-found`.
+      // Docker treats an unknown driver name as a missing plugin, so the error code is `not-found`.
       DOCKER_DRIVERS.includes(spec.driver) ? 'invalid-argument' : 'not-found',
     )
   if (spec.configFrom !== '')

@@ -82,7 +82,8 @@ export class PendingTasks {
 
   /**
    * Finds the node that comes closest to having enough resources for the task, and describes what
-   * it lacks. Nodes that violate the task's constraints are considered only if all nodes do.
+   * that node lacks. Nodes that violate the task's constraints are considered only if no node
+   * satisfies them.
    */
   #describeResources(task: Task, nodes: readonly Node[]): string {
     const allowed = nodes.filter((node) => meetsConstraints(task, node))

@@ -179,9 +179,9 @@ function checkService(write: Write, was: Service | undefined, is: Service | unde
   if (was?.spec !== undefined && is?.spec !== undefined && isDependentRestart(was.spec, is.spec))
     return
   checkObject(write, 'service', was?.spec, is?.spec)
-  // Privileged settings need special permissions (grants). Check them only if the change affects
-  // what the containers run, because the caller could then run its own code with the service's
-  // privileges. A caller without those permissions can still scale or restart the service.
+  // Privileged settings need special permissions (grants). Check the grants only if the change
+  // affects what the containers run. Such a change would let the caller run its own code with the
+  // service's privileges. A caller without the grants can still scale or restart the service.
   if (is?.spec === undefined || (was?.spec !== undefined && runsTheSame(was.spec, is.spec))) return
   const needed = listNeededGrants(write.after, write.caller, is.spec.task)
   checkGrants(write.caller, needed, `deploy service ${nameOf(is.spec)}`)
@@ -255,9 +255,9 @@ function checkObject(
 }
 
 /**
- * Refuses to create an object with a name that another stack may use. Otherwise, that stack's next
- * deployment would adopt the caller's object. The stack might then write its secret data where the
- * caller can read it, or join the caller's network.
+ * Refuses to create an object with a name that another stack might use. Otherwise, that stack's
+ * next deployment would adopt the caller's object. The stack might then write its secret data where
+ * the caller can read it, or join the caller's network.
  */
 function checkName({ caller, before }: Write, kind: ScopedKind, spec: Annotated | undefined): void {
   const name = nameOf(spec)
@@ -273,8 +273,8 @@ function checkName({ caller, before }: Write, kind: ScopedKind, spec: Annotated 
 
 function checkRevision(caller: ApiCaller, stack: Stack | undefined): void {
   // Revisions without services need no check. They are placeholders that store the last revision
-  // number of a removed stack. Removing any stack may also delete old placeholders, including those
-  // of stacks outside the caller's scope.
+  // number of a removed stack. As a side effect, removing any stack can delete old placeholders,
+  // even those of stacks outside the caller's scope.
   if (stack === undefined || stack.services.length === 0 || isStackInScope(caller, stack)) return
   throw newDenial(caller, `may not change stack ${stack.name}`)
 }
@@ -295,9 +295,9 @@ function checkCluster(caller: ApiCaller, was: Cluster | undefined, is: Cluster |
 }
 
 /**
- * Refuses a deployment that includes a secret or config outside the caller's scope, even if it
- * leaves the data unchanged. If unchanged data were allowed, a caller could guess a secret's data
- * and see which guess is accepted.
+ * Refuses a deployment that includes a secret or config outside the caller's scope, even if the
+ * deployment leaves the data unchanged. Otherwise, a caller could discover a secret's data by
+ * deploying guesses until one is accepted as unchanged.
  */
 function checkUnchanged(write: Write, { kind, id, action }: ObjectChange): void {
   if (action !== 'none' || (kind !== 'secret' && kind !== 'config')) return

@@ -239,8 +239,9 @@ export async function renewCertificateOf(
 /**
  * Rejects another manager's periodic connection check if that manager's certificate has expired by
  * the local clock. The certificate was valid when the connection opened, so the local clock is
- * probably wrong. With a wrong clock, this manager also rejects new connections and should not
- * lead. Failing the checks marks it as unreachable, which makes it transfer leadership.
+ * probably wrong. With a wrong clock, the local manager also rejects new connections, so it should
+ * not be the leader. The rejected checks make the local manager count as unreachable, so it
+ * transfers leadership.
  */
 function refuseExpired(host: RpcHost, { certificate }: CallContext): void {
   if (certificate === undefined) return
@@ -303,8 +304,8 @@ async function issue(host: RpcHost, csrPem: string, wanted: Issue): Promise<Cert
 }
 
 /**
- * Asks each external CA in turn to sign the certificate. If none does, the manager signs it itself,
- * provided that it has the root key.
+ * Asks each external CA in turn to sign the certificate. If none does, this manager signs the
+ * certificate, provided that it has the root key.
  */
 async function sign(
   host: RpcHost,

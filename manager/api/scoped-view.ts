@@ -46,8 +46,8 @@ export function mayRead<K extends TableName>(
 }
 
 /**
- * Returns whether the caller may read a secret, config or network. The object must belong to the
- * caller's stacks or labels, or the caller must have been granted access to it by name.
+ * Returns whether the caller may read a secret, config or network. Either the object must match the
+ * caller's stacks or labels, or the caller must have been granted access to the object by name.
  */
 export function mayReadShared(
   caller: ApiCaller,

@@ -1,7 +1,8 @@
 /**
  * Handles requests to create, update and remove secrets and configs. Their stored data is
- * immutable. Replacing the data creates a new version, which is a second object with the same name,
- * and switches the services over to it. Secrets and configs in use by a service cannot be removed.
+ * immutable. Replacing the data creates a new version, which is a second object with the same name.
+ * The services are then switched over to the new version. Secrets and configs in use by a service
+ * cannot be removed.
  */
 import { equalBytes } from '../../lib/crypto.ts'
 import { isEqual } from '../../lib/equal.ts'
@@ -149,9 +150,9 @@ function replace(
 }
 
 /**
- * Returns a secret or config version with the given data, and the change that stores it as the
- * newest version. If an older version has the same data, it is reused. That avoids restarting
- * services that were rolled back to that older version.
+ * Returns a secret or config version with the given data, and the change that stores this version
+ * as the newest. If an older version has the same data, that version is reused. This avoids
+ * restarting services that were rolled back to the older version.
  */
 function newVersion(
   kind: Kind,

@@ -34,7 +34,7 @@ function pause(status: UpdateStatus): UpdateStatus {
 
 /**
  * Returns the status of a resumed update or rollback. Earlier task failures still count, so the
- * next failure may pause it again.
+ * next failure might pause the update or rollback again.
  */
 function resume(status: UpdateStatus): UpdateStatus {
   return isRollback(status)

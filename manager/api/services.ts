@@ -155,12 +155,12 @@ export function changeSpec(
 }
 
 /**
- * Returns whether an update that leaves the spec unchanged can be ignored. It can, unless it
- * resumes a paused update or reruns a job.
+ * Returns whether an update that leaves the spec unchanged can be ignored. Such an update is
+ * ignored unless it resumes a paused update or reruns a job.
  *
  * No-op updates are common, because `docker stack deploy` resends all services of a stack. Storing
- * one would overwrite the previous spec, which is needed for a rollback. It would also disrupt an
- * update in progress.
+ * a no-op update would overwrite the previous spec, which is needed for a rollback. It would also
+ * disrupt an update in progress.
  */
 function isSettled({ updateStatus, jobStatus }: Service, keepsJob: boolean): boolean {
   const isPaused = updateStatus?.state === 'paused' || updateStatus?.state === 'rollback-paused'

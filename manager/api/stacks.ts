@@ -293,8 +293,8 @@ function deployFile(
 ): DeployedFile {
   const [known] = listVersions(draft.view, kind, nameOf(spec)).slice(-1)
   const labels = known?.spec?.annotations?.labels
-  // True if the secret or config already exists and does not belong to this stack. It then gets the
-  // new data but keeps its labels. Adding this stack's label would cause it to be deleted along
+  // True if the secret or config already exists and does not belong to this stack. Such an object
+  // gets the new data but keeps its labels. If it got this stack's label, it would be deleted along
   // with the stack.
   const isForeign =
     labels !== undefined && labels.get(STACK_LABEL) !== spec.annotations?.labels.get(STACK_LABEL)
@@ -347,10 +347,10 @@ function withReferences({ view }: Draft, spec: ServiceSpec): ServiceSpec {
 type StackServices = { readonly name: string; readonly services: readonly ServiceSpec[] }
 
 /**
- * Creates or updates a stack's services, one after another. A deployment may move a published port
+ * Creates or updates a stack's services, one after another. A deployment can move a published port
  * from one service to another. The check for port conflicts therefore ignores the old ports of
- * these services. Each service is checked against the new ports of the services processed before
- * it.
+ * these services. Each service is checked against the new ports of the services that were processed
+ * earlier.
  */
 function deployServices(
   draft: Draft,
@@ -374,9 +374,9 @@ function deployServices(
 }
 
 /**
- * Returns the service without its explicitly numbered published ports, so that another service in
- * the stack can claim them. Automatically assigned ports are kept, because they never move between
- * services.
+ * Returns the service without the published ports whose numbers the user chose, so that another
+ * service in the stack can claim those ports. Automatically assigned ports are kept, because they
+ * never move between services.
  */
 function withoutPorts(service: Service): Service {
   const { spec } = service
@@ -416,7 +416,7 @@ function deployService(
 }
 
 /**
- * Returns whether a job has failed. It has failed if, in any of its slots, all tasks have ended
+ * Returns whether a job has failed. A job has failed if it has a slot in which every task ended
  * without completing.
  */
 function hasFailed(view: View, service: Service): boolean {

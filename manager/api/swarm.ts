@@ -111,7 +111,7 @@ function nextUnlockKey(
 ): Uint8Array {
   if (spec?.autolockManagers !== true) {
     // If the new settings turn autolock off, the unlock key is removed. As in Docker, empty
-    // settings turn it off too.
+    // settings also turn autolock off.
     if (rotateUnlockKey && unlockKey.length === 0)
       throw refusal('cannot rotate because autolock is not turned on')
     return emptyCluster.unlockKey
@@ -154,8 +154,8 @@ function checkExternalCas({ externalCas }: ClusterSpec): void {
 }
 
 /**
- * Throws if these settings would leave neither the managers nor an external CA able to sign
- * certificates. Without a signer, no node could join or renew its certificate.
+ * Throws if, with these settings, neither the managers nor an external CA could sign certificates.
+ * Without a signer, no node could join or renew its certificate.
  */
 function checkSomebodySigns(spec: ClusterSpec, rootCa: RootCa = emptyRootCa): void {
   const root = signingRoot(rootCa)

@@ -164,7 +164,10 @@ export function putIntoWords(news: TaskNews): SwarmEvent {
   }
 }
 
-/** Returns the size of the event's text once expanded, in bytes, excluding labels. */
+/**
+ * Returns how many bytes of text this compact event will have after it is expanded into a full
+ * event. Labels are not counted.
+ */
 export function measureNews({ id, nodeId, origin, error }: TaskNews): number {
   const { serviceId, service, image } = origin
   const nameLength = service.length + id.length

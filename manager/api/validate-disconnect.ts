@@ -55,8 +55,8 @@ function checkFence({ lostAfterMs, stopAfterMs }: Disconnect, spec: ServiceSpec)
 
 /**
  * Throws SwarmError `invalid-argument` if the service's `StopAfter` timeout is too short. The
- * timeout stops tasks when their node loses contact with the managers. It must be long enough that
- * it does not expire between a healthy node's heartbeats.
+ * timeout stops tasks when their node loses contact with the managers. The timeout must be long
+ * enough not to expire between a healthy node's heartbeats.
  */
 export function checkStopAfter(view: View, spec: ServiceSpec): void {
   const stopAfterMs = spec.task?.disconnect?.stopAfterMs ?? 0
@@ -71,8 +71,9 @@ export function checkStopAfter(view: View, spec: ServiceSpec): void {
 
 /**
  * Throws SwarmError `invalid-argument` if the cluster's new heartbeat period is too long for an
- * existing service. The service's `StopAfter` setting stops its tasks when their node loses contact
- * with the managers. If heartbeats were too far apart, even a healthy node would stop them.
+ * existing service. The service's `StopAfter` setting makes a node stop the service's tasks when
+ * the node loses contact with the managers. If heartbeats were too far apart, even a healthy node
+ * would stop those tasks.
  */
 export function checkHeartbeatPeriod(view: View, periodMs: number): void {
   for (const { spec } of view.services.list()) {

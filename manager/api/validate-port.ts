@@ -20,7 +20,7 @@ const LOOPBACK = parseSubnet('127.0.0.0/8')
 /**
  * Published ports cannot be bound to addresses in these subnets: multicast, reserved and
  * link-local. Link-local addresses are excluded because several interfaces of a node can have the
- * same one.
+ * same link-local address.
  */
 const SHARED = ['224.0.0.0/3', 'ff00::/8', 'fe80::/10'].map(parseSubnet)
 

@@ -45,19 +45,23 @@ import { checkReferences } from './validate-references.ts'
  * spec, and both must fit into one log entry of 1 MiB.
  */
 export const SERVICE_SPEC_BYTES_MAX = 400_000
-/** The maximum size in bytes of a node's settings, and of the labels of other objects. */
+/**
+ * The maximum size of a node's settings, in bytes. The same limit applies to the labels of other
+ * objects.
+ */
 export const ANNOTATIONS_BYTES_MAX = 16_384
 /**
- * The maximum number of tasks per service. Managers keep all tasks in memory, so without a limit, a
- * typo such as an extra zero could exhaust it.
+ * The maximum number of tasks per service. Managers keep all tasks in memory. Without a limit, a
+ * typo such as an extra zero could make them run out of memory.
  */
 const REPLICAS_MAX = 100_000
 const CPU_NANO_MIN = 1_000_000
 const MEMORY_BYTES_MIN = 4 * 2 ** 20
 const SWAPPINESS_MAX = 100
 /**
- * A dummy task and node ID, used to check that a spec's templates can be expanded. It is as long as
- * the longest real ID, so the check also catches results that would be too long.
+ * A dummy value for both the task ID and the node ID, used to check that a spec's templates can be
+ * expanded. The value is as long as the longest real ID, so the check also catches results that
+ * would be too long.
  */
 const TRIED_ID = 'x'.repeat(25)
 const TRIED = { id: TRIED_ID, nodeId: TRIED_ID, serviceId: TRIED_ID, slot: 1 }

@@ -70,7 +70,8 @@ export function findRole(
  * is still a manager or is unknown.
  *
  * For a demoted node, the cutoff is the latest expiry recorded in `view`. A certificate that
- * expires later was issued after `view`, which means that the node may have been promoted again.
+ * expires later is newer than the state in `view`, so the node might have been promoted again since
+ * then.
  */
 export function barredUntilMs(view: View, nodeId: string): number {
   const [cluster] = view.clusters.list()

@@ -215,12 +215,12 @@ export const handleCertificateIssue: Handle<CertificateIssue> = (view, request, 
 }
 
 /**
- * Returns whether a new certificate may be signed by the root with this digest. During a root
- * rotation, a lagging manager may still sign with the old root.
+ * Returns whether the root with this digest is allowed to sign a new certificate. During a root
+ * rotation, a lagging manager might still sign with the old root.
  *
- * The old root is allowed for a joining node, which is asked to renew its certificate afterward. It
- * is not allowed for a renewal, because each node is asked to renew only once. The node would keep
- * a certificate from the old root, and the rotation would never finish.
+ * The old root is allowed for a joining node, which is asked to renew its certificate afterward.
+ * The old root is not allowed for a renewal, because each node is asked to renew only once. The
+ * node would keep a certificate from the old root, and the rotation would never finish.
  */
 function maySign(root: RootCa, digest: string, isJoin: boolean): boolean {
   return digest === signingRoot(root).digest || (isJoin && digest === root.digest)

@@ -16,7 +16,7 @@ export const NODE_CERT_EXPIRY_MS: number = 90 * DAY_MS
 /**
  * Certificates are backdated by ten years, so that they are valid immediately even if the signing
  * manager's clock is ahead. This matters most for a joining node. Without a valid first
- * certificate, it could not even connect to request another one.
+ * certificate, the node could not even connect to request another one.
  */
 export const BACKDATE_MS: number = 3_650 * DAY_MS
 
@@ -42,8 +42,8 @@ export function renewalMs(life: Life, fraction: number): number {
 export function getLifetimeMs({ notBeforeMs, notAfterMs }: Life): number {
   const datedBackMs = notBeforeMs + BACKDATE_MS
   // Certificates are normally backdated by ten years, so those years do not count as lifetime. An
-  // external CA might not backdate them, though. If the validity period is ten years or less,
-  // assume that it started at signing.
+  // external CA might not backdate its certificates, though. If the validity period is ten years or
+  // less, assume that the period started at signing.
   return notAfterMs - (datedBackMs < notAfterMs ? datedBackMs : notBeforeMs)
 }
 

@@ -1,6 +1,6 @@
 /**
- * Tests which managers must leave the Raft group, and that each stored node records whether it is a
- * member.
+ * Tests which managers must leave the Raft group. Also tests that each stored node records whether
+ * the node belongs to the group.
  */
 import { expect, test } from 'vitest'
 import type { Node } from '../../proto/gen/objects.ts'

@@ -63,7 +63,7 @@ export interface Signer {
   /**
    * Signs a certificate for the key in the request `csrPem`. The certificate contains exactly the
    * data in `claims`. Throws SwarmError 'invalid-argument' if the request is invalid or was not
-   * signed with its own key.
+   * signed with the key that it contains.
    */
   sign(csrPem: string, claims: CertificateClaims, root: KeyAndCertificate): Promise<string>
 }

@@ -14,8 +14,8 @@ export class Compaction {
   /** Whether a snapshot request to the main thread is outstanding. */
   #isAsked = false
   /**
-   * A new snapshot is needed immediately if the newest one does not reach this log index. If this
-   * is 0, the next snapshot can wait for the usual interval.
+   * If the newest snapshot does not reach this log index, a new snapshot is needed immediately. If
+   * the index is 0, the next snapshot can wait for the usual interval.
    */
   #neededAt = 0
   #oldSnapshots = 0

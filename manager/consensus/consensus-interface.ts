@@ -12,8 +12,9 @@ import type { Role } from '../raft/state.ts'
 
 export type MembershipChange =
   /**
-   * Adds the member as a learner. The leader makes it a voter once it has caught up. The same
-   * change removes all other members on the same node, because each node may have only one member.
+   * Adds the member as a learner. The leader promotes the learner to a voter once the learner has
+   * caught up. The same change removes all other members on the same node, because a node can have
+   * only one member.
    */
   | { readonly kind: 'add'; readonly member: Member }
   | { readonly kind: 'update'; readonly member: Member }

@@ -1,6 +1,7 @@
 /**
- * Consensus combines the Raft core, its log and its members in the consensus thread. It decides
- * what to write to disk, to send, and to deliver to the main thread. It also enforces these rules:
+ * The `Consensus` class runs in the consensus thread. It combines the Raft core, the Raft log and
+ * the group's membership. It decides what to write to disk, what to send, and what to deliver to
+ * the main thread. It also enforces these rules:
  *
  * - A proposal is valid for one term only.
  * - Reads are confirmed with Raft's ReadIndex, in batches.
@@ -63,8 +64,8 @@ const ELECTION_TICKS_AFTER_CLOSE = 3
 /** A learner forgets its leader after this many ticks without a message from the leader. */
 const LEARNER_PATIENCE_TICKS = 5 * ELECTION_TICKS
 /**
- * How long the group must be leaderless, in ticks (5 s), before a manager with an unreachable
- * control port may start an election.
+ * A manager with an unreachable control port is allowed to start an election only after the group
+ * has been leaderless for this many ticks (5 s).
  */
 const LEADERLESS_TICKS = 100
 /**
@@ -121,17 +122,18 @@ export class Consensus {
   /** Whether a quorum of the members can connect to this manager's control port. */
   #isReached = true
   /**
-   * The members that did not take over when this leader asked them to. A leader asks when the other
-   * members cannot reach its control port. A member may decline because it is unreachable too.
+   * The members that did not take over when this leader asked them to. A leader asks for a takeover
+   * when the other members cannot reach its control port. A member might decline because it is
+   * unreachable too.
    */
   #unwilling = new Set<number>()
   /** The number of ticks since the group last had an active leader. */
   #leaderlessTicks = 0
   #fatal: string | undefined
   /**
-   * The Raft ids of senders that are not known members but whose messages are accepted anyway. This
-   * happens only while there is no known leader, because one of them may be the leader (see
-   * `admits`).
+   * The Raft ids of senders that are not known members but whose messages are accepted anyway. Such
+   * messages are accepted only while no leader is known, because one of these senders might be the
+   * leader (see `admits`).
    */
   #admitted: readonly number[] = []
 
@@ -204,8 +206,8 @@ export class Consensus {
    * - Its disk is full.
    * - The other managers cannot reach its control port.
    *
-   * The last rule is waived once the group has had no leader for a while. By then, probably all
-   * managers are unreachable, and one of them still has to lead.
+   * The last rule is waived once the group has had no leader for a while. In that case, the control
+   * ports of all managers are probably unreachable, but one of the managers still has to lead.
    */
   #isFit(): boolean {
     const isNeeded = this.#leaderlessTicks >= LEADERLESS_TICKS
@@ -496,9 +498,9 @@ export class Consensus {
    * Proposes the queued entries in order. Entries stay queued during a membership change or a
    * leadership transfer.
    *
-   * No entry may follow a pending membership change. Otherwise, a member that is being removed
-   * could end up with the longest log. After a crash, the remaining members might need its vote,
-   * and it would refuse because their logs are shorter.
+   * An entry must never follow a pending membership change. Otherwise, a member that is being
+   * removed could end up with the longest log. After a crash, the remaining members might need that
+   * member's vote. It would refuse to vote for them, because their logs are shorter.
    */
   #proposeHeld(): void {
     if (this.#isChanging || this.#group.confState.votersOutgoing.length > 0) return
@@ -522,8 +524,8 @@ export class Consensus {
 
   /**
    * Returns whether this node is a leader that has not yet committed an entry in its term. Such a
-   * leader cannot confirm reads. Read requests are held back until it can, because Raft would
-   * otherwise buffer each request and each of its retries.
+   * leader cannot confirm reads. Until it can, read requests are not passed to Raft, because Raft
+   * would buffer each request and each retry.
    */
   #isNewLeader(): boolean {
     if (this.#role !== 'leader') return false

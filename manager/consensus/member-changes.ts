@@ -100,8 +100,8 @@ export class MemberChanges {
 
 /**
  * Splits a membership change into Raft configuration changes. Adding a member also removes any
- * previous members that ran on the same node. They are looked up here, because the request's sender
- * may not know all of them.
+ * previous members that ran on the same node. Those members are looked up here, because the
+ * request's sender might not know all of them.
  */
 function listSteps(change: MembershipChange, group: RaftGroup): readonly ConfChangeSingle[] {
   switch (change.kind) {

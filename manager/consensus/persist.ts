@@ -105,8 +105,8 @@ export function persistAll(
     }
     sequence = effect.sequence
     // Report a snapshot as durable before starting the next write. If that write finds the disk
-    // full, every request not yet reported as durable is retried, which would write the snapshot
-    // twice.
+    // full, all requests that were not reported as durable are retried. Without this early report,
+    // the snapshot would be written twice.
     const isAlone = effect.snapshot !== undefined || effect.compaction !== undefined
     if (isAlone) onDurable(sequence)
   }

@@ -3,8 +3,8 @@
  * ReadIndex are enabled. A leader sends a heartbeat every 100 ms. If a follower receives no
  * heartbeat for 500 ms to 1 s, it starts an election.
  *
- * Proposal forwarding is disabled. Each proposal is computed from one leader's state, so it must
- * not be passed on to a different leader.
+ * Proposal forwarding is disabled. Each proposal is computed from one leader's state, so the
+ * proposal must not be passed on to a different leader.
  */
 import { encodeSnapshotPayload } from '../../proto/gen/consensus.ts'
 import type { Member } from '../../proto/gen/types.ts'

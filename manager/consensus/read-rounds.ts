@@ -58,7 +58,7 @@ export class ReadRounds {
   /**
    * Replaces the in-flight ReadIndex request with a new one that covers all waiting reads. The new
    * request gets its own context, because an answer to the old request cannot confirm reads that
-   * arrived after it.
+   * arrived after that request was sent.
    */
   restart(now: number): Uint8Array | undefined {
     this.#round = undefined

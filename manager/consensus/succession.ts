@@ -1,7 +1,7 @@
 /**
  * The rules for changing roles in the Raft group: which learner becomes a voter, which voter takes
- * over as leader, and whether a member may be removed. They are based on the leader's view of the
- * members. `consensus.ts` carries out the decisions.
+ * over as leader, and whether a member can safely be removed. The rules are based on the leader's
+ * view of the members. `consensus.ts` carries out the decisions.
  */
 
 import type { Status } from '../raft/raw-node.ts'

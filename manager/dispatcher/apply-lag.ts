@@ -1,12 +1,12 @@
 /**
- * ApplyLag detects when this manager's store lags behind the leader. Each heartbeat reply from the
- * leader contains its applied index, which the local store must reach in time. If it does not,
+ * ApplyLag detects when this manager's store lags behind the leader. Each heartbeat reply contains
+ * the leader's applied index, which the local store must reach in time. If the store does not,
  * `dispatcher.ts` ends the sessions, and the agents connect to other managers. Agents would not
  * notice the lag themselves, because their heartbeats are still answered.
  *
- * Only one index is tracked at a time, and newer ones are ignored until it is reached. This
- * tolerates a manager that is always slightly behind, for example under load or while installing a
- * snapshot.
+ * Only one index is tracked at a time. Newer indexes are ignored until the store reaches the
+ * tracked one. This tolerates a manager that is always slightly behind, for example under load or
+ * while installing a snapshot.
  */
 
 export class ApplyLag {

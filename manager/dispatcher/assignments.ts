@@ -42,7 +42,7 @@ export class AssignmentSet {
 
   /**
    * `book` holds the network data that all of this manager's sessions share. The caller must update
-   * it before passing a newer view to `next`.
+   * `book` before passing a newer view to `next`.
    */
   constructor(nodeId: string, book: NetworkBook) {
     this.#nodeId = nodeId

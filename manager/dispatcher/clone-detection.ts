@@ -16,13 +16,13 @@
  */
 const SETTLED_PERIODS = 10
 /**
- * When a second agent process appears for a node, the first one must prove that it is still alive
- * by sending this many heartbeats. The second one is then refused as a clone.
+ * When a second agent process appears for a node, the first process must send this many heartbeats
+ * to prove that it is still alive. If it does, the second process is refused as a clone.
  */
 const ALTERNATIONS = 2
 /**
  * If two hosts share a node identity, only one of their agents is accepted. After the accepted
- * agent has been silent for this many heartbeat periods, the other one may replace it.
+ * agent has been silent for this many heartbeat periods, the other agent is allowed to replace it.
  */
 const ALIVE_PERIODS = 5
 /** How long a cloned agent stays refused after it sent its last heartbeat, in milliseconds. */
@@ -103,9 +103,9 @@ export function noteHeartbeat(heard: CloneDetection, heartbeat: Heartbeat): stri
  * Returns why this agent process is refused as a clone, or undefined if it is accepted. If two
  * hosts share a node identity, only one of their agents is accepted.
  *
- * If the accepted agent goes silent, the refused agent replaces it as soon as it sends any message.
- * Waiting for a heartbeat would not work, because an agent must register before it can send
- * heartbeats.
+ * If the accepted agent goes silent, any message from the refused agent makes that agent the
+ * accepted one. Waiting for a heartbeat would not work, because an agent must register before it
+ * can send heartbeats.
  */
 export function refusalOf(heard: CloneDetection, speaker: Speaker): string | undefined {
   dropRefusal(heard, speaker)
@@ -135,9 +135,9 @@ function hearInUse(heard: CloneDetection, { instance, nowMs, periodMs }: Heartbe
 function hearNewer(heard: CloneDetection, { instance, nowMs, periodMs }: Heartbeat): void {
   const { rival } = heard
   if (rival === undefined || rival.instance !== instance) {
-    // If `rival` is set, this is the third agent process with the same node identity. The node
-    // probably restarted twice, which means that the second process was not a clone. The second
-    // process therefore replaces the first as the accepted one.
+    // If `rival` is set, the heartbeat comes from a third agent process with the same node
+    // identity. The node probably restarted twice, which means that the second process was not a
+    // clone. The second process therefore replaces the first as the accepted one.
     if (rival !== undefined) heard.instance = rival.instance
     heard.rival = { instance, sinceMs: nowMs, alternations: 0 }
   } else if (rival.alternations === 0 && nowMs - rival.sinceMs > SETTLED_PERIODS * periodMs) {

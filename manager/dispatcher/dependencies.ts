@@ -1,8 +1,8 @@
 /**
- * Dependencies tracks the secrets and configs that a node has received for its tasks
+ * The `Dependencies` class tracks the secrets and configs that a node has received for its tasks
  * (docs/secrets.md). A secret or config is sent with the first task that needs it. It is removed
- * from the node once all tasks that use it have started their containers. They never need it again,
- * because a container is never started twice.
+ * from the node once all tasks that use it have started their containers. These tasks never need it
+ * again, because a container is never started twice.
  */
 import type { Dependency } from '../../proto/gen/dispatcher.ts'
 import type { Task } from '../../proto/gen/objects.ts'

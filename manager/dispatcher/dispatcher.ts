@@ -57,9 +57,9 @@ const SILENT_PERIODS = 5
  */
 const LEADERLESS_MS = 1_000
 /**
- * If no leader responds for this long, this manager ends its sessions. The agents may then reach
- * the leader through another manager. The timeout is long enough to outlast an ordinary election,
- * because reconnecting all agents at once is expensive.
+ * If no leader responds for this long, this manager ends its sessions. The agents can then try to
+ * reach the leader through another manager. The timeout is long enough to outlast an ordinary
+ * election, because reconnecting all agents at once is expensive.
  */
 const LEADER_SILENT_MS = 4_000
 const EXPIRE_INTERVAL_MS = 1_000
@@ -478,11 +478,11 @@ export class Dispatcher {
 
   /**
    * Closes running sessions if this manager lags behind the leader, because their nodes would not
-   * receive new tasks from it.
+   * receive new tasks from this manager.
    *
-   * If a node reconnects to this manager, its new session waits for the store to catch up.
-   * Meanwhile, its heartbeats are still relayed to the leader. This keeps the node from being
-   * marked as down, even if it can reach only lagging managers.
+   * If a node reconnects to this manager, the new session waits for the store to catch up.
+   * Meanwhile, the node's heartbeats are still relayed to the leader. This keeps the node from
+   * being marked as down, even if it can reach only lagging managers.
    */
   #sendElsewhere(limitMs: number): void {
     const missing = this.#lag.findMissing(limitMs, this.#nowMs)
@@ -527,8 +527,8 @@ export class Dispatcher {
 
   /**
    * Returns whether the node must re-register because the leader marked it as down or disconnected
-   * although it is alive. This is checked only when a heartbeat arrives, which proves that the
-   * agent is alive.
+   * while it was actually alive. This is checked only when a heartbeat arrives, because a heartbeat
+   * proves that the agent is alive.
    */
   #needsRegistration(session: Session): boolean {
     if (session.phase !== 'running' || this.#updates.view.index < session.registeredIndex)

@@ -133,8 +133,10 @@ export const handleStatusReport: Handle<StatusReport> = (view, request, context)
 /**
  * Handles a node's announcement that it is leaving. There are three cases:
  * - If the node plans to return, it is marked as disconnected until the announced time.
- * - If it never had a session, its join failed. It is deleted and its certificate is revoked.
- * - Otherwise, it is marked as down, and the addresses of its standalone containers are released.
+ * - If the node never had a session, it failed to join. The node is deleted and its certificate is
+ *   revoked.
+ * - Otherwise, the node is marked as down, and the addresses of its standalone containers are
+ *   released.
  */
 export const handleNodeLeave: Handle<NodeLeave> = (view, request, context) => {
   const node = getCallersNode(view, request.nodeId, context)
@@ -210,8 +212,8 @@ function getCallersNode(view: View, nodeId: string, { caller }: HandlerContext):
 }
 
 /**
- * Task states that an agent may not report. Some are set only by managers, and the rest exist only
- * as desired states. Reports with these states are ignored.
+ * Task states that an agent is not allowed to report. Some are set only by managers, and the rest
+ * exist only as desired states. Reports with these states are ignored.
  */
 const NOT_OBSERVED: ReadonlySet<TaskState> = new Set([
   'new',
@@ -225,8 +227,8 @@ function isNews(task: Task, reported: TaskStatus): boolean {
   const state = getState(task)
   if (NOT_OBSERVED.has(reported.state) || isTerminal(state)) return false
   // Ignore reports for a task that is not assigned. This can happen after recovery from a lost
-  // quorum, if the log entry that assigned the task was lost. The agent will stop the task when it
-  // finds it missing from its assignments. The scheduler may then assign the task again.
+  // quorum, if the log entry that assigned the task was lost. The agent stops the task once it sees
+  // that its assignments no longer include the task. The scheduler can then assign the task again.
   if (compareTaskState(state, 'assigned') < 0) return false
   if (!canAdvance(task, reported.state)) return false
   if (reported.state !== state) return true

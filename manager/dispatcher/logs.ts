@@ -1,8 +1,8 @@
 /**
- * Logs decides which nodes must send log lines for a client's subscription, and detects when all
- * lines have arrived. A subscription selects services, nodes or tasks. Each node with a selected
- * task gets a command, sent through the manager that holds the node's session. The node then opens
- * a stream to this manager.
+ * The `Logs` class decides which nodes must send log lines for a client's subscription, and detects
+ * when all lines have arrived. A subscription selects services, nodes or tasks. Each node with a
+ * selected task gets a command, sent through the manager that holds the node's session. The node
+ * then opens a stream to this manager.
  *
  * In follow mode, this class also requests the logs of new tasks as soon as their containers start.
  * A broken stream resumes after the last line received.
@@ -76,7 +76,7 @@ export type LogsInput =
       readonly taskId: string
       readonly error: string
     }
-  /** The stream of an agent has ended. Some lines may not have arrived. */
+  /** An agent's log stream has ended. Some log lines might be missing. */
   | { readonly kind: 'stream-ended'; readonly ask: string }
   /** The request for logs could not be delivered to the node. `ask` is the id of the request. */
   | { readonly kind: 'command-failed'; readonly ask: string }
@@ -390,7 +390,10 @@ export class Logs {
     return [...found.values()]
   }
 
-  /** Requests each task's logs once, as soon as the task's node can answer. */
+  /**
+   * Requests the logs of each task only once. The request is sent as soon as the task's node can
+   * answer.
+   */
   #ask(subscription: Subscription, tasks: readonly Task[], extent: LogExtent): void {
     const { request, seen, reasons, lost } = subscription
     const byNode = new Map<string, string[]>()

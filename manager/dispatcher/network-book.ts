@@ -1,8 +1,8 @@
 /**
  * NetworkBook holds the data that nodes need about each network (docs/overlay.md). This data
- * consists of the virtual IPs of services and the network's endpoints. An endpoint is a task, a
- * standalone container or a node on the network. Its entry names its host and says whether it
- * accepts new connections.
+ * consists of the network's endpoints and the virtual IPs of services. An endpoint is a task, a
+ * standalone container or a node on the network. Each endpoint's entry names the endpoint's host
+ * and says whether the endpoint accepts new connections.
  *
  * All of a manager's sessions share one NetworkBook. It receives every change to the store and
  * reports which networks are affected. `session-networks.ts` selects the data for each node.
@@ -137,8 +137,8 @@ export class NetworkBook {
     else if (change.table === 'nodes') {
       this.#noteEnd(view, id)
       this.#noteAttached(view, id)
-      // A change to a node also affects its tasks' endpoints: they include the node's address, and
-      // they accept no new connections while the node is down.
+      // A change to a node also affects the endpoints of the node's tasks. Each endpoint includes
+      // the node's address, and accepts no new connections while the node is down.
       for (const task of view.tasks.by('node', id)) this.#noteTask(view, task.id, task)
     }
   }
@@ -271,8 +271,8 @@ export class NetworkBook {
 }
 
 /**
- * Returns whether the task may currently have network interfaces. That is possible from the time it
- * is assigned to a node until the node's agent reports that they were removed.
+ * Returns whether the task might currently have network interfaces. It can have them from the time
+ * it is assigned to a node until the node's agent reports that the interfaces were removed.
  */
 function isThere(task: Task): boolean {
   return compareTaskState(getState(task), 'assigned') >= 0 && !hasLeftNetworks(task)

@@ -1,7 +1,8 @@
 /**
  * NetworkConvergence tracks the log index up to which the nodes have applied network changes. This
- * decides when a task may stop: it must keep running until every node has removed it from its
- * network tables. Until then, a node could still open new connections to it (docs/overlay.md).
+ * determines when a task is allowed to stop. A task must keep running until every node has removed
+ * the task from the node's network tables. Until then, a node could still open new connections to
+ * the task (docs/overlay.md).
  *
  * Each manager tracks the nodes connected to it and sends their progress to the leader along with
  * the heartbeats. The leader computes the index that every node in the cluster has reached.
@@ -29,7 +30,8 @@ export class NetworkConvergence {
 
   /**
    * Returns whether this manager must contact the leader immediately. It must do so in two cases:
-   * - Its nodes have applied network changes that it has not reported to the leader yet.
+   * - The nodes connected to this manager have applied network changes, and this manager has not
+   *   told the leader yet.
    * - A task cannot stop until the leader confirms that all nodes have applied a network change.
    *
    * `index` is the local store's last applied log index.
@@ -94,9 +96,9 @@ export class NetworkConvergence {
   }
 
   /**
-   * Returns the sessions whose nodes may now stop their tasks. A task must keep running until every
-   * node has removed it from its network tables. `index` is the log index up to which all nodes
-   * have applied network changes. Each session is returned only once.
+   * Returns the sessions whose nodes are now allowed to stop their tasks. A task must keep running
+   * until it has been removed from the network tables of every node. `index` is the log index up to
+   * which all nodes have applied network changes. Each session is returned only once.
    */
   takeSettled(index: number): readonly Session[] {
     const done = [...this.#waiting]

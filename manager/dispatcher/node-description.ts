@@ -3,8 +3,8 @@
  * a reason, and the stored one stays unchanged. This matters because the rest of the cluster relies
  * on the description:
  * - Other nodes build firewall rules and tunnels from the node's address and keys.
- * - The MTUs of networks are derived from it.
- * - Its names are shown to users and parsed by scripts.
+ * - The MTUs of networks are derived from the description.
+ * - The names in the description are shown to users and parsed by scripts.
  */
 import { findAddress, findHostAddress, findSubnet, formatSubnet } from '../../lib/cidr.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -15,8 +15,8 @@ import { isStandaloneId } from '../../proto/standalone-id.ts'
 
 const TEXT_LENGTH_MAX = 1_024
 /**
- * The maximum total size of a node's trusted root certificates, in characters. It leaves room for
- * both the old and the new certificate during a root rotation.
+ * The maximum total size of a node's trusted root certificates, in characters. The limit leaves
+ * room for both the old and the new certificate during a root rotation.
  */
 const PEM_LENGTH_MAX = 65_536
 const ENTRIES_MAX = 1_024
@@ -146,10 +146,12 @@ function checkKeys(nodeId: string, { pathKeys }: NodeDescription, others: Iterab
 
 /**
  * Refuses a node's description if it lists a standalone container whose ID another node already
- * reports. Accepting it would disconnect the other node's container from the network. Nodes that
- * are down are ignored, because one of them may be this same host under its previous node ID.
+ * reports. Accepting the description would disconnect the other node's container from the network.
+ * Nodes that are down are ignored, because one of them might be this same host under its previous
+ * node ID.
  *
- * Containers may share a name. As in Docker, traffic to that name is distributed among them.
+ * Containers are allowed to share a name. As in Docker, traffic to that name is distributed among
+ * them.
  */
 function checkAttachments(
   nodeId: string,

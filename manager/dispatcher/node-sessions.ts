@@ -1,10 +1,11 @@
 /**
- * NodeSessions indexes this manager's sessions by node. A node normally has one session. If it
- * opens another, the outcome depends on the agent process:
+ * NodeSessions indexes this manager's sessions by node. A node normally has one session. If the
+ * node opens another, the outcome depends on the agent process:
  * - If the process is the same, the old connection must have broken. The old session is replaced
  *   immediately.
- * - If the process is different, it may run on a cloned host, which must not disrupt the original.
- *   The old session is replaced only after the leader accepts the new process.
+ * - If the process is different, it might be running on a clone of the host. A clone must not
+ *   disrupt the original host, so the old session is replaced only after the leader accepts the new
+ *   process.
  *
  * `dispatcher.ts` closes replaced sessions, and `clone-detection.ts` detects clones.
  */
@@ -43,7 +44,7 @@ export class NodeSessions {
     else this.#byNode.set(session.nodeId, left)
   }
 
-  /** Returns the session that delivers the node's tasks. */
+  /** Returns the node's active session, over which the node receives its tasks. */
   findRunning(nodeId: string): Session | undefined {
     return this.#byNode.get(nodeId)?.find((session) => session.phase === 'running')
   }

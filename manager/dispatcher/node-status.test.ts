@@ -76,8 +76,8 @@ class Leader {
 
   /**
    * Simulates a progress report from the manager with Raft id `holder`. The report says that all
-   * its nodes have applied the network changes up to log index `settledIndex`. Returns the log
-   * index that every node in the cluster has reached.
+   * nodes connected to that manager have applied the network changes up to log index
+   * `settledIndex`. Returns the log index that every node in the cluster has reached.
    */
   settle(nowMs: number, holder: number, settledIndex: number): number {
     this.wait(nowMs)
@@ -155,7 +155,8 @@ test('nodes that become silent together get additional time to return', () => {
 
   const [together, before] = [downAt(12_000), downAt(16_900)]
   // One of the silent nodes sends a heartbeat again. The grace period grows with the number of
-  // silent nodes, but it must not shrink now for the remaining ones.
+  // silent nodes. That number now drops, but the grace period of the remaining silent nodes must
+  // not shrink.
   leader.beat(ELECTED_MS + 16_950, 'i1')
   const [early, late] = [downAt(16_999), downAt(17_000)]
 
@@ -255,9 +256,9 @@ test('a restart is not a clone, also when late heartbeats of the old process fol
     leader.beat(21_000, 'new'),
     leader.beat(21_500, 'old'),
     leader.beat(22_900, 'old'),
-    // Only this heartbeat of the old process arrives more than one heartbeat period after the new
-    // process appeared. One late heartbeat is not enough to conclude that two machines share an
-    // identity.
+    // This is the old process's only heartbeat that arrives more than one heartbeat period after
+    // the new process appeared. One late heartbeat is not enough to conclude that two machines
+    // share an identity.
     leader.beat(23_500, 'old'),
     ...[24_000, 30_000, 45_000].map((nowMs) => leader.beat(nowMs, 'new')),
   ]
@@ -325,7 +326,8 @@ test('a refused instance can register when the other one has died, and is heard 
   }
 
   // The refused agent process cannot send heartbeats, because its session ends when its
-  // registration is refused. It must still be accepted once the other process has gone silent.
+  // registration is refused. Even so, this process must be accepted once the other process has gone
+  // silent.
   leader.wait(35_900)
   const early = leader.findRefusal('n1', 'first')
   leader.round(36_300)

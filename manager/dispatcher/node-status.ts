@@ -5,8 +5,8 @@
  * registers (`handlers.ts`).
  *
  * This state uses the leader's monotonic clock and is not replicated, so a new leader starts from
- * scratch. As a grace period, it starts measuring each node's silence one heartbeat period after
- * the election.
+ * scratch. To give nodes a grace period, a new leader starts measuring their silence one heartbeat
+ * period after the election.
  */
 import { LivedTime } from '../../lib/lived-time.ts'
 import type { Log } from '../../lib/log.ts'
@@ -27,8 +27,8 @@ import {
 /** A ready node is marked as down after this many heartbeat periods without a heartbeat. */
 const MISSED_PERIODS_MAX = 5
 /**
- * The extra time that nodes get before they are marked as down, in milliseconds per silent node.
- * When many nodes go silent at once, they have probably lost their manager and need time to
+ * The grace period before a node is marked as down grows by this many milliseconds for each silent
+ * node. When many nodes go silent at once, they have probably lost their manager and need time to
  * reconnect one by one.
  */
 const RETURN_MS_EACH = 5
@@ -104,8 +104,9 @@ export class NodeStatus {
   }
 
   /**
-   * Pauses or resumes the clock that measures how long nodes have been silent. It is paused while
-   * the other managers cannot reach this one, so that no node is marked as down in the meantime.
+   * Pauses or resumes the clock that measures how long nodes have been silent. The clock is paused
+   * while the other managers cannot reach this manager, so that no node is marked as down in the
+   * meantime.
    */
   hold(isHeld: boolean): void {
     this.#isHeld = isHeld
@@ -163,8 +164,8 @@ export class NodeStatus {
   }
 
   /**
-   * Returns why this agent process may not register or send reports for its node, or undefined if
-   * it may.
+   * Returns the reason why this agent process is not allowed to register or send reports for its
+   * node. Returns undefined if it is allowed.
    */
   findRefusal(view: View, asker: Process): string | undefined {
     const heard = this.#heard.get(asker.nodeId)
@@ -291,8 +292,9 @@ export class NodeStatus {
 
   /**
    * Returns a node's heartbeat record, creating it if necessary. A change to the `ready` state
-   * counts as a heartbeat. To give nodes time after an election, a new record dates the last
-   * heartbeat at least one heartbeat period after the election.
+   * counts as a heartbeat. Nodes need time to reconnect after an election. A new record therefore
+   * assumes that the last heartbeat arrives no earlier than one heartbeat period after the
+   * election.
    */
   #heardOf(node: Node, periodMs: number): CloneDetection {
     const known = this.#heard.get(node.id)

@@ -17,7 +17,7 @@ import type { NetworkBook, Page, Touched } from './network-book.ts'
 
 /**
  * How much of a network's data is sent to a node. Each node has its own address on the ingress
- * network. `without-ends` omits these addresses for all other nodes.
+ * network. With `without-ends`, the node does not receive the ingress addresses of the other nodes.
  */
 type Part = 'all' | 'without-ends'
 

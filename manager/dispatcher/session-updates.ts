@@ -60,9 +60,9 @@ export class SessionUpdates {
   }
 
   /**
-   * Sends the addresses of all managers to an agent as soon as it connects, even if its session is
-   * later refused. The agent may know only this manager, which may have left the cluster. Without
-   * the addresses, the agent could not find another one.
+   * Sends the addresses of all managers to an agent as soon as the agent connects, even if its
+   * session is later refused. The agent might know only this manager, and this manager might have
+   * left the cluster. Without the addresses, the agent could not find another manager.
    */
   sendManagers(session: Pick<Session, 'id'>): void {
     if (this.#managers.length > 0)

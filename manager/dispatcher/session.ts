@@ -165,8 +165,8 @@ function nodeChangeOf(
   const [cluster] = view.clusters.list()
   const root = cluster?.rootCa
   const isRoleOther = node.certificateRole !== role
-  // A node reports its trusted root certificates when it registers. If it has not done so yet, it
-  // has just joined, so its certificate is new and needs no renewal.
+  // A node reports its trusted root certificates when it registers. A node that has not reported
+  // them yet has just joined, so its certificate is new and needs no renewal.
   const hasSaid = (node.description?.trustRootPem ?? '') !== ''
   const isRootOther = root !== undefined && hasSaid && !isCertifiedBy(node, signingRoot(root))
   return {

@@ -67,9 +67,9 @@ export const BUILT_IN_ROLES: ReadonlyMap<string, readonly string[]> = new Map([
 ])
 
 /**
- * Permissions that take effect only if the caller also has the `privileged` grant. Standalone
- * containers and builds can access the whole host. Changing an image can change the code that any
- * service runs.
+ * Permissions that take effect only if the caller also has the `privileged` grant. The grant is
+ * required because standalone containers and builds can access the whole host, and because changing
+ * an image can change the code that any service runs.
  */
 const NEEDS_PRIVILEGED = /^(?:container:create|image:update)$/
 /**

@@ -1,8 +1,8 @@
 /**
  * Demands are a task's requirements on a node: constraints, platforms, and the drivers and MTUs of
- * its networks. They do not depend on what else runs on the node. The scheduler uses them to choose
- * a node. A rolling update also checks that a node meets them before it stops an old task to make
- * room there.
+ * the task's networks. Demands do not depend on what else runs on the node. The scheduler uses them
+ * to choose a node. A rolling update also checks that a node meets the demands before stopping an
+ * old task to make room there.
  */
 import { isEncrypted } from '../../proto/encryption.ts'
 import type { Network, Node } from '../../proto/gen/objects.ts'

@@ -94,9 +94,9 @@ export function isSameProgram(task: Task, service: Service): boolean {
 }
 
 /**
- * Returns whether a change to the node, such as new labels, means that it no longer satisfies the
- * task's constraints. Returns false if only the service's constraints changed, because an update
- * replaces the task in that case. Also returns false for paused or drained nodes.
+ * Returns whether the node no longer satisfies the task's constraints because the node changed, for
+ * example by getting new labels. Returns false if only the service's constraints changed, because
+ * an update replaces the task in that case. Also returns false for paused or drained nodes.
  */
 export function isMisplaced(task: Task, service: Service, node: Node): boolean {
   return (

@@ -38,9 +38,9 @@ const STOP_MARGIN_MS = 10 * SECOND_MS
 const RATE = { of: 11, in: 9 } as const
 
 /**
- * A spec can tell the agent to stop its container after losing contact with the managers. Returns
- * how long to wait, after the node is marked as down, until that container is guaranteed to have
- * stopped. The result is in milliseconds, and is 0 if the spec has no such setting.
+ * A spec can tell the agent to stop the task's container when the agent loses contact with the
+ * managers. Returns how many milliseconds after the node is marked as down that container is
+ * guaranteed to have stopped. Returns 0 if the spec has no such setting.
  */
 export function getFenceMs(spec: TaskSpec | undefined): number {
   const stopAfterMs = spec?.disconnect?.stopAfterMs ?? 0
@@ -74,8 +74,9 @@ export function isKept(task: Task): boolean {
 }
 
 /**
- * Returns how long the task's node can be down and still keep the task when it returns, in
- * milliseconds. Returns 0 if the task is never reinstated once it has been replaced.
+ * Returns how long the task's node can be down without losing the task for good, in milliseconds.
+ * If the node returns within that time, it keeps the task. Returns 0 if the task is never
+ * reinstated once it has been replaced.
  */
 export function getKeepMs(task: Task): number {
   const disconnect = task.spec?.disconnect

@@ -96,8 +96,8 @@ function withoutDigest(image: string): string {
 }
 
 /**
- * Returns the requested spec, but keeps the previous value of each field whose new value means the
- * same thing. If no field changes in meaning, the result equals the previous spec.
+ * Returns the requested spec. If a field's new value is equivalent to its previous value, the
+ * previous value is kept. So if all fields are equivalent, the result equals the previous spec.
  */
 export function keepEquivalent(before: ServiceSpec, asked: ServiceSpec): ServiceSpec {
   const spec = keepFields(before, asked, SERVICE)

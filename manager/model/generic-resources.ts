@@ -153,8 +153,8 @@ function countLeft(kind: string, total: readonly GenericResource[], claims: Clai
   const named = ofKind.filter(({ name }) => name !== '')
   const used = taken.count + taken.names.size
   if (named.length === 0) return ofKind.reduce((sum, { count }) => sum + count, -used)
-  // Count the free names directly instead of subtracting. A task may still hold a named resource
-  // that the node no longer offers, and that must not reduce the count.
+  // Count the free names directly instead of subtracting the used ones. A task might still hold a
+  // named resource that the node no longer offers, and such a resource must not reduce the count.
   const free = named.filter(({ name }) => !taken.names.has(name)).length
   return free - taken.count
 }

@@ -22,9 +22,9 @@ const PLAIN_GRANTS = [
  */
 const VALUE_GRANTS = ['host-path', 'device', 'capability', 'secret', 'config', 'network', 'volume']
 /**
- * Matches grants that refer to an object by name, such as `secret=db`. Only these grants may end
- * with the wildcard `*`. Grants for host paths may not, because a matching path could contain
- * symlinks.
+ * Matches grants that refer to an object by name, such as `secret=db`. Only these grants can end
+ * with the wildcard `*`. Wildcards are not allowed in host paths, because a matching path could
+ * contain symlinks.
  */
 const NAME_GRANTS = /^(?:secret|config|network|volume)=/
 
@@ -137,8 +137,8 @@ export function listVolumeGrants(options: ReadonlyMap<string, string>): readonly
 }
 
 /**
- * Returns the grants that a network needs. Anything other than a plain overlay needs
- * `host-network`, because it has access to the hosts' networks or ports.
+ * Returns the grants that a network needs. Any network other than a plain overlay has access to the
+ * hosts' networks or ports, so it needs the `host-network` grant.
  */
 export function listNetworkGrants(spec: NetworkSpec | undefined): readonly string[] {
   return spec?.driver === 'overlay' && !spec.ingress ? [] : ['host-network']

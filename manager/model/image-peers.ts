@@ -16,7 +16,7 @@ import { imageKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { getState } from './task.ts'
 
-/** The number of nodes that may fetch an image from one node at the same time. */
+/** The maximum number of nodes that fetch an image from one node at the same time. */
 const READERS_OF_NODE = 2
 const PEERS_MAX = 8
 /**

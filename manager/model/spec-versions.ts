@@ -24,8 +24,8 @@ function since(version: number, name: string): NewPart {
 
 /**
  * The fields that older managers do not support. Each key is the field's path within the spec,
- * written with the TypeScript property names. If the path includes a list, it applies to every item
- * of the list. A key of the form `path=value` marks a new enum value.
+ * written with the TypeScript property names. If a path passes through a list, the rest of the path
+ * applies to every item of the list. A key of the form `path=value` marks a new enum value.
  */
 export const NEW_FIELDS: Readonly<Record<string, NewPart>> = {
   'ServiceSpec.exactDurations': since(3, 'a duration with a part of a millisecond'),
@@ -107,7 +107,7 @@ function listMembers(values: readonly unknown[], name: string): readonly unknown
 
 /**
  * Returns whether the field is set to something other than its default. Defaults need no check,
- * because older managers treat them the same way.
+ * because older and newer managers behave the same when a field has its default value.
  */
 function isUsed(value: unknown): boolean {
   if (value instanceof Map || value instanceof Uint8Array) return [...value.keys()].length > 0

@@ -103,7 +103,10 @@ export function withoutCredentials(spec: ServiceSpec): ServiceSpec {
   return { ...spec, task: { ...task, container: { ...task.container, registryAuth: '' } } }
 }
 
-/** Returns the spec without the label that identifies the source files its image was built from. */
+/**
+ * Returns the spec without its build label. This label identifies the source files from which the
+ * image was built.
+ */
 export function withoutBuild(spec: ServiceSpec): ServiceSpec {
   const { annotations } = spec
   if (annotations === undefined) return spec

@@ -28,12 +28,12 @@ export function isHeldBack(service: Service, { specVersion }: Pick<Task, 'specVe
 }
 
 /**
- * Returns the version of the service from which this task's replacement should be created. Usually
- * that is the service itself, unchanged.
+ * Returns the service object from which this task's replacement should be created. Usually that is
+ * `service` itself, unchanged.
  *
  * While a service waits for its dependencies, tasks with its new spec must not start. If this task
- * has an earlier spec, the result is a copy of the service with that spec. The replacement can then
- * start at once.
+ * has an earlier spec, the result is a copy of the service with that earlier spec. The replacement
+ * can then start at once.
  */
 export function versionFor(service: Service, task: Task): Service {
   if (!isWaiting(service) || isHeldBack(service, task) || service.spec === undefined) return service

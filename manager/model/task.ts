@@ -220,18 +220,18 @@ export function getState(task: Task): TaskState {
 }
 
 /**
- * Returns whether the task failed because of its daemon, its host or the container runtime, rather
- * than its own program.
+ * Returns whether the task failed because of the daemon, the host or the container runtime, rather
+ * than because of its own program.
  */
 export function isUnseen(task: Task): boolean {
   return getState(task) === 'failed' && task.status?.unseen === true
 }
 
 /**
- * Returns whether the task's failure is blamed on its daemon, host or container runtime. Such a
- * task is replaced immediately and does not count as an update failure.
+ * Returns whether the task's failure is blamed on the daemon, the host or the container runtime.
+ * Such a task is replaced immediately and does not count as an update failure.
  *
- * Returns false for the second such failure in a row, because the task itself may be crashing the
+ * Returns false for the second such failure in a row, because the task itself might be crashing the
  * daemon. `before` contains the slot's earlier tasks.
  */
 export function wasUnseen(task: Task, before: readonly Task[]): boolean {
@@ -241,8 +241,8 @@ export function wasUnseen(task: Task, before: readonly Task[]): boolean {
 }
 
 /**
- * The status message of a task that the managers rejected because its node may no longer run it,
- * for example after the node's labels changed. SwarmKit uses the same message.
+ * The status message of a task that the managers rejected because it is no longer allowed to run on
+ * its node, for example after the node's labels changed. SwarmKit uses the same message.
  */
 export const ENFORCED_MESSAGE = 'task rejected by constraint enforcer'
 

@@ -1,8 +1,8 @@
 /**
  * Interprets a service's update status and starts rollbacks. A rollback returns a service to its
  * previous spec, either on request or after a failed update. It replaces tasks like any other
- * update. Its status marks it as a rollback, so that a failed rollback does not trigger another
- * one.
+ * update. The update status distinguishes rollbacks from other updates, so that a failed rollback
+ * does not trigger another rollback.
  */
 
 import { emptyUpdateStatus, type Service, type UpdateStatus } from '../../proto/gen/objects.ts'

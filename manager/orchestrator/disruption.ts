@@ -1,9 +1,9 @@
 /**
- * Computes how many of a service's slots may be stopped deliberately right now. The service's
- * `DisruptionBudget`, an extension to Docker Swarm, sets the limit. Updates, drains and
- * `enforcer.ts` check it before they stop a running task. Slots whose tasks failed on their own
- * also count against the budget. The result is based only on the store, so the caller must subtract
- * any tasks that it has just decided to stop.
+ * Computes how many of a service's slots are allowed to be stopped deliberately right now. The
+ * service's `DisruptionBudget`, an extension to Docker Swarm, sets the limit. Updates, drains and
+ * `enforcer.ts` check the budget before they stop a running task. Slots whose tasks failed on their
+ * own also count against the budget. The result is based only on the store, so the caller must
+ * subtract any tasks that it has just decided to stop.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isTaskDirty } from '../model/dirty.ts'
@@ -48,9 +48,9 @@ export function countDisruptionsLeft(
 }
 
 /**
- * Returns whether this task belongs to a global service and is waiting for its down node to return.
- * Such a task does not count against the disruption budget, because it cannot run anywhere else and
- * the node may never return.
+ * Returns whether this task belongs to a global service and is waiting for its node, which is down,
+ * to return. Such a task does not count against the disruption budget, because it cannot run
+ * anywhere else and the node might never return.
  */
 function isKeptAway(view: View, task: Task): boolean {
   return task.slot === 0 && isKept(task) && view.nodes.get(task.nodeId)?.status?.state === 'down'

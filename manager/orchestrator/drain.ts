@@ -1,12 +1,12 @@
 /**
- * The drain reconciler moves tasks off nodes that are drained or no longer satisfy their
+ * The drain reconciler moves tasks off nodes that are drained or no longer satisfy the tasks'
  * constraints (docs/task-model.md). This is an extension to Docker Swarm. A running task keeps
- * running while its successor is prepared on another node. If the two may overlap, the old task
- * runs until the successor is running. Otherwise the old task stops first, as soon as the
+ * running while its successor is prepared on another node. If the two are allowed to overlap, the
+ * old task runs until the successor is running. Otherwise the old task stops first, as soon as the
  * disruption budget allows. Tasks that are not running yet are replaced at once.
  *
- * At a node's drain deadline, all its remaining tasks are stopped. If the node may keep its tasks
- * after all, this reconciler stops the successors that are no longer needed.
+ * At a node's drain deadline, all its remaining tasks are stopped. If the tasks no longer have to
+ * leave the node, this reconciler stops the successors that are no longer needed.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isTaskDirty } from '../model/dirty.ts'
@@ -41,8 +41,8 @@ import { earlier } from './timers.ts'
 
 export function newDrainReconciler(): Reconcile {
   /**
-   * The ids of services with tasks left to move. They are rechecked whenever one of their tasks
-   * changes.
+   * The ids of services that still have tasks to move. Such a service is rechecked whenever one of
+   * its tasks changes.
    */
   const unsettled = new Set<string>()
   return newReconciler({
@@ -110,7 +110,10 @@ function lookAt(round: Round, serviceId: string): Look {
 type Parts = {
   /** Tasks that should run but must leave their node. */
   readonly leaving: readonly Task[]
-  /** Tasks that should run and may stay on their node, or have no node yet. */
+  /**
+   * Tasks that should run and do not have to leave their node. Includes tasks that have no node
+   * yet.
+   */
   readonly staying: readonly Task[]
 }
 
@@ -129,8 +132,9 @@ function getUntilMs(view: View, task: Task): number {
 }
 
 /**
- * Stops all but the best of a slot's up-to-date tasks. Only considers `staying`, the tasks that do
- * not have to leave their nodes. Outdated tasks are left for the rolling update to replace.
+ * If a slot has several up-to-date tasks, keeps the best one (see `listByMerit`) and stops the
+ * others. Only considers `staying`, the tasks that do not have to leave their nodes. Outdated tasks
+ * are left for the rolling update to replace.
  */
 function endSurplus({ round, service }: Drain, staying: readonly Task[]): readonly Change[] {
   const current = staying.filter(
@@ -177,8 +181,8 @@ function moveOn(
  * Returns whether the running task must stop before its replacement can start. There are two such
  * cases:
  * - The replacement is prepared, but the two tasks must not run at the same time.
- * - The replacement has been unschedulable for too long. However, a task is not stopped for this
- *   reason if it is being rebalanced or may stay until the drain deadline.
+ * - The replacement has been unschedulable for too long. This case does not apply if the running
+ *   task is being rebalanced or is allowed to stay until the drain deadline.
  */
 function isToMakeRoom({ round, service }: Drain, task: Task, successor: Task): boolean {
   const { view, now } = round

@@ -1,8 +1,8 @@
 /**
  * Determines which tasks are moved to another node rather than just stopped. A task is moved if its
- * node is drained or no longer satisfies its constraints, or if `rebalance.ts` selected it. Its
- * replacement is prepared on another node before the old task stops. If the two may run at the same
- * time, the replacement also starts first.
+ * node is drained or no longer satisfies the task's constraints, or if `rebalance.ts` selected the
+ * task. The replacement is prepared on another node before the old task stops. If the two are
+ * allowed to run at the same time, the replacement also starts first.
  *
  * Only tasks of replicated services are moved, because other tasks are tied to their node. If no
  * node has room for the replacement, the old task is usually stopped soon anyway. The exceptions
@@ -27,8 +27,8 @@ export function isMoved(service: Service): boolean {
 }
 
 /**
- * Returns whether this task may stay on its drained node until the drain deadline if no other node
- * has room for its replacement.
+ * Returns whether this task is allowed to stay on its drained node until the drain deadline. This
+ * applies when no other node has room for the task's replacement.
  */
 export function isWaitedFor(view: View, service: Service, task: Task): boolean {
   const isDrained = view.nodes.get(task.nodeId)?.spec?.availability === 'drain'
@@ -55,9 +55,9 @@ export function mayRunBeside(
 }
 
 /**
- * Returns whether the service has a single replica with a writable volume or bind mount. Its
- * program may expect to be the only writer. The storage may be shared between nodes, so running a
- * second task at the same time could corrupt the data.
+ * Returns whether the service has a single replica with a writable volume or bind mount. The
+ * service's program might expect to be the only writer. The storage might be shared between nodes,
+ * so running a second task at the same time could corrupt the data.
  */
 function hasOwnData({ spec }: Service): boolean {
   const { mode } = spec ?? {}

@@ -1,6 +1,6 @@
 /**
- * Tests the enforcer, which stops tasks when a change to their node means that it may no longer run
- * them.
+ * Tests the enforcer, which stops tasks that are no longer allowed to run on their node after a
+ * change to the node.
  */
 import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'

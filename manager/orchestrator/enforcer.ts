@@ -1,14 +1,15 @@
 /**
  * The enforcer rejects tasks that no longer fit their node. When an active node changes, the
- * enforcer checks that it still has enough resources. If not, the longest-running tasks stay. It
- * also checks the placement constraints of jobs and global services. For other services, `drain.ts`
- * does that and moves the tasks.
+ * enforcer checks that the node still has enough resources. If not, the longest-running tasks stay.
+ * The enforcer also checks the placement constraints of jobs and global services. For other
+ * services, `drain.ts` checks the constraints and moves the tasks.
  *
  * The enforcer acts only when the service's disruption budget allows. It sets the task's observed
  * state to `rejected`, and the restart reconciler then stops and replaces the task.
  *
- * Fenced tasks, which their agent stops after losing contact with the managers, are an exception.
- * Only the agent may report that such a task has ended, so the enforcer tells it to stop instead.
+ * Fenced tasks are an exception. A task is fenced if its agent stops it after losing contact with
+ * the managers. Only the agent is allowed to report that such a task has ended, so the enforcer
+ * tells the task to stop instead of rejecting it.
  */
 import { defined } from '../../lib/assert.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
@@ -32,8 +33,8 @@ import { endTasks, listSlotTasks, updateTask } from './slots.ts'
 
 export function newEnforcer(): Reconcile {
   /**
-   * Maps a service id to the nodes where its tasks must be stopped once the disruption budget
-   * allows it.
+   * Maps a service id to the nodes where the service's tasks must be stopped. The tasks are stopped
+   * once the disruption budget allows it.
    */
   const waiting = new Map<string, Set<string>>()
   const budgets = new Budgets()
@@ -135,9 +136,10 @@ function lookAt(round: Round, nodeId: string, { budgets, waiting }: Memory): Loo
 }
 
 /**
- * Tells a fenced task to stop, and creates a replacement unless the service is global. A fenced
- * task is one that its agent stops after losing contact with the managers. Its replacement must not
- * start until the agent reports that it ended, so it cannot simply be marked as rejected.
+ * Tells a fenced task to stop, and creates a replacement unless the service is global. A task is
+ * fenced if its agent stops it after losing contact with the managers. A fenced task cannot simply
+ * be marked as rejected, because its replacement must not start until the agent reports that the
+ * fenced task has ended.
  */
 function end(round: Round, task: Task): readonly Change[] {
   const service = round.view.services.get(task.serviceId)

@@ -2,9 +2,9 @@
  * The orchestrator for global services and global jobs. It keeps one task on each eligible node,
  * including nodes that join later. A node is eligible if it is active, is not down and satisfies
  * the service's constraints. The scheduler checks platform and resources, and leaves the task
- * pending if the node falls short. A paused node keeps its tasks but gets no new ones. If a node is
- * drained, down or no longer eligible, its tasks are shut down. It gets a new task when it becomes
- * eligible again.
+ * pending if the node does not meet these requirements. A paused node keeps its tasks but gets no
+ * new ones. If a node is drained, down or no longer eligible, its tasks are shut down. The node
+ * gets a new task when it becomes eligible again.
  */
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
@@ -119,7 +119,7 @@ function lookAtAway({ view, now }: Round, wanted: readonly Task[]): Look {
   return { changes: endTasks(lost, 'shutdown', now), nextMs }
 }
 
-/** Returns whether the service's existing tasks may keep running on the node. */
+/** Returns whether the service's existing tasks are allowed to keep running on the node. */
 function mayKeep(service: Service, node: Node): boolean {
   return node.status?.state !== 'down' && mayKeepUp(service, node)
 }
@@ -132,8 +132,8 @@ export function mayStart(service: Service, node: Node | undefined): boolean {
 }
 
 /**
- * Returns whether the service's existing tasks may keep running on the node, ignoring whether the
- * node is down.
+ * Returns whether the service's existing tasks are allowed to keep running on the node, ignoring
+ * whether the node is down.
  */
 function mayKeepUp(service: Service, node: Node): boolean {
   return node.spec?.availability !== 'drain' && matchesPlacement(service, node)

@@ -24,8 +24,8 @@ import type { SlotWork } from './update-slot.ts'
 
 /**
  * The cluster version that introduced `Task.takesRoomOf`. That field makes a new task wait until an
- * old task releases its ports and resources. An older leader would ignore it and start the new task
- * too early.
+ * old task releases its ports and resources. An older leader would ignore the field and start the
+ * new task too early.
  */
 const HANDOVER_SINCE = 3
 const MESSAGE = 'assigned to the node of the old task, which has to end first'
@@ -55,10 +55,10 @@ export class Handovers {
   }
 
   /**
-   * Returns the changes that assign the slot's new task to the old task's node, so that it can take
-   * over the old task's resources. Returns undefined if this must be retried in the next run. If
-   * some managers are too old to support this, the old task is stopped instead, and the scheduler
-   * places the new one.
+   * Returns the changes that assign the slot's new task to the old task's node, so that the new
+   * task can take over the old task's resources. Returns undefined if the handover must be retried
+   * in the next run. If some managers are too old to support handovers, the old task is stopped
+   * instead, and the scheduler places the new one.
    */
   handOver({ view, now, wallMs }: Round, { keep, old }: SlotWork): readonly Change[] | undefined {
     const after = { ...defined(keep, 'the slot has a new task'), madeByUpdate: true }

@@ -1,11 +1,11 @@
 /**
  * The orchestrator for replicated jobs. A job has one slot per required completion. Slots get their
  * tasks in numerical order, with at most `max_concurrent` tasks unfinished at a time. If a task
- * fails, the restart reconciler restarts it as often as the restart policy allows. After that, its
- * slot gets no more tasks.
+ * fails, the restart reconciler restarts it as often as the restart policy allows. Once the
+ * restarts are used up, the slot gets no more tasks.
  *
- * When a task completes, all other tasks in its slot are stopped. A slot can have several, because
- * a task on a lost node may complete after it was replaced. When a job is rerun, the tasks from
+ * When a task completes, all other tasks in its slot are stopped. Such tasks can exist because a
+ * task on a lost node might complete after it was replaced. When a job is rerun, the tasks from
  * earlier runs are removed. `global.ts` handles global jobs.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'

@@ -1,8 +1,8 @@
 /**
  * Decides when a task counts as lost because its node is down (docs/disconnect.md). Some tasks are
  * fenced: their agent stops them after losing contact with the managers for a set time. This file
- * also determines how long a fenced task may keep running on a down node. All times are computed
- * from the store, so every leader gets the same result.
+ * also determines how long a fenced task might still be running on a down node. All times are
+ * computed from the store, so every leader gets the same result.
  */
 import type { Task } from '../../proto/gen/objects.ts'
 import { getFenceMs, getKeepMs, getLostAfterMs, isFenced } from '../model/disconnect.ts'
@@ -39,8 +39,8 @@ export function getGiveUpMs(view: View, task: Task): number {
 }
 
 /**
- * Returns the latest cluster time at which a fenced task's container may still be running. A fenced
- * task is one that its agent stops after losing contact with the managers. Returns 0 if the task is
+ * Returns the latest cluster time at which a fenced task's container might still be running. A task
+ * is fenced if its agent stops it after losing contact with the managers. Returns 0 if the task is
  * not fenced or is known to have ended. Returns undefined if the time is not known yet.
  *
  * If the node was removed, the time is measured from when the task was marked as orphaned. The node

@@ -289,7 +289,7 @@ class Play {
       (slot) => this.#isBeingReplaced(service, slot) && !isServing(slot),
     ).length
     const doubled = slots.filter((slot) => this.#isDoubled(service, slot)).length
-    // An update may exceed its parallelism in two cases:
+    // An update is allowed to exceed its parallelism in two cases:
     // - Several new tasks were waiting for free resources and are all scheduled at once.
     // - An old task exits on its own while its replacement is being prepared.
     const unplaced = slots.filter(({ tasks }) => tasks.some(isUnplaced)).length
@@ -338,8 +338,8 @@ class Play {
   }
 
   /**
-   * Returns whether the update is replacing this slot's task: it created a new task there, which
-   * has neither run nor failed yet.
+   * Returns whether the update is replacing this slot's task. That is the case if the update has
+   * created a new task in the slot, and the new task has neither run nor failed yet.
    */
   #isBeingReplaced(service: Service, slot: Slot): boolean {
     const isDirty = newDirtyTest(service, (id) => this.#world.view.nodes.get(id))
@@ -355,8 +355,8 @@ class Play {
   }
 
   /**
-   * Returns whether two of the slot's tasks are meant to be running because an update is replacing
-   * one with the other. Returns false if the new task has already failed.
+   * Returns whether the slot has two tasks that should both be running, because an update is
+   * replacing one with the other. Returns false if the new task has already failed.
    */
   #isDoubled(service: Service, slot: Slot): boolean {
     const running = listWanted(slot.tasks).filter((task) => task.desiredState === 'running')

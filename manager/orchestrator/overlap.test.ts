@@ -1,6 +1,6 @@
 /**
  * Tests when an old task is stopped early to make room for its successor. This must happen only if
- * the old task's node has room for the new task alone, but not for both.
+ * the old task's node has room for the new task, but not for both tasks at once.
  */
 import { expect, test } from 'vitest'
 import type { Task } from '../../proto/gen/objects.ts'

@@ -1,10 +1,10 @@
 /**
- * Determines whether a slot's old task must stop before its successor can start. The old task may
+ * Determines whether a slot's old task must stop before its successor can start. The old task can
  * be in the way because of a published port, reserved resources, or the limit on replicas per node.
  *
  * Usually some node has room for the new task anyway. If none does, the new task stays pending. It
- * then takes the old task's place, provided that it fits on that node (`handover.ts`). The result
- * is computed from the node's tasks, so it is the same on every leader.
+ * then takes the old task's place, provided that it fits on the old task's node (`handover.ts`).
+ * The result is computed from the node's tasks, so every leader gets the same result.
  */
 import { emptyNetwork, type Node, type Task } from '../../proto/gen/objects.ts'
 import { emptyResources, type Resources } from '../../proto/gen/types.ts'
@@ -63,9 +63,9 @@ export function listOthers(view: View, { id, nodeId }: Task): readonly Task[] {
 
 /**
  * Returns the extra resources that the task needs on a node that already has the tasks in `others`.
- * Normally this is its whole reservation. If it takes the place of a task in `others`, the two
- * never run together. It then needs only the amount by which its reservation exceeds the old
- * task's.
+ * Normally the task needs its whole reservation. But if it takes the place of an old task in
+ * `others`, the two never run together. The new task then needs only the amount by which its
+ * reservation exceeds the old task's.
  */
 export function getNeeds(task: Task, others: readonly Task[]): Resources {
   const before = findPredecessor(task, others)

@@ -29,8 +29,9 @@ export const ORPHAN_MS: number = DAY_MS
 const HISTORY_LIMIT = 5
 
 /**
- * Creates the reaper, the control loop that deletes tasks. It checks individual tasks, which it may
- * mark as orphaned, mark for removal, or delete. It also checks slots, to trim their task history.
+ * Creates the reaper, the control loop that deletes tasks. The reaper checks individual tasks, and
+ * can mark them as orphaned, mark them for removal, or delete them. It also checks slots, to trim
+ * their task history.
  */
 export function newReaper(): Reconcile {
   return newReconciler({
@@ -92,9 +93,10 @@ function isOverdue({ view, now }: Round, task: Task): boolean {
 }
 
 /**
- * Returns the latest cluster time at which an orphaned task may still be running on its unreachable
- * node. Its successor must not start before then. This applies only to fenced tasks, which their
- * agent stops after losing contact with the managers. Returns 0 for other tasks.
+ * Returns the latest cluster time at which an orphaned task might still be running on its
+ * unreachable node. The task's successor must not start before then. This applies only to fenced
+ * tasks, meaning tasks that the agent stops when it loses contact with the managers. Returns 0 for
+ * other tasks.
  */
 function getInWayMs(view: View, task: Task): number {
   return getState(task) === 'orphaned' ? (getFencedUntilMs(view, task) ?? 0) : 0
@@ -144,8 +146,8 @@ function trimSlot({ view, now }: Round, key: string): Look {
   ]
     .slice(0, dead.length - limit)
     .filter((task) => !isMadeByUpdateUnderWay(task, service) && getInWayMs(view, task) <= now)
-  // If tasks are deleted, check the slot again, because other tasks may have been kept only on
-  // their account.
+  // If tasks are deleted, check the slot again. Other tasks might have been kept only because the
+  // deleted tasks still existed.
   return { changes: removed.map(removeTask), more: removed.length === 0 ? [] : [key] }
 }
 

@@ -155,7 +155,7 @@ class Story {
     return counts
   }
 
-  /** Starts every task that may run, and stops every task that should stop. */
+  /** Starts every task that is allowed to run, and stops every task that should stop. */
   comeUp(): void {
     for (const task of this.wanted())
       if (task.desiredState === 'running' && getState(task) !== 'running')

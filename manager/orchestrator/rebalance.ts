@@ -2,10 +2,10 @@
  * The rebalance reconciler evens out a service's tasks across the nodes after a node returns or
  * joins (docs/scheduler.md). This is an opt-in extension to Docker Swarm.
  *
- * If one node has at least two more tasks than another, the reconciler marks one of its tasks to be
- * moved. The drain reconciler then starts a replacement on another node and stops the marked task.
- * The move is canceled if the replacement fails, cannot be scheduled in time, or would not improve
- * the balance.
+ * If one node has at least two more tasks than another, the reconciler marks one task on the busier
+ * node to be moved. The drain reconciler then starts a replacement on another node and stops the
+ * marked task. The move is canceled if the replacement fails, cannot be scheduled in time, or would
+ * not improve the balance.
  */
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { findLabel } from '../model/constraint.ts'
@@ -23,7 +23,7 @@ import { earlier } from './timers.ts'
 
 /** Tasks are moved to a node only after it has been ready for this long. */
 const STEADY_MS = 30_000
-/** After one of a service's tasks starts, none of its tasks is moved for this long. */
+/** After one of a service's tasks starts, no task of that service is moved for this long. */
 const PAUSE_MS = 5_000
 /**
  * The time limit for moving a task to another node. It includes pulling the image and starting the

@@ -1,11 +1,11 @@
 /**
  * Code shared by all orchestrators. An orchestrator first lists the keys (service, slot, node or
- * task ids) of the objects that recent store changes may affect. It then checks them one by one,
- * and can schedule a recheck for later.
+ * task ids) of the objects that recent store changes might affect. It then checks these objects one
+ * by one, and can schedule a recheck for later.
  *
- * This file limits the number of keys and changes per round, to keep rounds short. Leftover keys
- * wait for the next round, which has the same cluster time. They need not be persisted, because a
- * new leader starts by checking everything.
+ * This file limits the number of keys and changes in each run of an orchestrator, to keep runs
+ * short. Leftover keys wait for the next run, which has the same cluster time. These keys need not
+ * be persisted, because a new leader starts by checking everything.
  */
 import { type Change, changedId } from '../store/change.ts'
 import type { Outcome, Reconcile, Round } from '../store/round.ts'
@@ -40,7 +40,7 @@ export type Plan = {
    */
   readonly subjectOf: (key: string) => Subject
   /**
-   * The maximum number of objects checked per round, chosen so that a round takes only a few
+   * The maximum number of objects checked per run, chosen so that a run takes only a few
    * milliseconds.
    */
   readonly keysPerRound: number
@@ -49,7 +49,7 @@ export type Plan = {
 export const NOTHING: Look = { changes: [] }
 
 /**
- * The maximum number of changes in one round. With this limit, a round takes only a few
+ * The maximum number of changes in one run of a reconciler. With this limit, a run takes only a few
  * milliseconds, including the work of the allocator and the scheduler for these changes.
  */
 export const CHANGES_PER_ROUND = 100

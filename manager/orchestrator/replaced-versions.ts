@@ -14,7 +14,8 @@ import { type Look, NOTHING, newReconciler } from './reconciler.ts'
 
 /**
  * An old version of a secret or config is kept while a task that has not started still needs it.
- * This is the interval for rechecking that. Polling avoids a check on every task change.
+ * This is the interval for checking whether the version is still needed. Polling avoids a check on
+ * every task change.
  */
 const AGAIN_MS = 10 * SECOND_MS
 

@@ -75,19 +75,19 @@ function endedByItself(task: Task): boolean {
 }
 
 /**
- * Returns whether the task ended because of its node. Either its host or container runtime failed,
- * or the task was rejected after a change to the node. Returns false for a rejected job task,
- * because that rejection counts as one of the job's attempts.
+ * Returns whether the task ended because of its node. Either the host or the container runtime
+ * failed, or the task was rejected after a change to the node. Returns false for a rejected job
+ * task, because that rejection counts as one of the job's attempts.
  */
 export function endedThroughNode(task: Task): boolean {
   return isUnseen(task) || (wasEnforced(task) && !isJobTask(task))
 }
 
 /**
- * Counts the slot's restarts with this task's spec that fall within the restart policy's time
- * window. The window extends backward from the time when this task ended. Time spent in restart
- * delays is not counted as part of the window. Otherwise a window shorter than the delay would
- * never contain a restart.
+ * Counts the slot's restarts that have the same spec as this task and fall within the restart
+ * policy's time window. The window extends backward from the time when this task ended. Time spent
+ * in restart delays is not counted as part of the window. Otherwise a window shorter than the delay
+ * would never contain a restart.
  */
 function countAttempts(task: Task, slot: readonly Task[], now: number): number {
   const windowMs = task.spec?.restart?.windowMs ?? 0

@@ -248,8 +248,8 @@ test('a stopping task on a node that announced its return is awaited until the n
 })
 
 /**
- * Simulates a crash loop: the newest task fails as soon as it may run, until the restart policy
- * allows no more restarts. Returns the total number of tasks.
+ * Simulates a crash loop: the newest task fails as soon as it is allowed to run. This repeats until
+ * the restart policy allows no more restarts. Returns the total number of tasks.
  */
 function crash(world: Orchestration, pauseMs: number): number {
   for (let count = 1; count < 20; count++) {

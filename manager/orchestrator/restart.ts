@@ -1,20 +1,20 @@
 /**
  * The restart reconciler replaces tasks that have ended or cannot continue on their node. It ends
  * the old task and creates a successor at once. The successor is held back: it has the desired
- * state `ready`, so its node can pull the image but does not start the task yet. When its delay is
- * over and its slot is free, it gets the desired state `running`. This also applies to tasks that
- * other reconcilers have held back.
+ * state `ready`, so its node can pull the image but does not start the task yet. When the
+ * successor's delay is over and its slot is free, it gets the desired state `running`. Tasks that
+ * other reconcilers have held back are started in the same way.
  *
- *     wanted task ──ended──────▶ shutdown + held back until now + delay ──┐
- *                 ──drained────▶ shutdown + held back, no delay ──────────┼─ slot free ─▶ running
- *                 ──node lost──▶ shutdown + held back, no delay ──────────┤
- *                 ──unseen─────▶ shutdown + held back, no delay ──────────┘
+ *     old task ──ended──────▶ shutdown + successor held back until now + delay ─┐
+ *              ──drained────▶ shutdown + successor held back, no delay ─────────┼─ slot free
+ *              ──node lost──▶ shutdown + successor held back, no delay ─────────┤      ▼
+ *              ──unseen─────▶ shutdown + successor held back, no delay ─────────┘   running
  *
  * `unseen` means that the task ended together with its daemon or host. `lost-tasks.ts` decides when
- * a task counts as lost because its node is down. If such a task may return with its node, it is
- * kept alongside its replacement for a while (`returning-tasks.ts`). `drain.ts` moves tasks off a
- * drained node, if possible without an interruption. `global.ts` handles the tasks of global
- * services on lost or drained nodes.
+ * a task counts as lost because its node is down. If such a task is allowed to resume when its node
+ * returns, it is kept alongside its replacement for a while (`returning-tasks.ts`). `drain.ts`
+ * moves tasks off a drained node, if possible without an interruption. `global.ts` handles the
+ * tasks of global services on lost or drained nodes.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isTerminal } from '../../proto/task-state.ts'
@@ -48,9 +48,9 @@ import {
 import { earlier } from './timers.ts'
 
 /**
- * Why a task that should run cannot continue. `unseen` means that it went down with its daemon or
- * host, which has since come back. `fenced` means that its agent stopped it after losing contact
- * with the managers.
+ * The reason why a task cannot continue although it should run. `unseen` means that the task went
+ * down with its daemon or host, which has since come back. `fenced` means that the agent stopped
+ * the task after losing contact with the managers.
  */
 type Loss = 'ended' | 'unseen' | 'fenced' | 'lost' | 'drained'
 
@@ -76,8 +76,8 @@ export function newRestartReconciler(): Reconcile {
 }
 
 /**
- * Returns the keys of slots with a task that may have to be replaced, or that may be allowed to
- * start now.
+ * Returns the keys of slots that contain a task that might need replacing or might now be able to
+ * start.
  */
 function listTouched({ view, changed }: Round): Iterable<string> {
   if (changed.all) return [...view.services.list()].map((service) => service.id)
@@ -88,9 +88,9 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   }
   for (const id of changed.ids.tasks) touch(view.tasks.get(id))
   for (const id of changed.ids.nodes) for (const task of view.tasks.by('node', id)) touch(task)
-  // Recheck slots with a task that has been created but is not allowed to start yet. A change to
-  // its service may unblock such a task. So may a change to a node that hosts another task of the
-  // same slot.
+  // Recheck slots with a task that has been created but is not allowed to start yet. Two kinds of
+  // change can unblock such a task: a change to its service, or a change to a node that hosts
+  // another task of the same slot.
   const { nodes, services } = changed.ids
   if (nodes.size > 0 || services.size > 0)
     for (const task of [...view.tasks.by('desired', 'ready'), ...view.tasks.by('lost', 'lost')])
@@ -132,8 +132,8 @@ function lookAtSlot(round: Round, key: string): Look {
       nextMs = earlier(nextMs, getReplaceMs(round, slot, task))
     else {
       const replaced = replaceTask(round, slot, { task, loss })
-      // If nothing was replaced, the task's node is down but may still return. Check the slot again
-      // when the deadline for its return passes.
+      // If nothing was replaced, the task's node is down but might still return. Check the slot
+      // again when the deadline for the node's return passes.
       if (replaced.length === 0) nextMs = earlier(nextMs, getGiveUpMs(round.view, task))
       changes.push(...replaced)
     }
@@ -151,11 +151,12 @@ function lookAtSlot(round: Round, key: string): Look {
 /**
  * Returns the cluster time at which to create the replacement for an ended task. Usually the
  * replacement is created at once, and then waits out the restart delay. There are two exceptions:
- * - The task failed while being prepared, before it was allowed to start. Its own delay must pass
- *   first, or the failure would repeat in a tight loop.
- * - The enforcer rejected the task, or it is the second task in a row to fail with its host or
- *   runtime. The replacement must not count as a restart attempt, but every task with a start delay
- *   does. So the delay passes first, and the replacement is created without one.
+ * - The task failed while being prepared, before it was allowed to start. The failed task's own
+ *   delay must pass first, or the failure would repeat in a tight loop.
+ * - The enforcer rejected the task, or it is the second task in a row to fail because of its host
+ *   or container runtime. The replacement must not count as a restart attempt, but every task with
+ *   a start delay counts as one. So the delay passes first, and the replacement is then created
+ *   without a start delay.
  */
 function getReplaceMs({ view, now }: Round, { tasks }: SlotView, task: Task): number {
   if (isHeld(task)) return task.startAfterMs
@@ -239,9 +240,9 @@ export function replaceTask(
 }
 
 /**
- * Returns whether an update created this task, and it failed before starting while the old task was
- * still running. In that case the old task keeps running, and the failed task is not restarted.
- * `update-failures.ts` decides how the update proceeds.
+ * Returns whether an update created this task, and the task failed before starting while the old
+ * task was still running. In that case the old task keeps running, and the failed task is not
+ * restarted. `update-failures.ts` decides how the update proceeds.
  */
 function isPreparedInVain(view: View, { service, tasks }: SlotView, task: Task): boolean {
   return (
@@ -294,9 +295,9 @@ function countInRowAfter(service: Service, task: Task, loss: Loss): number {
 }
 
 /**
- * Decides whether the slot's newest waiting task (desired state `ready`) may start. It starts when
- * its restart delay is over and no other task blocks the slot. If an up-to-date task in the slot
- * already has the desired state `running`, the waiting task is redundant and is shut down.
+ * Decides whether to start the slot's newest waiting task (desired state `ready`). The task starts
+ * when its restart delay is over and no other task blocks the slot. If an up-to-date task in the
+ * slot already has the desired state `running`, the waiting task is redundant and is shut down.
  */
 function lookAtHeld(round: Round, { service, tasks }: SlotView): Look {
   const held = tasks.findLast((task) => isHeld(task) && !isTerminal(getState(task)))
@@ -307,8 +308,8 @@ function lookAtHeld(round: Round, { service, tasks }: SlotView): Look {
   if (running.some((task) => !isDirty(task) && !isLeaving(round.view, service, task)))
     return { changes: endTasks([held], 'shutdown', round.now) }
   if (waitsForRoom(round.view, held)) return NOTHING
-  // A running old task does not block the new one if the two may run at the same time. This applies
-  // only once the new task has been prepared on its node.
+  // A running old task does not block the new one if the two are allowed to run at the same time.
+  // This applies only once the new task has been prepared on its node.
   const isLetBe = (task: Task): boolean =>
     running.includes(task) &&
     isPrepared(held) &&

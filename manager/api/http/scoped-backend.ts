@@ -29,7 +29,7 @@ export function scopeBackend(backend: Backend, caller: ApiCaller): Backend {
     listNetworks: () => backend.listNetworks().filter((each) => mayRead(caller, 'networks', each)),
     metrics: () => {
       // The metrics contain the names of all services, so a caller that is limited to some stacks
-      // may not read them.
+      // is not allowed to read the metrics.
       checkUnscoped(caller, 'read metrics')
       return backend.metrics()
     },
@@ -69,8 +69,9 @@ function scopeHost(backend: Backend, caller: ApiCaller): Partial<Backend> {
         return volumes.create(wanted)
       },
     }),
-    // Check the permissions for importing and saving images here. Their routes also serve
-    // operations that need fewer permissions, so the routes' own checks are not enough.
+    // Check the permissions for importing and saving images here. The routes for these two
+    // operations also serve other operations that need fewer permissions, so the routes' own checks
+    // are not enough.
     images: override(images, {
       import: async (...call) => {
         checkMay(caller, 'image:update')

@@ -137,8 +137,8 @@ async function removeImage(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Removes unused images, except those that this node keeps for services or loaded from its airgap
- * folder for offline use.
+ * Removes unused images. Two kinds are exempt: images that this node keeps for services, and images
+ * that it loaded from its airgap folder for offline use.
  */
 async function pruneImages(api: Api, ask: Ask): Promise<Answer> {
   const { backend, wallMs } = api

@@ -76,7 +76,8 @@ export const overviewRoutes: readonly Route[] = [
 ]
 
 async function showOverview(api: Api, ask: Ask): Promise<Answer> {
-  // This read throws on a worker, which rejects the request before the stream's headers are sent.
+  // On a worker, this read throws. The request is then rejected before the stream's headers are
+  // sent.
   await api.backend.read('stale')
   const isPacked = acceptsGzip(ask)
   return {

@@ -153,8 +153,8 @@ async function resolveName(backend: Backend, request: PullRequest): Promise<Reso
 
 /**
  * Waits until the cluster state shows that this node has the image, so that other nodes can fetch
- * it from here. Throws SwarmError `already-exists` if nodes cannot share images, which is the case
- * while any manager runs an older version.
+ * the image from this node. Throws SwarmError `already-exists` if nodes cannot share images, which
+ * is the case while any manager runs an older version.
  */
 async function untilOffered(backend: Backend, name: string, digest: string): Promise<void> {
   const view = await backend.read('stale').catch(() => undefined)

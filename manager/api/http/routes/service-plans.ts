@@ -1,7 +1,7 @@
 /**
- * Handles dry runs of creating or updating a service, which report what would change and where the
- * tasks would run. Dry runs have their own route, so that a daemon without this feature rejects the
- * request instead of making the change.
+ * Handles dry runs of creating or updating a service. A dry run reports what would change and where
+ * the tasks would run. Dry runs have their own route, so that a daemon without this feature rejects
+ * the request instead of making the change.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { emptyServiceUpdate } from '../../../../proto/gen/control.ts'

@@ -2,7 +2,7 @@
  * Lists, creates, updates and removes services (`/services`). This file looks up services by name,
  * applies filters, and converts specs to and from Docker's JSON. `manager/api/services.ts`
  * validates the requests and changes the services. Clients send registry credentials in a header.
- * They are stored with the service but never included in a reply.
+ * The credentials are stored with the service but never included in a reply.
  */
 import { SwarmError } from '../../../../lib/errors.ts'
 import { parseRegistryAuth } from '../../../../lib/registry-auth.ts'
@@ -244,9 +244,9 @@ async function removeService(api: Api, ask: Ask): Promise<Answer> {
 }
 
 /**
- * Parses the spec in the request. Some spec fields only preserve the client's exact input, such as
- * a sub-millisecond duration. These fields are dropped if any manager runs a version that cannot
- * store them.
+ * Parses the spec in the request. Some spec fields exist only to preserve the client's exact input,
+ * such as a sub-millisecond duration. These fields are dropped if any manager runs a version that
+ * cannot store them.
  */
 async function readSpec(api: Api, ask: Ask): Promise<ServiceSpec> {
   const given = serviceSpec.read(ask.body ?? {}, '')

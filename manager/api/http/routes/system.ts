@@ -46,7 +46,7 @@ async function ping({ backend }: Api): Promise<Answer> {
     contentType: 'text/plain; charset=utf-8',
     text: 'OK',
     headers: {
-      // Advertise builder version 1, because 2 (BuildKit) would make old Docker CLIs use an
+      // Advertise builder version 1. Version 2 (BuildKit) would make old Docker CLIs use an
       // outdated BuildKit protocol.
       'Builder-Version': '1',
       Swarm: swarm,

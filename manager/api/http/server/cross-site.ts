@@ -1,7 +1,7 @@
 /**
  * Protects against cross-site request forgery (CSRF) by refusing requests from pages of other
- * sites. Such a page cannot obtain the dashboard's session secret. Its requests could still be
- * authenticated, though, because the browser may send a client certificate automatically.
+ * sites. Such a page cannot obtain the dashboard's session secret. The page's requests could still
+ * be authenticated, though, because the browser might send a client certificate automatically.
  */
 import type { IncomingMessage } from 'node:http'
 import { SwarmError } from '../../../../lib/errors.ts'

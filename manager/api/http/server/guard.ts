@@ -1,7 +1,7 @@
 /**
- * Guard authorises each request before its body is read. It gives the route an `Api` limited to the
- * caller's rights, and terminates open requests when the caller loses those rights. It also
- * collects each request's details for the audit log (`auditor.ts`).
+ * Guard authorises each request before the request's body is read. It gives the route an `Api`
+ * limited to the caller's rights, and terminates open requests when the caller loses those rights.
+ * It also collects each request's details for the audit log (`auditor.ts`).
  */
 import type { IncomingMessage } from 'node:http'
 import { defined } from '../../../../lib/assert.ts'
@@ -143,8 +143,8 @@ async function checkEntry(api: Api, route: Guarded, ask: Ask): Promise<Ask> {
   if (!route.path.includes('/containers/:id')) return ask
   const task = await findContainer(api, params['id'] ?? '')
   // Normally, the caller needs permission for each thing that the container uses. For a standalone
-  // container, or on a worker, it needs the `privileged` grant instead. A worker cannot do the
-  // normal check, because it does not know which stack owns a network or secret.
+  // container, or on a worker, the caller needs the `privileged` grant instead. A worker cannot do
+  // the normal check, because it does not know which stack owns a network or secret.
   const isKnown = findStandalone(api, task) === undefined && api.backend.local().isManager
   const needed = isKnown
     ? listNeededGrants(await api.backend.read('stale'), caller, task.spec)

@@ -126,7 +126,8 @@ export async function listen(
     }
     case 'tokens': {
       // Client certificates are optional, and the TLS handshake accepts any certificate. A
-      // certificate authenticates the client only if its hash is stored with an API token.
+      // certificate authenticates the client only if the certificate's hash is stored with an API
+      // token.
       const optional = { requestCert: true, rejectUnauthorized: false }
       const server = createTlsServer({ ...options, ...optional }, onRequest)
       const { close } = await listenTls(server, listener)
@@ -268,7 +269,7 @@ function isAnswered(path: string): Promise<boolean> {
 
 /**
  * Returns the GID of a Unix group. Returns undefined if the group does not exist on this host, or
- * if this process may not chown files to it.
+ * if this process is not permitted to chown files to the group.
  */
 function findGroup(name: string): number | undefined {
   let text: string

@@ -40,10 +40,10 @@ export function findForwarding({ headers }: Pick<IncomingMessage, 'headers'>): s
 }
 
 /**
- * Returns whether the client named a target node and sent `Expect: tsswarm-node`. The header
- * protects the client from servers that cannot forward requests and would answer in the target
- * node's place. Such a server rejects the request instead, because the `Expect` value is unknown to
- * it (RFC 9110).
+ * Returns whether the client named a target node and sent `Expect: tsswarm-node`. A server that
+ * cannot forward requests would otherwise answer in the target node's place. The header protects
+ * the client from this, because such a server does not know the `Expect` value and rejects the
+ * request (RFC 9110).
  */
 export function isForwardingExpected({ headers }: Pick<IncomingMessage, 'headers'>): boolean {
   return headers.expect?.toLowerCase() === HEADER && findForwarding({ headers }) !== undefined

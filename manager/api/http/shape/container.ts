@@ -54,8 +54,9 @@ export type ContainerFacts = {
   readonly standalone?: StandaloneContainer | undefined
   readonly bridge?: StandaloneContainers['bridge']
   /**
-   * Where the container is on its host: the IP address of its host-facing interface, and the host
-   * paths of files such as its /etc/hosts. Undefined if the container is on another node.
+   * The container's details on its host: the IP address of the interface that faces the host, and
+   * the host paths of container files such as /etc/hosts. Undefined if the container is on another
+   * node.
    */
   readonly place?: ContainerPlace | undefined
 }

@@ -27,8 +27,8 @@ export const execConfig: Shape<ExecConfig> = object<ExecConfig>(
     AttachStderr: ofConfig.always('hasErrors', flag),
     DetachKeys: ofConfig.always('detachKeys', text),
     ConsoleSize: ofConfig.always('size', size),
-    // Clients may send `Detach` when they create the command, but only its value in the start
-    // request has an effect.
+    // A client can send `Detach` in the request that creates the command, but there it has no
+    // effect. Only the value in the start request counts.
     Detach: { read: (value) => value, write: () => undefined },
   },
 )

@@ -12,9 +12,9 @@ import { SwarmError } from '../../../../lib/errors.ts'
 import { isObject } from '../../../../lib/json.ts'
 
 /**
- * Adds the fields that an old client left out of an update because its API version lacks them.
- * Their values are copied from `before`, the object's JSON before the update. `version` is the
- * client's API version (141 means 1.41).
+ * A function that adds missing fields to an update from an old client. The client left these fields
+ * out because its API version lacks them. The values are copied from `before`, the object's JSON
+ * before the update. `version` is the client's API version (141 means 1.41).
  */
 export type Keep = (json: unknown, before: unknown, version: number) => unknown
 
@@ -333,9 +333,9 @@ export function either(no: string, yes: string, others: readonly string[]): Shap
 }
 
 /**
- * Describes a list. `keys` names the fields that identify an item. They are needed when an old
+ * Describes a list. `keys` names the fields that identify an item. The keys are needed when an old
  * client sends an update without the newer fields. Each item is matched to its stored version by
- * these keys, and the missing fields are copied from there.
+ * these keys, and the missing fields are copied from the stored version.
  */
 export function list<T>(shape: Shape<T>, keys: readonly string[] = []): Shape<readonly T[]> {
   const keyOf = (item: unknown): string =>

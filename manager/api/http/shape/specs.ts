@@ -3,8 +3,8 @@
  * create or join a swarm.
  *
  * Some Docker settings are not configurable in tsswarm. Replies show them with the fixed values
- * that Docker clients expect. Clients send these settings back in every update, so requests may
- * contain them as long as the values are unchanged.
+ * that Docker clients expect. Clients send these settings back in every update, so they are
+ * accepted in requests as long as the values are unchanged.
  */
 import {
   type ClusterSpec,

@@ -277,8 +277,8 @@ const hostFields: Fields<ContainerRequest> = {
   ExtraHosts: of.some('extraHosts', list(text)),
   GroupAdd: into('container', ofContainer.some('groups', list(text))),
   // `IpcMode` determines whether the container shares the host's IPC namespace. The mode
-  // "shareable" is treated as "private". In Docker, it lets other containers join this container's
-  // namespace, which tsswarm does not support.
+  // "shareable" is treated as "private". In Docker, "shareable" lets other containers join this
+  // container's namespace, but tsswarm does not support that.
   IpcMode: into('container', {
     ...ofContainer.some('ipcHost', either('private', 'host', ['none'])),
     read: (value, json, path) =>
