@@ -33,9 +33,12 @@ export function editPorts(
   ports: readonly Json[],
   edit: { readonly add: readonly string[]; readonly remove: readonly string[] },
 ): readonly Json[] {
-  const removed = edit.remove.flatMap((text) => parsePublish(text, 'publish-rm'))
-  const isLong = edit.remove.some((text) => text.includes('mode='))
-  const kept = ports.filter((port) => !removed.some((other) => isSameTarget(port, other, isLong)))
+  const removed = edit.remove.flatMap((text) =>
+    parsePublish(text, 'publish-rm').map((other) => ({ other, hasMode: text.includes('mode=') })),
+  )
+  const kept = ports.filter(
+    (port) => !removed.some(({ other, hasMode }) => isSameTarget(port, other, hasMode)),
+  )
   const added = edit.add
     .flatMap((text) => parsePublish(text, 'publish-add'))
     .filter((port) => !kept.some((other) => keyOf(other) === keyOf(port)))

@@ -185,6 +185,7 @@ describe('publish', () => {
     expect(edit([], ['80'])).toEqual([before[2]])
     expect(edit([], ['53'])).toEqual(before)
     expect(edit([], ['target=80,mode=host'])).toEqual([before[1], before[2]])
+    expect(edit([], ['80', 'target=53,protocol=udp,mode=host'])).toEqual([])
     expect(edit(['published=8080,target=80,mode=host'], [])).toEqual(before)
     expect(edit(['published=8080,target=80,mode=host,interface=eth1'], [])).toHaveLength(4)
     expect(edit(['published=9090,target=80,mode=host'], ['80'])).toEqual([
