@@ -11,8 +11,7 @@ let isReading = false
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const
 const world: World = {
   env: process.env,
-  // Standard input is opened only when a command reads from it, because opening a terminal would
-  // put it into raw mode.
+  // Records whether a command reads standard input, which must then be closed at the end.
   stdin: {
     [Symbol.asyncIterator]: () => {
       isReading = true

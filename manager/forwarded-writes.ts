@@ -76,8 +76,8 @@ export class ForwardedWrites {
 
   /**
    * Processes the leader's reply to a forwarded write. If the reply is final, returns the write so
-   * that the reply can be passed on to its sender. Returns undefined if the write is unknown or
-   * will be retried.
+   * that the caller can answer the client that requested it. Returns undefined if the write is
+   * unknown or will be retried.
    */
   finish(id: number, outcome: WriteReply | SwarmError, nowMs: number): PendingWrite | undefined {
     const write = this.#forwarded.get(id)

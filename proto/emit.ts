@@ -477,7 +477,10 @@ function sharedElement(field: Field, message: string): Element {
   }
 }
 
-/** Returns the name of the generated variable that holds a `(shared)` field's interning cache. */
+/**
+ * Returns the name of the generated variable that caches a field's decoded values. Only fields with
+ * the `(shared)` option have this cache, which lets equal values share one object.
+ */
 function sharedName({ name }: Field, message: string): string {
   return `shared${message}${name.charAt(0).toUpperCase()}${name.slice(1)}`
 }

@@ -74,8 +74,8 @@ export function removeCgroups(hash: string): void {
   const names = [hash, `keeper-${hash}`, `containerd-${hash}`]
   for (const root of roots) {
     for (const name of names) removeFolders(`${root}/tsswarm/${name}`)
-    // All hosts share this parent cgroup. It cannot be removed while it contains cgroups of other
-    // hosts.
+    // All simulated hosts on this machine share this parent cgroup. It cannot be removed while it
+    // contains cgroups of other hosts.
     if (existsSync(`${root}/tsswarm`)) run('rmdir', `${root}/tsswarm`)
   }
 }

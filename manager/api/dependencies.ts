@@ -103,10 +103,10 @@ function restart(old: Service, service: Service): Service {
 }
 
 /**
- * Returns the changes that stop services from waiting for a removed dependency. Without these
- * changes, the services' updates would wait forever. The exception is a dependency that was not yet
- * satisfied when it was removed: a service keeps waiting for it. `before` and `after` are the
- * cluster states before and after the user's request.
+ * Handles a request that both updates a service and removes one of its dependencies. If that
+ * dependency was satisfied before the request, the returned changes release the update, which would
+ * otherwise wait forever. A service that was already waiting for the dependency keeps waiting.
+ * `before` and `after` are the cluster states before and after the user's request.
  */
 export function forgetRemoved(before: View, after: View): readonly Put<'services'>[] {
   return [...after.services.list()].filter(isWaiting).flatMap((service) => {

@@ -2,9 +2,9 @@
  * SessionNetworks selects the network data for one node and records what was sent. A node receives
  * data for the ingress network and for every network that its tasks and standalone containers use.
  *
- * Each node also has its own address on the ingress network. Only tasks on that network need these
- * addresses, to send their reply packets. Nodes without such a task therefore do not receive them
- * (docs/overlay.md).
+ * Each node also has its own address on the ingress network. Tasks on that network need the
+ * addresses of all nodes to reply to clients. A node therefore receives the other nodes' addresses
+ * only if it runs such a task (docs/overlay.md).
  */
 import {
   type Endpoint,

@@ -204,8 +204,8 @@ export class LogCollector {
   }
 
   /**
-   * Stops reading, and leaves the pipes and their contents for the next keeper. Safe to call more
-   * than once.
+   * Stops reading, and leaves the pipes and their contents for the keeper process that replaces
+   * this one. Safe to call more than once.
    */
   end(): void {
     if (this.#hasEnded) return

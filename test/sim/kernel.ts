@@ -40,7 +40,7 @@ type SimTask = {
    * does.
    */
   isOpen: boolean
-  /** The task's link in each macvlan network. */
+  /** The task's network interface in each macvlan network. */
   readonly lans: Map<string, LanLinkChange>
 }
 

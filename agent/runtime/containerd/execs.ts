@@ -228,8 +228,8 @@ function translate(error: unknown): unknown {
 }
 
 /**
- * Ignores the errors that occur if a process has already exited. In that case, its stdio streams
- * and terminal no longer exist.
+ * Ignores any error from containerd. The usual cause is that the process has already exited, so its
+ * stdio streams and terminal no longer exist.
  */
 function ignoreEnded(error: unknown): void {
   if (!(error instanceof SwarmError)) throw error
