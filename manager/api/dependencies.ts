@@ -95,11 +95,10 @@ function restart(old: Service, service: Service): Service {
   const next: Service = {
     ...service,
     spec: { ...spec, task },
-    ...formerOf(old),
     specVersion: old.specVersion + 1,
     updateStatus: undefined,
   }
-  return { ...next, ...startOf(old, next) }
+  return { ...next, ...formerOf(old, next), ...startOf(old, next) }
 }
 
 /**

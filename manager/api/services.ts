@@ -219,19 +219,17 @@ export function referToVersions(
 }
 
 /**
- * Returns the service with a new spec. The old spec normally becomes the rollback target. The
- * exception is an old spec that never took effect because it was still waiting for other services.
- * In that case, the rollback target is unchanged.
+ * Returns the service with a new spec. The old spec normally becomes the rollback target.
+ * `formerOf` lists the exceptions.
  */
 function withSpec(service: Service, spec: ServiceSpec): Service {
   const updated: Service = {
     ...service,
     spec,
-    ...formerOf(service),
     specVersion: service.specVersion + 1,
     updateStatus: undefined,
   }
-  return { ...updated, ...startOf(service, updated) }
+  return { ...updated, ...formerOf(service, updated), ...startOf(service, updated) }
 }
 
 /**

@@ -113,6 +113,7 @@ export function matchesPlacement(service: Service, node: Node): boolean {
 }
 
 function hasImage(task: Task): boolean {
+  if (task.runningClusterMs > 0) return true
   const state = getState(task)
   return compareTaskState(state, 'ready') >= 0 && compareTaskState(state, 'running') <= 0
 }

@@ -10,6 +10,7 @@ import type { Service, Task } from '../../proto/gen/objects.ts'
 import { emptyServiceSpec, type ServiceDependency } from '../../proto/gen/specs.ts'
 import { isJob } from './mode.ts'
 import { withoutCredentials } from './stacks.ts'
+import { findCurrentStatus } from './update-status.ts'
 
 /**
  * Returns whether the service is waiting for other services, so that tasks with its current spec
@@ -78,16 +79,28 @@ export function replacesTasks(before: Service, after: Service): boolean {
 }
 
 /**
- * Returns the new `previousSpec` and its version for a service that is being updated. Normally the
- * current spec becomes the previous one. However, if the service is still waiting for dependencies,
- * no task has run with the current spec. `previousSpec` then stays unchanged, because the running
- * tasks use it.
+ * Returns the new `previousSpec` and its version for a service that changes from `before` to
+ * `after`. Normally the spec of `before` becomes the previous one. In two cases, that spec has not
+ * proved itself yet, so `previousSpec` stays unchanged:
+ * - The service is still waiting for dependencies, so no task has run with that spec.
+ * - The update to that spec is unfinished, and the change replaces no tasks, as with scaling.
  */
-export function formerOf(service: Service): Pick<Service, 'previousSpec' | 'previousSpecVersion'> {
-  const { spec, specVersion, previousSpec, previousSpecVersion, startedSpecVersion } = service
-  if (isWaiting(service) && startedSpecVersion > 0 && previousSpec !== undefined)
+export function formerOf(
+  before: Service,
+  after: Service,
+): Pick<Service, 'previousSpec' | 'previousSpecVersion'> {
+  const { spec, specVersion, previousSpec, previousSpecVersion, startedSpecVersion } = before
+  const isUntried = isWaiting(before) && startedSpecVersion > 0
+  const isContinued = isUnfinished(before) && !replacesTasks(before, after)
+  if ((isUntried || isContinued) && previousSpec !== undefined)
     return { previousSpec, previousSpecVersion }
   return { previousSpec: spec ?? emptyServiceSpec, previousSpecVersion: specVersion }
+}
+
+/** Returns whether an update away from the service's previous spec is running or paused. */
+function isUnfinished(service: Service): boolean {
+  const status = findCurrentStatus(service)
+  return (status?.state === 'updating' || status?.state === 'paused') && !status.followsRollback
 }
 
 /** Returns the dependencies that the service is waiting for. */

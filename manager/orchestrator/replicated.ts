@@ -1,20 +1,23 @@
 /**
  * The orchestrator for replicated services. It keeps the number of occupied slots equal to the
  * requested number of replicas. New tasks get the lowest free slot numbers. When scaling down, it
- * first removes slots without a running task, and next those on nodes that are down. It then
- * removes slots from the nodes that run the most tasks of the service.
+ * first removes slots without a running task, and next those whose node is down or being drained.
+ * It then removes slots from the nodes that run the most tasks of the service.
  *
  * Other control loops do the rest:
  * - The restart reconciler replaces tasks that failed or lost their node.
  * - The update reconciler replaces outdated tasks.
  * - The reaper deletes the tasks of removed services.
  */
-import type { Service } from '../../proto/gen/objects.ts'
+import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { getState, newTask } from '../model/task.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { slotKey } from '../store/schema.ts'
+import type { View } from '../store/view.ts'
+import { isServing } from './disruption.ts'
+import { isLeaving } from './draining-tasks.ts'
 import { CHANGES_PER_ROUND, type Look, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
 import {
   createTask,
@@ -67,7 +70,8 @@ function lookAt(round: Round, serviceId: string): Look {
   const replicas = mode.replicated.replicas
   const slots = listSlots(round.view, service)
   const filled = slots.filter((slot) => isFilled(slot.tasks, round.now))
-  const kept = filled.length > replicas ? keepSlots(round, filled, replicas) : filled
+  const kept =
+    filled.length > replicas ? keepSlots(round.view, { service, slots: filled }, replicas) : filled
   const used = new Set(kept.map((slot) => slot.number))
   const created: Change[] = []
   for (let number = 1; used.size < replicas && created.length < CREATED_MAX; number++) {
@@ -89,12 +93,19 @@ function createInSlot(round: Round, service: Service, number: number): Change {
 }
 
 /** Returns the slots to keep when the service is scaled down to `count` replicas. */
-function keepSlots({ view }: Round, slots: readonly Slot[], count: number): readonly Slot[] {
+function keepSlots(
+  view: View,
+  { service, slots }: { readonly service: Service; readonly slots: readonly Slot[] },
+  count: number,
+): readonly Slot[] {
+  const isStaying = (task: Task): boolean =>
+    isServing(view, task) && !isLeaving(view, service, task)
   const perNode = new Map<string, number>()
   const ranked = slots.map((slot) => {
-    const nodeId = findRunningNode(slot)
-    if (nodeId === undefined) return { slot, rank: Number.POSITIVE_INFINITY }
-    if (view.nodes.get(nodeId)?.status?.state === 'down') return { slot, rank: slots.length }
+    const running = listWanted(slot.tasks).filter((task) => getState(task) === 'running')
+    if (running.length === 0) return { slot, rank: Number.POSITIVE_INFINITY }
+    const nodeId = running.find(isStaying)?.nodeId
+    if (nodeId === undefined) return { slot, rank: slots.length }
     const rank = perNode.get(nodeId) ?? 0
     perNode.set(nodeId, rank + 1)
     return { slot, rank }
@@ -104,8 +115,4 @@ function keepSlots({ view }: Round, slots: readonly Slot[], count: number): read
   // nodes.
   ranked.sort((left, right) => (left.rank === right.rank ? 0 : left.rank < right.rank ? -1 : 1))
   return ranked.slice(0, count).map(({ slot }) => slot)
-}
-
-function findRunningNode(slot: Slot): string | undefined {
-  return listWanted(slot.tasks).find((task) => getState(task) === 'running')?.nodeId
 }

@@ -22,7 +22,7 @@ import { isTaskDirty } from '../model/dirty.ts'
 import { isKept, wasFenced } from '../model/disconnect.ts'
 import { isGlobal } from '../model/mode.ts'
 import { countRestarts, getRestartDelayMs } from '../model/restart-delay.ts'
-import { isHeldBack, versionFor } from '../model/start-order.ts'
+import { isHeldBack, isWaiting, versionFor } from '../model/start-order.ts'
 import { getState, newTask, wasEnforced, wasUnseen, withDesired } from '../model/task.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
@@ -211,7 +211,8 @@ export function replaceTask(
   const isToBeKept = loss === 'lost' && mayBeKept(round, service, task)
   if (!isAllowed && isToBeKept) return []
   const isGivenUp = loss === 'ended' && isPreparedInVain(round.view, { service, tasks }, task)
-  if (hasSuccessor || !isAllowed || isGivenUp) return [ended]
+  const lost = isToBeKept ? updateTask({ ...task, lostClusterMs: round.now }) : ended
+  if (hasSuccessor || !isAllowed || isGivenUp) return [lost]
   const isAttempt = loss === 'ended' && !endedThroughNode(task) && !isOnDrained(round.view, task)
   const isOfUpdate =
     task.madeByUpdate && !isTaskDirty(task, service, round.view.nodes.get(task.nodeId))
@@ -235,7 +236,6 @@ export function replaceTask(
     },
     round,
   )
-  const lost = isToBeKept ? updateTask({ ...task, lostClusterMs: round.now }) : ended
   return [lost, createTask(successor)]
 }
 
@@ -309,11 +309,12 @@ function lookAtHeld(round: Round, { service, tasks }: SlotView): Look {
     return { changes: endTasks([held], 'shutdown', round.now) }
   if (waitsForRoom(round.view, held)) return NOTHING
   // A running old task does not block the new one if the two are allowed to run at the same time.
-  // This applies only once the new task has been prepared on its node.
+  // This applies only once the new task has been prepared on its node. While the service waits for
+  // its dependencies, a task that must leave its node is replaced by one with the same old spec.
   const isLetBe = (task: Task): boolean =>
     running.includes(task) &&
     isPrepared(held) &&
-    !isDirty(held) &&
+    (!isDirty(held) || (isWaiting(service) && isLeaving(round.view, service, task))) &&
     mayRunBeside(round.view, service, { before: task, after: held })
   const others = tasks.filter((task) => task !== held && !isLetBe(task))
   const freeMs = getFreeMs(round.view, others)

@@ -325,14 +325,14 @@ describe.each([
     expect(story.running()).toBe(2)
   })
 
-  test('the failure that caused a rollback does not count against it, even if both specs have the same tasks', () => {
+  test('the failure that caused a rollback does not count against it, even if it replaces no task', () => {
     const story = begin({
       replicas: 2,
       update: { failureAction: 'rollback', order: 'start-first' },
       rollback: { parallelism: 2 },
     })
     story.update()
-    story.configure({ delayMs: 1_000 })
+    story.constrain(['node.id!=none'])
     story.advance(100)
 
     story.report(story.tasks('new')[0], 'failed')
@@ -356,7 +356,7 @@ describe.each([
       rollback: {},
     })
     story.update()
-    story.configure({ delayMs: 1_000 })
+    story.constrain(['node.id!=none'])
     story.advance(100)
 
     story.report(story.tasks('new')[0], 'rejected')
@@ -423,9 +423,8 @@ describe.each([
     for (const task of story.tasks('old')) story.report(task, 'starting')
     expect([story.tasks('old').length, story.running()]).toEqual([2, 0])
     story.update()
-    // Change only the update settings. The previous and current specs then describe identical
-    // tasks, so a rollback does not make the new tasks outdated.
-    story.configure({ delayMs: 1_000 })
+    // Add a constraint that all nodes satisfy. A rollback then does not make the new tasks outdated.
+    story.constrain(['node.id!=none'])
     story.advance(100)
 
     story.report(story.tasks('new')[0], 'failed')

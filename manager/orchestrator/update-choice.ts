@@ -8,8 +8,12 @@ import { SECOND_MS } from '../../lib/clock.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { UpdateConfig } from '../../proto/gen/specs.ts'
 import { isWanted } from '../../proto/task-state.ts'
+import { getMaxAttempts } from './restart-policy.ts'
 import { isOldServing, type Room } from './update-failures.ts'
-import type { SlotWork } from './update-slot.ts'
+import { hasFailed, type SlotWork } from './update-slot.ts'
+
+/** How many new tasks an update tries in a slot while the slot's old task keeps running. */
+const TRIES_MAX = 3
 
 type Works = readonly SlotWork[]
 
@@ -124,11 +128,14 @@ export function getSettledMs(works: Works): number {
 /**
  * Returns whether the update should take control of a new task that another control loop created.
  * This applies only while the slot's old task is still running. The new task then has to wait until
- * the update's parallelism limit lets it start.
+ * the update's parallelism limit lets it start. After `TRIES_MAX` failures in the slot, or once the
+ * restart attempts are used up, the update gives up and keeps the old task.
  */
-function isToAdopt({ kind, keep, isOldUp, busyUntilMs }: SlotWork, now: number): boolean {
+function isToAdopt({ kind, keep, made, isOldUp, busyUntilMs }: SlotWork, now: number): boolean {
   const isHeld = keep?.desiredState === 'ready' && !keep.madeByUpdate
-  return kind === 'waiting' && isHeld && isOldUp && busyUntilMs <= now
+  if (kind !== 'waiting' || !isHeld || !isOldUp || busyUntilMs > now) return false
+  const failed = made.filter((task) => task.specVersion === keep.specVersion && hasFailed(task))
+  return failed.length < TRIES_MAX && failed.length <= (getMaxAttempts(keep) || Infinity)
 }
 
 /**

@@ -245,7 +245,7 @@ function isAnyUp(view: View, tasks: readonly Task[]): boolean {
  * Returns whether the task completed, failed or was rejected. A task that `enforcer.ts` rejected
  * does not count, because the cause was a change to its node.
  */
-function hasFailed(task: Task): boolean {
+export function hasFailed(task: Task): boolean {
   const state = getState(task)
   const isEnd = state === 'complete' || state === 'failed' || state === 'rejected'
   return isEnd && !wasEnforced(task)

@@ -391,8 +391,11 @@ function findReason({ view }: Round, taskId: string): string {
  * example, a secret may no longer exist, or another service may have published the same port in the
  * meantime.
  */
-function findObstacle({ view }: Round, { id, previousSpec }: Service): string | undefined {
+function findObstacle({ view }: Round, { id, spec, previousSpec }: Service): string | undefined {
   if (previousSpec === undefined) return undefined
+  // Such a rollback would repair nothing, and would undo an unrelated change such as scaling.
+  if (isEqual(previousSpec.task, spec?.task) && isEqual(previousSpec.endpoint, spec?.endpoint))
+    return 'has the same tasks'
   const missing = (['secret', 'config'] as const).flatMap((kind) =>
     listMissingReferences(view, kind, previousSpec).map((name) => `${kind} "${name}"`),
   )

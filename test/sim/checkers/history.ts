@@ -82,6 +82,11 @@ export class History {
    * of a secret or config. Each spec is identified by its unique label.
    */
   readonly movedOn: Set<string> = new Set()
+  /**
+   * The labels of the service specs that were written during an unfinished update. If such a write
+   * replaces no tasks, it keeps the service's previous spec.
+   */
+  readonly mayKeepPrevious: Set<string> = new Set()
   #events = 0
   #labelCount = 0
 

@@ -35,7 +35,9 @@ function operationsOf(register: Register, history: History): readonly Operation<
     invokedAt: call.invokedAt,
     answeredAt: call.answeredAt,
     next: (state) =>
-      changedByCluster(state, history).flatMap((before) => nextOf(register, call, before)),
+      changedByCluster(state, history).flatMap((before) =>
+        nextOf(register, call, { state: before, history }),
+      ),
   }))
 }
 
@@ -53,16 +55,23 @@ function changedByCluster(state: State, { rollsBack, movedOn }: History): readon
   return [...states]
 }
 
-function nextOf(register: Register, { request, answer }: Call, state: State): readonly State[] {
+function nextOf(
+  register: Register,
+  { request, answer }: Call,
+  { state, history }: { readonly state: State; readonly history: History },
+): readonly State[] {
   const [label = '', previous = ''] = state.split(' ')
   const isDone = answer.kind === 'done' || answer.kind === 'unknown'
   switch (request.kind) {
     case 'create':
       if (isDone) return label === '' ? [`${request.label} `] : []
       return answer.kind === 'exists' && label === '' ? [] : [state]
-    case 'update':
-      if (isDone) return label === request.from ? [`${request.to} ${label}`] : []
+    case 'update': {
+      const formers = history.mayKeepPrevious.has(request.to) ? [label, previous] : [label]
+      if (isDone)
+        return label === request.from ? formers.map((each) => `${request.to} ${each}`) : []
       return isRefusalPossible(register, { request, answer }, label) ? [state] : []
+    }
     case 'rollback':
       if (!isDone) return [state]
       return label === request.from && previous !== '' ? [`${previous} ${label}`] : []
