@@ -14,6 +14,7 @@ import { node, service } from '../../test/build.ts'
 import { Orchestration, WALL_MS } from '../../test/orchestration.ts'
 import { UpdateStory } from '../../test/update-story.ts'
 import { handleServiceUpdate } from '../api/services.ts'
+import type { HandlerContext } from '../store/handler.ts'
 
 const DAY_MS = 86_400_000
 const ROLLS_BACK = { failureAction: 'rollback' } as const
@@ -157,6 +158,9 @@ function editSpec(world: Orchestration, part: Partial<ServiceSpec>): void {
     ...{ id: 'web', version: meta?.version ?? 0, registryAuthFrom: 0, rollback: false },
     spec: { ...defined(spec, 'web has a spec'), ...part },
   }
-  const context = { now: world.now, wallMs: WALL_MS, random: world.random }
+  const context: HandlerContext = {
+    ...{ now: world.now, wallMs: WALL_MS, random: world.random },
+    ...{ caller: emptyCaller, managers: [] },
+  }
   world.write(handleServiceUpdate(world.view, request, context).changes)
 }
