@@ -10,7 +10,7 @@ import { applyHealthcheck } from '../service/healthcheck.ts'
 import { parseDevice, parseUlimit } from '../service/host-options.ts'
 import { type Environment, parseLabels, readEnv } from '../service/label.ts'
 import { parseMount } from '../service/mount.ts'
-import { parseShortPorts } from '../service/publish.ts'
+import { parseShortPorts, type ShortPort } from '../service/publish.ts'
 import { readJsonText } from '../text/read-text.ts'
 import { parseBytes, parseCount, parseCpus, parseInteger } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
@@ -136,7 +136,7 @@ function readList(flags: Flags, [flag, , parse]: Field): Json {
 
 /** Returns the published ports, grouped by container port. */
 function readBindings(flags: Flags): JsonObject {
-  const ports = flags.list('publish').flatMap((text) => parseShortPorts(text, 'publish'))
+  const ports = flags.list('publish').flatMap(parsePublished)
   const groups = Map.groupBy(ports, ({ target, protocol }) => `${target}/${protocol}`)
   return Object.fromEntries(
     [...groups].map(([key, group]) => [
@@ -147,6 +147,17 @@ function readBindings(flags: Flags): JsonObject {
       })),
     ]),
   )
+}
+
+/** Reads a value of `--publish`. Unlike a service, a container accepts a range for a single port. */
+function parsePublished(
+  text: string,
+): readonly (Omit<ShortPort, 'published'> & { readonly published: number | string | undefined })[] {
+  const [, address = '', first, last, target] =
+    /^(.*:)?(\d+)-(\d+):(\d+(?:\/\w+)?)$/.exec(text) ?? []
+  if (target === undefined) return parseShortPorts(text, 'publish')
+  const ports = parseShortPorts(`${address}${first}:${target}`, 'publish')
+  return ports.map((port) => ({ ...port, published: `${first}-${last}` }))
 }
 
 function parseExposed(text: string): readonly string[] {

@@ -45,7 +45,12 @@ beforeEach(async () => {
     openPorts: (request) => {
       const wanted = request.ports.find(({ publishedPort }) => taken.has(publishedPort))
       if (wanted !== undefined)
-        return Promise.reject(new SwarmError('already-exists', 'port is in use on this node'))
+        return Promise.reject(
+          new SwarmError(
+            'already-exists',
+            `port ${wanted.publishedPort}/tcp is in use on this node`,
+          ),
+        )
       held.set(request.taskId, request)
       return Promise.resolve(request.ports)
     },
@@ -167,4 +172,22 @@ test('ports that the node needs are refused, and so is SCTP if the kernel does n
     'its kernel does not track connections of sctp',
   )
   expect([...held.keys()]).toEqual(['t1'])
+})
+
+test('a range gets its first free port', async () => {
+  const from = (first: number, openOn?: readonly string[]) =>
+    publishedPort({ publishedPort: first, openOn })
+  const open = async (...args: Parameters<HostPorts['open']>) =>
+    (await ports.open(...args)).map((port) => port.publishedPort)
+  taken.set(21, '')
+  await open('t1', [from(23, ['192.0.2.7'])])
+
+  // Another program has 21, the node needs 22, and a task has 23.
+  const wanted = [from(21), from(21), from(24)]
+  expect(await open('t2', wanted, [30, 30, 0])).toEqual([25, 26, 24])
+  expect(await open('t2', wanted, [30, 30, 0])).toEqual([25, 26, 24])
+  expect(await open('t3', [from(21, ['192.0.2.8'])], [30])).toEqual([23])
+  await expect(open('t4', [from(21)], [26])).rejects.toThrow('21-26/tcp has no free port')
+  await expect(open('t4', [from(40), from(21)], [50, 0])).rejects.toThrow('port 21/tcp is in use')
+  expect([...held.keys()]).toEqual(['t1', 't2', 't3'])
 })

@@ -50,14 +50,18 @@ export class HostPorts {
   /**
    * Opens ports and forwards them to their tasks. `id` identifies a task or an ingress port. The
    * new ports replace any that were opened earlier for that `id`. Returns the ports with their
-   * assigned numbers.
+   * assigned numbers. If a port has an entry other than 0 in `lastPorts`, it gets the first free
+   * number from its `publishedPort` to that entry.
    */
-  open(id: string, ports: readonly PublishedPort[]): Promise<readonly PublishedPort[]> {
+  open(
+    id: string,
+    ports: readonly PublishedPort[],
+    lastPorts: readonly number[] = [],
+  ): Promise<readonly PublishedPort[]> {
     return this.#lock.run(id, async () => {
-      for (const port of ports) await this.#refuse(port)
       const isKnown = this.#options.network.published.has(id)
       try {
-        return await this.#open(id, ports)
+        return await this.#openFree(id, ports, lastPorts)
       } catch (error) {
         if (!isKnown) await this.#close(id)
         throw error
@@ -92,6 +96,58 @@ export class HostPorts {
     }
     await Promise.all(ids.map((id) => this.#lock.run(id, () => follow(id))))
     this.#behind = behind
+  }
+
+  /**
+   * Opens the ports and chooses a number for each range. Only an attempt to open a port shows
+   * whether another program uses it, so a failed attempt is repeated with the next number.
+   */
+  async #openFree(
+    id: string,
+    ports: readonly PublishedPort[],
+    lastPorts: readonly number[],
+  ): Promise<readonly PublishedPort[]> {
+    const busy = new Set(this.#options.refusedPorts.keys())
+    for (;;) {
+      const chosen = this.#choose(id, ports, lastPorts, busy)
+      for (const port of chosen) await this.#refuse(port)
+      try {
+        return await this.#open(id, chosen)
+      } catch (error) {
+        const taken = chosen.find((port, at) => (lastPorts[at] ?? 0) > 0 && isInUse(error, port))
+        if (taken === undefined || busy.has(nameOf(taken))) throw error
+        busy.add(nameOf(taken))
+      }
+    }
+  }
+
+  /** Gives each range its lowest number that is neither in `busy` nor published on this host. */
+  #choose(
+    id: string,
+    ports: readonly PublishedPort[],
+    lastPorts: readonly number[],
+    busy: ReadonlySet<string>,
+  ): readonly PublishedPort[] {
+    if (!lastPorts.some((last) => last > 0)) return ports
+    const { published } = this.#options.network
+    const used = [...[...published.values()].flat(), ...ports.filter((_, at) => !lastPorts[at])]
+    return ports.map((port, at) => {
+      const last = lastPorts[at] ?? 0
+      if (last === 0) return port
+      // An interrupted start may have opened the port already. The keeper cannot change its number.
+      const held = published.get(id)?.[at]
+      if (held !== undefined) return { ...port, publishedPort: held.publishedPort }
+      for (let publishedPort = port.publishedPort; publishedPort <= last; publishedPort++) {
+        const next = { ...port, publishedPort }
+        if (busy.has(nameOf(next)) || used.some((other) => collides(next, other))) continue
+        used.push(next)
+        return next
+      }
+      throw new SwarmError(
+        'already-exists',
+        `all ports are allocated: ${port.publishedPort}-${last}/${port.protocol} has no free port on this node`,
+      )
+    })
   }
 
   async #open(id: string, ports: readonly PublishedPort[]): Promise<readonly PublishedPort[]> {
@@ -137,4 +193,23 @@ export class HostPorts {
  */
 export function toPublished({ backends, ports }: TaskPorts): readonly PublishedPort[] {
   return ports.map((port) => ({ ...port, backends }))
+}
+
+function nameOf({ publishedPort, protocol }: PublishedPort): string {
+  return `${publishedPort}/${protocol}`
+}
+
+function isInUse(error: unknown, port: PublishedPort): boolean {
+  return (
+    error instanceof SwarmError &&
+    error.code === 'already-exists' &&
+    error.message.startsWith(`port ${nameOf(port)} `)
+  )
+}
+
+/** Returns whether two ports need the same number on the same address. */
+function collides(left: PublishedPort, right: PublishedPort): boolean {
+  if (left.publishedPort !== right.publishedPort || left.protocol !== right.protocol) return false
+  if (left.openOn === undefined || right.openOn === undefined) return true
+  return left.openOn.some((address) => right.openOn?.includes(address))
 }

@@ -355,9 +355,11 @@ export class KeeperHost implements Host {
     const backends = [options.address]
     const wanted: PublishedPort[] = []
     for (const port of options.ports) wanted.push(await this.#place({ ...port, backends }))
-    const opened = await this.#ports.open(taskId, wanted).catch(async (error: unknown) => {
-      throw await withPortUser(this.#keeper, error, wanted)
-    })
+    const opened = await this.#ports
+      .open(taskId, wanted, options.lastPorts)
+      .catch(async (error: unknown) => {
+        throw await withPortUser(this.#keeper, error, wanted)
+      })
     return options.ports.map((port, i) => ({
       ...port,
       publishedPort: opened[i]?.publishedPort ?? port.publishedPort,

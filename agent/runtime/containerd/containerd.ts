@@ -251,7 +251,7 @@ export class ContainerdRuntime implements Runtime {
       preparation: this.#preparation,
       // Start containers through `this.start`, which first reloads the AppArmor profile if it has
       // been unloaded.
-      processes: { start: (task) => this.start(task) },
+      processes: { start: (...args) => this.start(...args) },
     })
     const processes = new ExecProcesses(client, cgroups)
     this.#probes = new Probes({ processes, host, lifecycle, taskDirectory })
@@ -321,10 +321,10 @@ export class ContainerdRuntime implements Runtime {
     })
   }
 
-  async start(task: Task, contents?: Contents): Promise<Started> {
+  async start(task: Task, contents?: Contents, lastPorts?: readonly number[]): Promise<Started> {
     const { privileged = false, apparmorDisabled = false } = task.spec?.container ?? {}
     if (!privileged && !apparmorDisabled) await this.#apparmor.ensure()
-    return await this.#processes.start(task, contents)
+    return await this.#processes.start(task, contents, lastPorts)
   }
 
   probe(task: Task, probe: Probe, signal: AbortSignal): Promise<ProbeOutcome> {

@@ -197,6 +197,11 @@ export type PortOptions = {
   /** The task's address, as returned by `attachNetwork`. */
   readonly address: string
   readonly ports: readonly PortConfig[]
+  /**
+   * For each of `ports`, the end of a range of host ports that begins at its `publishedPort`. The
+   * first free port of the range is opened. 0 or a missing entry means no range.
+   */
+  readonly lastPorts?: readonly number[]
 }
 
 export type RunOptions = { readonly timeoutMs?: number }

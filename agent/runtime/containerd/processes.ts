@@ -77,8 +77,13 @@ export class Processes {
 
   /**
    * Starts the container's process. The process may have exited by the time the promise resolves.
+   * `lastPorts` holds the ends of the port ranges of a standalone container (see `PortOptions`).
    */
-  async start(task: Task, contents?: Contents): Promise<Started> {
+  async start(
+    task: Task,
+    contents?: Contents,
+    lastPorts: readonly number[] = [],
+  ): Promise<Started> {
     const { client, lifecycle } = this.#options
     const record = await this.#findRecord(task.id)
     if (record === undefined) {
@@ -88,7 +93,7 @@ export class Processes {
       throw new SwarmError('failed-precondition', `task ${task.id} was started before`)
     }
     return lifecycle.start(task.id, async () => {
-      const hostPorts = await this.#openPorts(task, record)
+      const hostPorts = await this.#openPorts(task, record, lastPorts)
       await this.#markStarted(task.id, hostPorts)
       try {
         const { templateHost, volumes } = this.#options
@@ -144,14 +149,18 @@ export class Processes {
     await volumes.remove(taskId)
   }
 
-  async #openPorts(task: Task, record: ContainerRecord): Promise<readonly PortConfig[]> {
+  async #openPorts(
+    task: Task,
+    record: ContainerRecord,
+    lastPorts: readonly number[],
+  ): Promise<readonly PortConfig[]> {
     const ports = (task.endpoint?.ports ?? []).filter((port) => port.publishMode === 'host')
     const address = record.labels.get(ADDRESS_LABEL) ?? ''
     // Do not open ports for a container without its own address. Such a container has no network or
     // uses the host's network. On the host's network, its processes bind the ports themselves, as
     // in Docker.
     if (ports.length === 0 || address === '') return []
-    return this.#options.host.openPorts(task.id, { address, ports })
+    return this.#options.host.openPorts(task.id, { address, ports, lastPorts })
   }
 
   async #markStarted(taskId: string, hostPorts: readonly PortConfig[]): Promise<void> {

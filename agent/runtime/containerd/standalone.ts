@@ -108,7 +108,7 @@ export class ContainerdStandalone implements StandaloneRuntime {
     else if (options.links.length > 0) await this.#options.preparation.renew(task, options)
     if (options.links.length > 0) await this.#setVariables(task)
     if (options.network === 'container') await this.#share(task.id, options.networkContainer)
-    const started = await this.#options.processes.start(task)
+    const started = await this.#options.processes.start(task, undefined, options.lastHostPorts)
     // If the container's network was recreated, reload its record to get the new address.
     const { labels } = isStale ? await this.#getRecord(task.id) : record
     return { ...started, address: labels.get(ADDRESS_LABEL) ?? '' }

@@ -5,7 +5,9 @@ import { newNodeImage } from '../../../../test/images.ts'
 
 const REMOVED_AND_RESTARTED = { AutoRemove: true, RestartPolicy: { Name: 'always' } }
 const OTHER_DEVICE = { DeviceRequests: [{ Driver: 'x', Count: 1, Capabilities: [['tpu']] }] }
-const WRONG_PORT = { PortBindings: { '80/tcp': [{ HostPort: '99999' }] } }
+const publish = (...ports: readonly string[]) => ({
+  PortBindings: { '80/tcp': ports.map((HostPort) => ({ HostPort })) },
+})
 
 let client: ApiClient
 
@@ -162,6 +164,15 @@ describe('a standalone container', () => {
     ])
   })
 
+  test('can have a range of host ports for one port', async () => {
+    await create({ Image: 'hello:1', HostConfig: publish('90-95', '90', '90-95', '70-70', '') })
+
+    const [container] = client.backend.standalone.list()
+    const ports = container?.task?.endpoint?.ports.map(({ publishedPort }) => publishedPort)
+    expect(ports).toEqual([90, 90, 70, 0])
+    expect(container?.options?.lastHostPorts).toEqual([95, 0, 0, 0])
+  })
+
   test('gets GPUs and CDI devices by their names', async () => {
     const gpus = { Driver: '', Count: -1, DeviceIDs: null, Capabilities: [['gpu']], Options: {} }
     const cdi = { Driver: 'cdi', DeviceIDs: ['vendor.com/net=eth1'] }
@@ -197,7 +208,14 @@ describe('a standalone container', () => {
     [{ Image: 'hello:1', HostConfig: REMOVED_AND_RESTARTED }, 400, "can't create 'AutoRemove'"],
     [{ Image: 'hello:1', HostConfig: OTHER_DEVICE }, 501, 'only GPUs and CDI devices'],
     [{ Image: 'hello:1', HostConfig: { Links: ['none:db'] } }, 400, 'No such container: none'],
-    [{ Image: 'hello:1', HostConfig: WRONG_PORT }, 400, 'invalid port specification: "99999"'],
+    [
+      { Image: 'hello:1', HostConfig: publish('99999') },
+      400,
+      'invalid port specification: "99999"',
+    ],
+    [{ Image: 'hello:1', HostConfig: publish('9-8') }, 400, 'invalid port specification: "9-8"'],
+    [{ Image: 'hello:1', HostConfig: publish('0-8') }, 400, 'invalid port specification: "0-8"'],
+    [{ Image: 'hello:1', HostConfig: publish('9-65536') }, 400, 'invalid port specification'],
   ])('is refused for %j', async (body, status, message) => {
     expect(await client.ask('POST /containers/create', body)).toMatchObject({
       ...{ status, body: { message: expect.stringContaining(message) } },

@@ -8,8 +8,12 @@ import { fieldsOf, list, object, type Shape, text } from './shape.ts'
 
 export type Binding = { readonly address: string; readonly port: string }
 
+/** A published port. If `last` is not 0, the node takes the first free host port up to `last`. */
+export type WantedPort = { readonly port: PortConfig; readonly last: number }
+
 const PORT_MAX = 65_535
 const PORT = /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(tcp|udp|sctp))?$/
+const HOST_PORT = /^(\d{1,5})(?:-(\d{1,5}))?$/
 /** The wildcard addresses, which publish a port on all of the node's addresses. */
 const ANY_ADDRESS = ['', '0.0.0.0', '::']
 
@@ -41,7 +45,7 @@ export function newPorts(
   bound: ReadonlyMap<string, readonly Binding[]>,
   exposed: readonly string[],
   isAll: boolean,
-): readonly PortConfig[] {
+): readonly WantedPort[] {
   const ports = [...bound].flatMap(([given, wanted]) =>
     parsePorts(given).flatMap((target) =>
       wanted.map((binding) => newPort(target, binding)).filter(isFirst),
@@ -49,7 +53,7 @@ export function newPorts(
   )
   if (!isAll) return ports
   const others = exposed.flatMap(parsePorts).filter((target) => {
-    return !ports.some((port) => isSameTarget(port, target))
+    return !ports.some(({ port }) => isSameTarget(port, target))
   })
   return [...ports, ...others.map((target) => newPort(target, { address: '', port: '' }))]
 }
@@ -57,17 +61,17 @@ export function newPorts(
 function newPort(
   target: Pick<PortConfig, 'targetPort' | 'protocol'>,
   { address, port }: Binding,
-): PortConfig {
-  if (/^\d+-\d+$/.test(port))
-    throw new SwarmError(
-      'unimplemented',
-      `HostConfig.PortBindings: a range of host ports ("${port}") for one port of the container is not supported yet`,
-    )
-  if (port !== '' && !(/^\d{1,5}$/.test(port) && Number(port) <= PORT_MAX))
+): WantedPort {
+  const [, first, last = first] = HOST_PORT.exec(port || '0') ?? []
+  const [from, to] = [Number(first), Number(last)]
+  if (first === undefined || to > PORT_MAX || from > to || (from === 0 && to > 0))
     throw refusal(`invalid port specification: "${port}"`)
   return {
-    ...{ ...emptyPortConfig, ...target, publishMode: 'host', publishedPort: Number(port) },
-    address: ANY_ADDRESS.includes(address) ? '' : address,
+    port: {
+      ...{ ...emptyPortConfig, ...target, publishMode: 'host', publishedPort: from },
+      address: ANY_ADDRESS.includes(address) ? '' : address,
+    },
+    last: to > from ? to : 0,
   }
 }
 
@@ -76,9 +80,11 @@ function newPort(
  * out. Duplicates occur when a client copies an existing container's settings, which list each port
  * once for IPv4 and once for IPv6.
  */
-function isFirst(port: PortConfig, at: number, all: readonly PortConfig[]): boolean {
-  const isSame = (other: PortConfig): boolean =>
-    other.address === port.address && other.publishedPort === port.publishedPort
+function isFirst({ port, last }: WantedPort, at: number, all: readonly WantedPort[]): boolean {
+  const isSame = (other: WantedPort): boolean =>
+    other.port.address === port.address &&
+    other.port.publishedPort === port.publishedPort &&
+    other.last === last
   return port.publishedPort === 0 || all.findIndex(isSame) === at
 }
 

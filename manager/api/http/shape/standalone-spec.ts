@@ -119,7 +119,8 @@ export function newWantedStandalone(
     logDriver: request.logDriver,
     networks: isOnHost ? [{ ...NO_ATTACHMENT, target: 'host' }] : [],
   }
-  const ports = newPorts(request.bound, exposed, request.isPublishingAll)
+  const wantedPorts = newPorts(request.bound, exposed, request.isPublishingAll)
+  const ports = wantedPorts.map(({ port }) => port)
   withoutPath(() => {
     checkTask(spec)
     for (const port of ports) checkPort(port)
@@ -157,7 +158,10 @@ export function newWantedStandalone(
   }
   return {
     ...{ name, imageId: image.id, spec, ports },
-    options: { ...newOptions(request), ...network, links: newLinks(request, sources) },
+    options: {
+      ...{ ...newOptions(request), ...network, links: newLinks(request, sources) },
+      lastHostPorts: wantedPorts.map(({ last }) => last),
+    },
     endpoints,
     config: JSON.stringify(config),
     hostConfig: JSON.stringify(hostConfig),
