@@ -7,6 +7,7 @@
 import { posix } from 'node:path'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { emptyMount, type Mount, type MountPropagation } from '../../../../proto/gen/specs.ts'
+import type { TmpfsOwner } from '../../../../proto/gen/standalone.ts'
 import { VOLUME_NAME } from '../../../../proto/volume-options.ts'
 import type { OciMount } from './oci.ts'
 
@@ -122,6 +123,13 @@ export function newOciMount(mount: PlannedMount, source: string, host: MountHost
     default:
       return mount satisfies never
   }
+}
+
+/** Adds the owner to a tmpfs mount if `owners` lists one for it. */
+export function withTmpfsOwner(mount: OciMount, owners: readonly TmpfsOwner[]): OciMount {
+  const owner = owners.find(({ target }) => cleanTarget(target) === mount.destination)
+  if (owner === undefined) return mount
+  return { ...mount, options: [...mount.options, `uid=${owner.uid}`, `gid=${owner.gid}`] }
 }
 
 function accessOf(

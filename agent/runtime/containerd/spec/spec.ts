@@ -21,6 +21,7 @@ import { parseSeccompProfile } from '../../../../proto/seccomp-profile.ts'
 import { NO_LIMIT } from '../../../../proto/ulimit.ts'
 import { listCapabilities, newCapabilitySets } from './capabilities.ts'
 import { ALL_ACCESS, type DeviceEdits } from './device-edits.ts'
+import { withTmpfsOwner } from './mounts.ts'
 import type { OciDeviceRule, OciMount, OciResources, OciSpec } from './oci.ts'
 import { listRlimits, type RlimitCeilings } from './rlimits.ts'
 import { evaluateProfile, evaluateSeccomp, type SeccompFacts } from './seccomp.ts'
@@ -267,7 +268,11 @@ function listMounts(input: SpecInput): readonly OciMount[] {
     bindMount(input.files.hostname, '/etc/hostname', access),
     bindMount(input.files.hosts, '/etc/hosts', access),
   ]
-  const theirs = [...input.mounts, ...input.deviceEdits.mounts]
+  const owners = input.standalone?.tmpfsOwners ?? []
+  const theirs = [
+    ...input.mounts.map((mount) => withTmpfsOwner(mount, owners)),
+    ...input.deviceEdits.mounts,
+  ]
   const taken = new Set(theirs.map((mount) => mount.destination))
   const system = listSystemMounts(input.container)
   const ours = [...system, ...own].filter((mount) => !taken.has(mount.destination))

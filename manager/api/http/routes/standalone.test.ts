@@ -173,6 +173,16 @@ describe('a standalone container', () => {
     expect(container?.options?.lastHostPorts).toEqual([95, 0, 0, 0])
   })
 
+  test('can have a tmpfs that belongs to a user', async () => {
+    const Tmpfs = { '/a': 'uid=1,size=1m,gid=2', '/b': 'gid=3', '/c': 'exec' }
+    await create({ Image: 'hello:1', HostConfig: { Tmpfs } })
+
+    expect(client.backend.standalone.list()[0]?.options?.tmpfsOwners).toEqual([
+      { target: '/a', uid: 1, gid: 2 },
+      { target: '/b', uid: 0, gid: 3 },
+    ])
+  })
+
   test('gets GPUs and CDI devices by their names', async () => {
     const gpus = { Driver: '', Count: -1, DeviceIDs: null, Capabilities: [['gpu']], Options: {} }
     const cdi = { Driver: 'cdi', DeviceIDs: ['vendor.com/net=eth1'] }
@@ -201,7 +211,9 @@ describe('a standalone container', () => {
     [{ Image: 'hello:1', HostConfig: { Binds: ['a:b'] } }, 400, "mount path: 'b' mount path must"],
     [{ Image: 'hello:1', HostConfig: { Binds: ['a:/b:x'] } }, 400, 'invalid mode: x'],
     [{ Image: 'hello:1', HostConfig: { Binds: ['a:/b', 'c:/b/'] } }, 400, 'Duplicate mount point'],
-    [{ Image: 'hello:1', HostConfig: { Tmpfs: { '/a': 'uid=1' } } }, 501, 'option "uid=1" of /a'],
+    [{ Image: 'hello:1', HostConfig: { Tmpfs: { '/a': 'suid' } } }, 501, 'option "suid" of /a'],
+    [{ Image: 'hello:1', HostConfig: { Tmpfs: { '/a': 'uid=web' } } }, 400, '"uid=web" of /a'],
+    [{ Image: 'hello:1', HostConfig: { Tmpfs: { '/a': 'gid=4294967295' } } }, 400, 'invalid tmpfs'],
     [{ Image: 'hello:1', HostConfig: { Memory: 5 } }, 400, 'Minimum memory limit allowed is 6MB'],
     [{ Image: 'hello:1', HostConfig: { CapAdd: ['X'] } }, 400, 'unknown capability "X"'],
     [{ Image: 'hello:1', HostConfig: { SecurityOpt: ['x=y'] } }, 501, '"x=y" is not supported'],

@@ -6,12 +6,15 @@ import { findBytes } from '../../../../lib/amount.ts'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { trimEndOf } from '../../../../lib/trim-end.ts'
 import { emptyMount, type Mount, type MountPropagation } from '../../../../proto/gen/specs.ts'
+import type { TmpfsOwner } from '../../../../proto/gen/standalone.ts'
 
 const PROPAGATIONS: readonly MountPropagation[] = [
   ...(['rprivate', 'private', 'rshared', 'shared', 'rslave', 'slave'] as const),
 ]
 /** Mount options that set SELinux labels. They have no effect on hosts without SELinux. */
 const LABEL_MODES = ['z', 'Z']
+/** The highest user or group ID that Linux allows. */
+const ID_MAX: number = 2 ** 32 - 2
 
 /**
  * Reads a mount such as `/host:/data:ro`, `name:/data` or `/data`. If the folder does not exist on
@@ -60,6 +63,21 @@ export function parseTmpfs(target: string, options: string): Mount {
   return Object.assign(mount, ...read)
 }
 
+/**
+ * Reads the options `uid` and `gid` of a tmpfs mount. Returns undefined if the mount belongs to
+ * root.
+ */
+export function findTmpfsOwner(target: string, options: string): TmpfsOwner | undefined {
+  const owner = { target, uid: 0, gid: 0 }
+  for (const option of options.split(',')) {
+    const [, name, value = ''] = /^(uid|gid)(?:=(.*))?$/s.exec(option) ?? []
+    if (name !== 'uid' && name !== 'gid') continue
+    if (!/^\d+$/.test(value) || Number(value) > ID_MAX) throw invalidTmpfs(target, option)
+    owner[name] = Number(value)
+  }
+  return owner.uid === 0 && owner.gid === 0 ? undefined : owner
+}
+
 function parseTmpfsOption(target: string, option: string): Partial<Mount> {
   const [name = '', value = ''] = option.split('=')
   switch (name) {
@@ -72,6 +90,10 @@ function parseTmpfsOption(target: string, option: string): Partial<Mount> {
     case 'noexec':
     case 'nosuid':
     case 'nodev':
+      return {}
+    // `findTmpfsOwner` reads these options.
+    case 'uid':
+    case 'gid':
       return {}
     case 'mode':
       if (!/^[0-7]{1,5}$/.test(value)) throw invalidTmpfs(target, option)

@@ -20,7 +20,13 @@ import { checkPort } from '../../validate-port.ts'
 import { healthcheck } from './healthcheck.ts'
 import type { JsonObject } from './objects.ts'
 import { findMember, isBlank } from './shape.ts'
-import { joinMounts, parseBind, parseTmpfs, parseVolumesFrom } from './standalone-mounts.ts'
+import {
+  findTmpfsOwner,
+  joinMounts,
+  parseBind,
+  parseTmpfs,
+  parseVolumesFrom,
+} from './standalone-mounts.ts'
 import { newPorts } from './standalone-ports.ts'
 import { type ContainerRequest, type EndpointRequest, NO_ENDPOINT } from './standalone-request.ts'
 
@@ -161,6 +167,9 @@ export function newWantedStandalone(
     options: {
       ...{ ...newOptions(request), ...network, links: newLinks(request, sources) },
       lastHostPorts: wantedPorts.map(({ last }) => last),
+      tmpfsOwners: [...request.tmpfs].flatMap(
+        ([target, text]) => findTmpfsOwner(target, text) ?? [],
+      ),
     },
     endpoints,
     config: JSON.stringify(config),
