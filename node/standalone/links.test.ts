@@ -64,3 +64,12 @@ test('containers start after those that they need', () => {
 
   expect(inStartOrder(all).map(({ id }) => id)).toEqual(['c', 'a', 'b'])
 })
+
+test.each(['pidContainer', 'ipcContainer'])('a container starts after its %s', (key) => {
+  const all = [
+    { ...emptyStandaloneContainer, id: 'a', options: { ...emptyStandaloneOptions, [key]: 'b' } },
+    { ...emptyStandaloneContainer, id: 'b' },
+  ]
+
+  expect(inStartOrder(all).map(({ id }) => id)).toEqual(['b', 'a'])
+})

@@ -7,7 +7,11 @@ import { isAlive, statusOf } from '../../agent/standalone.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { objectAt, parseJson, textsAt } from '../../lib/json.ts'
 import { emptyTask, type Task } from '../../proto/gen/objects.ts'
-import type { StandaloneContainer, StandaloneLink } from '../../proto/gen/standalone.ts'
+import {
+  emptyStandaloneOptions,
+  type StandaloneContainer,
+  type StandaloneLink,
+} from '../../proto/gen/standalone.ts'
 
 const SHORT_ID_LENGTH = 12
 
@@ -110,7 +114,7 @@ function findAddress(container: StandaloneContainer, other: StandaloneContainer)
 
 /**
  * Sorts containers into start order. A container starts after any container that it links to or
- * whose network namespace it joins.
+ * whose namespaces it joins.
  */
 export function inStartOrder(
   containers: readonly StandaloneContainer[],
@@ -122,9 +126,10 @@ export function inStartOrder(
     const container = byId.get(id)
     if (container === undefined || seen.has(id)) return
     seen.add(id)
-    const { links = [], networkContainer = '' } = container.options ?? {}
+    const { links, networkContainer, pidContainer, ipcContainer } =
+      container.options ?? emptyStandaloneOptions
     for (const { containerId } of links) add(containerId)
-    add(networkContainer)
+    for (const other of [networkContainer, pidContainer, ipcContainer]) add(other)
     sorted.push(container)
   }
   for (const id of byId.keys()) add(id)

@@ -64,6 +64,7 @@ import { Probes } from './probes.ts'
 import { Processes } from './processes.ts'
 import { Rootfs } from './rootfs.ts'
 import { SecretFiles } from './secret-files.ts'
+import { SharedMemory } from './shared-memory.ts'
 import type { MountHost } from './spec/mounts.ts'
 import { ContainerdStandalone } from './standalone.ts'
 import { listTaskFiles } from './task-files.ts'
@@ -209,9 +210,10 @@ export class ContainerdRuntime implements Runtime {
       room: join(runDirectory, 'copying'),
     })
     const contents = new SecretFiles(host, join(runDirectory, 'contents'))
+    const memory = new SharedMemory(host, join(runDirectory, 'shm'))
     const roots = new LimitedRoots(host, join(stateDirectory, 'roots'))
     const lifecycle = new Lifecycle({
-      ...{ client, host, cgroups, log, contents, roots, volumes, logShipping },
+      ...{ client, host, cgroups, log, contents, memory, roots, volumes, logShipping },
     })
     this.building = new BuildImages({
       ...{ client, images, rootfs, host, lifecycle, snapshotter, limits },
@@ -247,7 +249,7 @@ export class ContainerdRuntime implements Runtime {
       },
     })
     this.standalone = new ContainerdStandalone({
-      ...{ client, host, lifecycle, taskDirectory, specHost: machine.specHost },
+      ...{ client, host, lifecycle, memory, taskDirectory, specHost: machine.specHost },
       preparation: this.#preparation,
       // Start containers through `this.start`, which first reloads the AppArmor profile if it has
       // been unloaded.

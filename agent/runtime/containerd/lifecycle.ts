@@ -38,6 +38,7 @@ import {
 } from './labels.ts'
 import type { LimitedRoots } from './limited-roots.ts'
 import type { SecretFiles } from './secret-files.ts'
+import type { SharedMemory } from './shared-memory.ts'
 import type { ContainerVolumes } from './volumes.ts'
 
 export type LifecycleOptions = {
@@ -46,6 +47,7 @@ export type LifecycleOptions = {
   readonly cgroups: Cgroups
   readonly log: Log
   readonly contents: SecretFiles
+  readonly memory: SharedMemory
   readonly roots: LimitedRoots
   readonly volumes: ContainerVolumes
   readonly logShipping?: LogShipping | undefined
@@ -194,10 +196,11 @@ export class Lifecycle {
    * process is deleted too.
    */
   async release(taskId: string): Promise<void> {
-    const { client, host, cgroups, contents, roots, volumes, logShipping } = this.#options
+    const { client, host, cgroups, contents, memory, roots, volumes, logShipping } = this.#options
     await cgroups.killAll(taskId)
     await this.#deleteProcess(client, taskId)
     await contents.remove(taskId)
+    await memory.remove(taskId)
     await roots.release(taskId)
     await volumes.release(taskId)
     await host.closeLogs(taskId)

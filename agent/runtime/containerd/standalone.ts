@@ -6,7 +6,7 @@
  */
 import { existsSync } from 'node:fs'
 import { copyFile, rm } from 'node:fs/promises'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { SwarmError } from '../../../lib/errors.ts'
 import {
   type Container as ContainerRecord,
@@ -14,7 +14,7 @@ import {
 } from '../../../proto/gen/containerd/containers.ts'
 import { emptyAny } from '../../../proto/gen/google/protobuf/any.ts'
 import type { NetworkAddress, Task } from '../../../proto/gen/objects.ts'
-import { emptyTaskSpec } from '../../../proto/gen/specs.ts'
+import { emptyContainerSpec, emptyTaskSpec } from '../../../proto/gen/specs.ts'
 import type { StandaloneOptions } from '../../../proto/gen/standalone.ts'
 import type {
   BridgeAddresses,
@@ -31,13 +31,15 @@ import { ADDRESS_LABEL, EXIT_LABEL, PORTS_LABEL, STARTED_LABEL } from './labels.
 import type { Lifecycle } from './lifecycle.ts'
 import type { Preparation } from './preparation.ts'
 import type { Processes } from './processes.ts'
-import { decodeSpec, encodeLimits, encodeSpec, type OciSpec } from './spec/oci.ts'
-import { newLimits, type SpecHost } from './spec/spec.ts'
+import type { SharedMemory } from './shared-memory.ts'
+import { decodeSpec, encodeLimits, encodeSpec, type OciMount, type OciSpec } from './spec/oci.ts'
+import { newLimits, SHM, type SpecHost } from './spec/spec.ts'
 
 export type ContainerdStandaloneOptions = {
   readonly client: ContainerdClient
   readonly host: Host
   readonly lifecycle: Pick<Lifecycle, 'findProcess' | 'settle' | 'watchStandalone'>
+  readonly memory: SharedMemory
   readonly preparation: Pick<Preparation, 'prepare' | 'reconnect' | 'renew'>
   readonly processes: Pick<Processes, 'start'>
   readonly specHost: SpecHost
@@ -50,6 +52,8 @@ const LIMITS_TYPE = 'types.containerd.io/opencontainers/runtime-spec/1/LinuxReso
  * container's network gets copies of these files from that container.
  */
 const NETWORK_FILES = ['hosts', 'resolv.conf']
+/** The file in /proc/PID/ns for each type of namespace that containers can share. */
+const NAMESPACE_FILES = { network: 'net', pid: 'pid', ipc: 'ipc' } as const
 const FOREVER: AbortSignal = new AbortController().signal
 
 export class ContainerdStandalone implements StandaloneRuntime {
@@ -107,7 +111,10 @@ export class ContainerdStandalone implements StandaloneRuntime {
     // have changed since it was created.
     else if (options.links.length > 0) await this.#options.preparation.renew(task, options)
     if (options.links.length > 0) await this.#setVariables(task)
-    if (options.network === 'container') await this.#share(task.id, options.networkContainer)
+    if (options.network === 'container') await this.#shareNetwork(task.id, options.networkContainer)
+    if (options.pidContainer !== '') await this.#join(task.id, options.pidContainer, 'pid')
+    if (options.ipcContainer !== '') await this.#join(task.id, options.ipcContainer, 'ipc')
+    if (options.ipcContainer !== '' || options.ipcShareable) await this.#shareMemory(task, options)
     const started = await this.#options.processes.start(task, undefined, options.lastHostPorts)
     // If the container's network was recreated, reload its record to get the new address.
     const { labels } = isStale ? await this.#getRecord(task.id) : record
@@ -181,22 +188,47 @@ export class ContainerdStandalone implements StandaloneRuntime {
   }
 
   /** Makes the container share the network of another container, which must be running. */
-  async #share(id: string, otherId: string): Promise<void> {
+  async #shareNetwork(id: string, otherId: string): Promise<void> {
+    await this.#join(id, otherId, 'network')
+    const { taskDirectory } = this.#options
+    for (const name of NETWORK_FILES)
+      await copyFile(join(taskDirectory, otherId, name), join(taskDirectory, id, name))
+  }
+
+  /** Gives the container a /dev/shm that others can mount, or the one of another container. */
+  async #shareMemory({ id, spec }: Task, { ipcContainer }: StandaloneOptions): Promise<void> {
+    const { mounts, shmSizeBytes } = spec?.container ?? emptyContainerSpec
+    // As in Docker, a mount that the user put at /dev/shm takes precedence.
+    if (mounts.some(({ target }) => resolve(target) === SHM)) return
+    const shared =
+      ipcContainer === ''
+        ? await this.#options.memory.create(id, shmSizeBytes)
+        : await this.#findMemory(ipcContainer)
+    if (shared === undefined) return
+    await this.#changeSpec(id, (known) => ({
+      ...known,
+      mounts: known.mounts.map((mount) => (mount.destination === SHM ? shared : mount)),
+    }))
+  }
+
+  async #findMemory(id: string): Promise<OciMount | undefined> {
+    const { spec = emptyAny } = await this.#getRecord(id)
+    return decodeSpec(spec.value).mounts.find(({ destination }) => destination === SHM)
+  }
+
+  /** Puts the container into a namespace of another container, which must be running. */
+  async #join(id: string, otherId: string, type: keyof typeof NAMESPACE_FILES): Promise<void> {
     const other = await this.#options.lifecycle.findProcess(otherId).catch(ignoreNotFound)
     if (other === undefined || other.pid === 0 || other.status === 'stopped')
       throw new SwarmError(
         'already-exists',
-        `cannot join network namespace of a non running container: ${otherId} is not running`,
+        `cannot join ${type} namespace of a non running container: ${otherId} is not running`,
       )
-    const path = `/proc/${other.pid}/ns/net`
+    const path = `/proc/${other.pid}/ns/${NAMESPACE_FILES[type]}`
     await this.#changeSpec(id, (spec) => {
-      const others = spec.linux.namespaces.filter(({ type }) => type !== 'network')
-      const namespaces = [...others, { type: 'network', path }]
-      return { ...spec, linux: { ...spec.linux, namespaces } }
+      const others = spec.linux.namespaces.filter((each) => each.type !== type)
+      return { ...spec, linux: { ...spec.linux, namespaces: [...others, { type, path }] } }
     })
-    const { taskDirectory } = this.#options
-    for (const name of NETWORK_FILES)
-      await copyFile(join(taskDirectory, otherId, name), join(taskDirectory, id, name))
   }
 
   async #changeSpec(id: string, change: (spec: OciSpec) => OciSpec): Promise<void> {

@@ -124,7 +124,7 @@ const DEVICE_RULES: readonly OciDeviceRule[] = [
 
 const ALL_DEVICES: OciDeviceRule = { allow: true, access: ALL_ACCESS }
 
-const SHM = '/dev/shm'
+export const SHM = '/dev/shm'
 
 const SYSTEM_MOUNTS: readonly OciMount[] = [
   systemMount('/proc', 'proc', 'nosuid noexec nodev'),

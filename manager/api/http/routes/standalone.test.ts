@@ -183,6 +183,47 @@ describe('a standalone container', () => {
     ])
   })
 
+  test('shares the processes and the memory of another, also after an update', async () => {
+    const db = await create({ Image: 'hello:1', HostConfig: { IpcMode: 'shareable' } }, 'db')
+    const HostConfig = { PidMode: 'container:db', IpcMode: 'container:db' }
+    const id = await create({ Image: 'hello:1', HostConfig })
+    await create({ Image: 'hello:1', HostConfig: { IpcMode: 'container:web' } }, 'third')
+
+    expect((await client.ask('POST /containers/web/update', { CpuShares: 2 })).status).toBe(200)
+    const container = client.backend.standalone.list().find((each) => each.id === id)
+    expect(container?.options).toMatchObject({ pidContainer: db, ipcContainer: db })
+    expect((await client.ask('GET /containers/web/json')).body).toMatchObject({
+      HostConfig: { PidMode: `container:${db}`, IpcMode: `container:${db}` },
+    })
+  })
+
+  test.each([
+    [{ IpcMode: 'container:web' }, 'non-shareable IPC'],
+    [{ IpcMode: 'container:web', ShmSize: 1_024 }, 'the size of /dev/shm and'],
+    [{ PidMode: 'container:web', Init: true }, 'init and the container type PID mode'],
+    [{ PidMode: 'container:none' }, 'No such container: none'],
+    [{ PidMode: 'container:' }, 'names no container'],
+  ])('cannot share a namespace with %j', async (HostConfig, message) => {
+    await create({ Image: 'hello:1' })
+
+    expect(
+      await client.ask('POST /containers/create', { Image: 'hello:1', HostConfig }),
+    ).toMatchObject({ status: 400, body: { message: expect.stringContaining(message) } })
+  })
+
+  test.each(['', 'host'])(
+    'has no network with NetworkDisabled and the mode "%s"',
+    async (NetworkMode) => {
+      await create({ Image: 'hello:1', NetworkDisabled: true, HostConfig: { NetworkMode } })
+
+      expect(client.backend.standalone.list()).toMatchObject([
+        { options: { network: 'none', onBridge: false }, task: { spec: { networks: [] } } },
+      ])
+      const { body } = await client.ask('GET /containers/web/json')
+      expect(body).toMatchObject({ Config: { NetworkDisabled: true } })
+    },
+  )
+
   test('gets GPUs and CDI devices by their names', async () => {
     const gpus = { Driver: '', Count: -1, DeviceIDs: null, Capabilities: [['gpu']], Options: {} }
     const cdi = { Driver: 'cdi', DeviceIDs: ['vendor.com/net=eth1'] }

@@ -90,8 +90,14 @@ async function createContainer(api: Api, ask: Ask): Promise<Answer> {
     gateway: backend.standalone.bridge.gateway,
     hostname: backend.local().hostname,
     findContainer: (name) => {
-      const { id, task } = withoutPull(() => findByName(api, name))
-      return { id, mounts: (task?.spec?.container ?? emptyContainerSpec).mounts }
+      const {
+        id,
+        task,
+        options = emptyStandaloneOptions,
+      } = withoutPull(() => findByName(api, name))
+      const { mounts, ipcHost } = task?.spec?.container ?? emptyContainerSpec
+      const isIpcShareable = ipcHost || options.ipcShareable || options.ipcContainer !== ''
+      return { id, mounts, isIpcShareable }
     },
     findNetwork: (name) => withoutPull(() => findNetwork(api, networks, name)),
   })

@@ -76,6 +76,8 @@ export type ContainerRequest = {
    */
   readonly memorySwap: number
   readonly networkMode: string
+  /** Whether the container has no network, whatever `networkMode` and `endpoints` say. */
+  readonly isNetworkDisabled: boolean
   /** The settings for each network of the container, by the name or ID of the network. */
   readonly endpoints: ReadonlyMap<string, EndpointRequest>
   readonly exposed: readonly string[]
@@ -103,6 +105,7 @@ const NO_REQUEST: ContainerRequest = {
   ...{
     memorySwap: 0,
     networkMode: '',
+    isNetworkDisabled: false,
     endpoints: new Map(),
     exposed: [],
     isPublishingAll: false,
@@ -184,7 +187,7 @@ const configFields: Fields<ContainerRequest> = {
   Volumes: of.some('volumes', names),
   WorkingDir: into('container', ofContainer.some('dir', text)),
   Entrypoint: of.some('entrypoint', maybe(words)),
-  NetworkDisabled: unsupported(),
+  NetworkDisabled: of.some('isNetworkDisabled', flag),
   MacAddress: unsupported(),
   // `OnBuild` applies only to image builds, so it is accepted only if empty.
   OnBuild: unsupported(),
@@ -253,6 +256,46 @@ const logConfig: Shape<LogDriver> = object<LogDriver>(
   { Type: ofLog.some('name', text), Config: ofLog.some('options', labels) },
 )
 
+/**
+ * Describes a namespace setting that can name another container, as in `container:db`. The name is
+ * stored in the option `key`, and `standalone-spec.ts` replaces it with the ID. `others` reads all
+ * other values.
+ */
+function namespaceMode(
+  key: 'pidContainer' | 'ipcContainer',
+  others: Field<ContainerRequest>,
+): Field<ContainerRequest> {
+  return {
+    read: (value, json, path) => {
+      const [, name] = /^container:(.*)$/.exec(text.read(json, path)) ?? []
+      if (name === undefined) return others.read(value, json, path)
+      if (name === '')
+        throw new SwarmError(
+          'invalid-argument',
+          `${path}: "container:" names no container, use container:NAME`,
+        )
+      return { ...value, options: { ...value.options, [key]: name } }
+    },
+    write: () => undefined,
+  }
+}
+
+const ipcMode: Field<ContainerRequest> = {
+  read: (value, json, path) => {
+    const modes = choice(['private', 'shareable', 'host'], {
+      fallback: 'private',
+      unsupported: ['none'],
+    })
+    const mode = modes.read(json, path)
+    return {
+      ...value,
+      container: { ...value.container, ipcHost: mode === 'host' },
+      options: { ...value.options, ipcShareable: mode === 'shareable' },
+    }
+  },
+  write: () => undefined,
+}
+
 const hostFields: Fields<ContainerRequest> = {
   ...resourceFields,
   Binds: of.some('binds', list(text)),
@@ -276,21 +319,15 @@ const hostFields: Fields<ContainerRequest> = {
   DnsSearch: into('dns', ofDns.some('search', list(text))),
   ExtraHosts: of.some('extraHosts', list(text)),
   GroupAdd: into('container', ofContainer.some('groups', list(text))),
-  // `IpcMode` determines whether the container shares the host's IPC namespace. The mode
-  // "shareable" is treated as "private". In Docker, "shareable" lets other containers join this
-  // container's namespace, but tsswarm does not support that.
-  IpcMode: into('container', {
-    ...ofContainer.some('ipcHost', either('private', 'host', ['none'])),
-    read: (value, json, path) =>
-      json === 'shareable'
-        ? value
-        : ofContainer.some('ipcHost', either('private', 'host', ['none'])).read(value, json, path),
-  }),
+  IpcMode: namespaceMode('ipcContainer', ipcMode),
   Cgroup: unsupported(),
   DeviceCgroupRules: into('options', ofOptions.some('deviceRules', list(text))),
   Links: of.some('links', list(text)),
   OomScoreAdj: into('container', ofContainer.some('oomScoreAdj', integer)),
-  PidMode: into('container', ofContainer.some('pidHost', either('', 'host', []))),
+  PidMode: namespaceMode(
+    'pidContainer',
+    into('container', ofContainer.some('pidHost', either('', 'host', []))),
+  ),
   Privileged: into('container', ofContainer.some('privileged', flag)),
   PublishAllPorts: of.some('isPublishingAll', flag),
   ReadonlyRootfs: into('container', ofContainer.some('readOnly', flag)),

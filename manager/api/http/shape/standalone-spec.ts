@@ -48,6 +48,8 @@ export type StandaloneSources = {
   readonly findContainer: (reference: string) => {
     readonly id: string
     readonly mounts: readonly Mount[]
+    /** Whether other containers may use the container's IPC namespace. */
+    readonly isIpcShareable: boolean
   }
   /**
    * Finds a network that the request mentions. Throws SwarmError `not-found` if there is no such
@@ -60,6 +62,7 @@ export type StandaloneSources = {
 const BRIDGE = ['', 'default', 'bridge']
 const HOST_GATEWAY = 'host-gateway'
 const NO_LIMIT = -1
+const SHM_BYTES = 67_108_864
 
 const CONFIG: JsonObject = {
   ...{ Hostname: '', Domainname: '', User: '' },
@@ -68,7 +71,14 @@ const CONFIG: JsonObject = {
   ...{ Volumes: null, WorkingDir: '', Entrypoint: null, OnBuild: null, Labels: {} },
 }
 /** Container settings that Docker includes in its JSON only if they are set. */
-const CONFIG_OPTIONS = ['ExposedPorts', 'Healthcheck', 'StopSignal', 'StopTimeout', 'Shell']
+const CONFIG_OPTIONS = [
+  'ExposedPorts',
+  'Healthcheck',
+  'StopSignal',
+  'StopTimeout',
+  'Shell',
+  'NetworkDisabled',
+]
 
 const HOST_CONFIG: JsonObject = {
   ...{ Binds: null, ContainerIDFile: '', LogConfig: { Type: 'json-file', Config: {} } },
@@ -78,7 +88,7 @@ const HOST_CONFIG: JsonObject = {
   ...{ CgroupnsMode: 'private', Dns: [], DnsOptions: [], DnsSearch: [], ExtraHosts: null },
   ...{ GroupAdd: null, IpcMode: 'private', Cgroup: '', Links: null, OomScoreAdj: 0, PidMode: '' },
   ...{ Privileged: false, PublishAllPorts: false, ReadonlyRootfs: false, SecurityOpt: null },
-  ...{ UTSMode: '', UsernsMode: '', ShmSize: 67_108_864, Runtime: 'runc', Isolation: '' },
+  ...{ UTSMode: '', UsernsMode: '', ShmSize: SHM_BYTES, Runtime: 'runc', Isolation: '' },
   ...{ CpuShares: 0, Memory: 0, NanoCpus: 0, CgroupParent: '', BlkioWeight: 0 },
   ...{ BlkioWeightDevice: [], BlkioDeviceReadBps: [], BlkioDeviceWriteBps: [] },
   ...{ BlkioDeviceReadIOps: [], BlkioDeviceWriteIOps: [], CpuPeriod: 0, CpuQuota: 0 },
@@ -92,18 +102,22 @@ const HOST_CONFIG_OPTIONS = ['Mounts', 'Tmpfs', 'Sysctls', 'StorageOpt', 'Init',
 export type NetworkReference = Pick<WantedEndpoint, 'ofSwarm'> & { readonly id: string }
 
 /**
- * Builds the description of the container to create. `json` is the raw request body, and `request`
+ * Builds the description of the container to create. `json` is the raw request body, and `given`
  * is its parsed form. If the request is invalid, throws an error that names the offending field.
  */
 export function newWantedStandalone(
   json: unknown,
-  request: ContainerRequest,
+  given: ContainerRequest,
   sources: StandaloneSources,
 ): WantedStandalone {
+  const request: ContainerRequest = given.isNetworkDisabled
+    ? { ...given, networkMode: 'none', endpoints: new Map() }
+    : given
   const { details, image, name, imageName } = sources
   const command = newCommand(request, details)
   const network = newNetwork(request, sources)
   const endpoints = newEndpoints(request, sources)
+  const shared = newSharedNamespaces(request, sources)
   const isOnHost = network.network === 'host'
   const exposed = [...new Set([...request.exposed, ...details.ports].map(withProtocol))]
   const labels = new Map([...image.labels, ...request.container.labels])
@@ -157,6 +171,8 @@ export function newWantedStandalone(
   const hostConfig = {
     ...pick(findMember(json, 'HostConfig'), HOST_CONFIG, HOST_CONFIG_OPTIONS),
     NetworkMode: BRIDGE.includes(request.networkMode) ? 'bridge' : request.networkMode,
+    ...(shared.pidContainer === '' ? {} : { PidMode: `container:${shared.pidContainer}` }),
+    ...(shared.ipcContainer === '' ? {} : { IpcMode: `container:${shared.ipcContainer}` }),
     LogConfig: {
       Type: request.logDriver?.name || 'json-file',
       Config: Object.fromEntries(request.logDriver?.options ?? []),
@@ -165,7 +181,7 @@ export function newWantedStandalone(
   return {
     ...{ name, imageId: image.id, spec, ports },
     options: {
-      ...{ ...newOptions(request), ...network, links: newLinks(request, sources) },
+      ...{ ...newOptions(request), ...network, ...shared, links: newLinks(request, sources) },
       lastHostPorts: wantedPorts.map(({ last }) => last),
       tmpfsOwners: [...request.tmpfs].flatMap(
         ([target, text]) => findTmpfsOwner(target, text) ?? [],
@@ -269,6 +285,26 @@ function newNetwork(
   if (bound.size > 0)
     throw refusal('conflicting options: port publishing and the container type network mode')
   return { ...none, network: 'container', networkContainer: findContainer(other).id }
+}
+
+/** Returns the IDs of the containers that `--pid container:` and `--ipc container:` name. */
+function newSharedNamespaces(
+  { options, container }: ContainerRequest,
+  { findContainer }: StandaloneSources,
+): Pick<StandaloneOptions, 'pidContainer' | 'ipcContainer'> {
+  const [pid, ipc] = [options.pidContainer, options.ipcContainer].map((name) =>
+    name === '' ? undefined : findContainer(name),
+  )
+  if (pid !== undefined && container.init)
+    throw refusal('conflicting options: init and the container type PID mode')
+  // A client that copies the settings of another container sends the default size.
+  if (ipc !== undefined && ![0, SHM_BYTES].includes(container.shmSizeBytes))
+    throw refusal('conflicting options: the size of /dev/shm and the container type IPC mode')
+  if (ipc?.isIpcShareable === false)
+    throw refusal(
+      `can't join IPC of container ${options.ipcContainer}: non-shareable IPC (hint: use IpcMode:shareable for the donor container)`,
+    )
+  return { pidContainer: pid?.id ?? '', ipcContainer: ipc?.id ?? '' }
 }
 
 /**

@@ -1,0 +1,60 @@
+/**
+ * Provides /dev/shm for standalone containers with `--ipc shareable`. runc mounts an ordinary
+ * /dev/shm inside the container, where no other container can reach it. So a shareable one is a
+ * tmpfs on the host, which each container mounts. `standalone.ts` adds it to the containers.
+ */
+import { existsSync } from 'node:fs'
+import { mkdir, rmdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import { SwarmError } from '../../../lib/errors.ts'
+import type { Host } from './host.ts'
+import type { OciMount } from './spec/oci.ts'
+import { SHM } from './spec/spec.ts'
+
+const FLAGS = ['nosuid', 'nodev', 'noexec']
+const SIZE_BYTES: number = 64 * 2 ** 20
+
+export class SharedMemory {
+  readonly #host: Pick<Host, 'run'>
+  readonly #directory: string
+
+  /** `directory` holds one tmpfs for each running container that shares its memory. */
+  constructor(host: Pick<Host, 'run'>, directory: string) {
+    this.#host = host
+    this.#directory = directory
+  }
+
+  /** Mounts an empty tmpfs and returns the container's mount for it. A size of 0 means 64 MiB. */
+  async create(id: string, sizeBytes: number): Promise<OciMount> {
+    await this.remove(id)
+    const source = join(this.#directory, id)
+    await mkdir(source, { recursive: true, mode: 0o700 })
+    const options = [...FLAGS, 'mode=1777', `size=${sizeBytes || SIZE_BYTES}`].join(',')
+    const { exitCode, stderr } = await this.#host.run([
+      'mount',
+      '-t',
+      'tmpfs',
+      '-o',
+      options,
+      'shm',
+      source,
+    ])
+    if (exitCode !== 0)
+      throw new SwarmError('internal', `no tmpfs for shared memory at ${source}: ${stderr.trim()}`)
+    return { destination: SHM, type: 'bind', source, options: ['bind', 'rprivate', ...FLAGS] }
+  }
+
+  /**
+   * Removes the container's tmpfs from the host, if it has one. Other containers that have mounted
+   * it keep its contents until they exit.
+   */
+  async remove(id: string): Promise<void> {
+    const folder = join(this.#directory, id)
+    if (!existsSync(folder)) return
+    // The command fails if nothing is mounted, which is harmless. If a mount stays, `rmdir` fails.
+    await this.#host.run(['umount', '-l', folder])
+    await rmdir(folder).catch((error: unknown) => {
+      if (existsSync(folder)) throw error
+    })
+  }
+}
