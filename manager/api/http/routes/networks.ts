@@ -17,7 +17,6 @@ import {
   listAttachments,
   listPorts,
   listTaskAddresses,
-  MTU_OPTION,
 } from '../../../model/networks.ts'
 import { getDataPathAddr } from '../../../model/node.ts'
 import { findSiteOverlaps, formatSiteOverlaps } from '../../../model/site-overlaps.ts'
@@ -38,6 +37,7 @@ import {
   passesPattern,
 } from '../query.ts'
 import { type Answer, type Api, type Ask, done, json, type Route, readView } from '../route.ts'
+import { checkBridgeOptions } from '../shape/bridge-options.ts'
 import { configNetworkToJson, networkToJson, wantedNetwork } from '../shape/network.ts'
 import { type JsonObject, ZERO_TIME } from '../shape/objects.ts'
 import { newUntilTest } from '../time.ts'
@@ -174,10 +174,8 @@ function createLocal(api: Api, spec: NetworkSpec): Answer {
       'invalid-argument',
       'Ingress, ConfigFrom: only for networks of the swarm, add --driver overlay, or --driver macvlan and --scope swarm',
     )
-  const option = [...spec.options.keys()].find((each) => each !== MTU_OPTION)
   if (spec.driver === 'macvlan') checkMacvlan(spec)
-  else if (option !== undefined)
-    throw new SwarmError('unimplemented', `Options.${option} is not supported yet`)
+  else checkBridgeOptions(spec)
   const { id } = api.backend.standalone.createNetwork(spec)
   tellObject(api, 'network', { action: 'create', id, attributes: { name, type: spec.driver } })
   return json({ Id: id, Warning: '' }, 201)

@@ -275,3 +275,40 @@ describe('a standalone container', () => {
     })
   })
 })
+
+describe('a bridge network', () => {
+  const BRIDGE = 'com.docker.network.bridge'
+
+  test('accepts and shows the options that describe its behaviour', async () => {
+    const Options = {
+      [`${BRIDGE}.enable_icc`]: 'true',
+      [`${BRIDGE}.enable_ip_masquerade`]: '1',
+      [`${BRIDGE}.host_binding_ipv4`]: '0.0.0.0',
+      [`${BRIDGE}.default_bridge`]: 'false',
+      'com.docker.network.driver.mtu': '1400',
+    }
+    await client.ask('POST /networks/create', { Name: 'app', Options })
+
+    expect((await client.ask('GET /networks/app')).body).toMatchObject({ Options })
+  })
+
+  test('needs no masquerading if it is internal', async () => {
+    const Options = { [`${BRIDGE}.enable_ip_masquerade`]: 'false' }
+    const body = { Name: 'app', Internal: true, Options }
+
+    expect((await client.ask('POST /networks/create', body)).status).toBe(201)
+  })
+
+  test.each([
+    ['enable_icc', 'false', 'enable_icc: "false" is not supported yet, use "true"'],
+    ['enable_ip_masquerade', 'false', '"false" is not supported yet'],
+    ['host_binding_ipv4', '127.0.0.1', 'use "0.0.0.0"'],
+    ['name', 'br0', 'bridge.name is not supported yet'],
+  ])('is refused with %s=%s', async (name, value, message) => {
+    const body = { Name: 'app', Options: { [`${BRIDGE}.${name}`]: value } }
+
+    expect(await client.ask('POST /networks/create', body)).toMatchObject({
+      ...{ status: 501, body: { message: expect.stringContaining(message) } },
+    })
+  })
+})
