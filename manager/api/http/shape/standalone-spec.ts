@@ -49,7 +49,7 @@ export type StandaloneSources = {
     readonly id: string
     readonly mounts: readonly Mount[]
     /** Whether other containers may use the container's IPC namespace. */
-    readonly isIpcShareable: boolean
+    readonly isIpcShareable?: boolean
   }
   /**
    * Finds a network that the request mentions. Throws SwarmError `not-found` if there is no such
@@ -300,7 +300,7 @@ function newSharedNamespaces(
   // A client that copies the settings of another container sends the default size.
   if (ipc !== undefined && ![0, SHM_BYTES].includes(container.shmSizeBytes))
     throw refusal('conflicting options: the size of /dev/shm and the container type IPC mode')
-  if (ipc?.isIpcShareable === false)
+  if (ipc !== undefined && !ipc.isIpcShareable)
     throw refusal(
       `can't join IPC of container ${options.ipcContainer}: non-shareable IPC (hint: use IpcMode:shareable for the donor container)`,
     )
