@@ -27,7 +27,8 @@ const refusal = (status: number, message: string): Told => ({ status, body: { me
 
 describe('run', () => {
   test('sends Docker’s request to the chosen node, and prints the ID', async () => {
-    const flags = '-dp 127.0.0.1:8080:80 -p 53/udp -v ./www:/www:ro -v data:/data -e TOKEN -h www'
+    const flags =
+      '-dp 127.0.0.1:8080:80 -p 53/udp -p 127.0.0.1:90-95:53/udp -v ./www:/www:ro -v data:/data -e TOKEN -h www'
     const more = '--restart on-failure:3 --net app --network-alias www --name web --node h2'
 
     expect(await run(`run ${flags} ${more} web:1 serve --rm`)).toEqual({
@@ -43,7 +44,10 @@ describe('run', () => {
         NetworkMode: 'app',
         PortBindings: {
           '80/tcp': [{ HostIp: '127.0.0.1', HostPort: '8080' }],
-          '53/udp': [{ HostIp: '', HostPort: '' }],
+          '53/udp': [
+            { HostIp: '', HostPort: '' },
+            { HostIp: '127.0.0.1', HostPort: '90-95' },
+          ],
         },
         RestartPolicy: { Name: 'on-failure', MaximumRetryCount: 3 },
       },
@@ -111,7 +115,7 @@ describe('run', () => {
   test.each([
     ['--mac-address 02:00:00:00:00:01', "--mac-address is a flag of Docker's"],
     ['--restart sometimes', 'invalid argument "sometimes" for "--restart"'],
-    ['-p 80-81:80', 'invalid ranges in "--publish 80-81:80"'],
+    ['-p 80-82:80-81', 'invalid ranges in "--publish 80-82:80-81"'],
     ['--ip 10.0.0.2', '--ip need --network'],
     ['-it', 'the input device is not a TTY'],
   ])('refuses %s before it sends a request', async (flags, message) => {
