@@ -64,6 +64,7 @@ import { Probes } from './probes.ts'
 import { Processes } from './processes.ts'
 import { Rootfs } from './rootfs.ts'
 import { SecretFiles } from './secret-files.ts'
+import { SharedMemory } from './shared-memory.ts'
 import type { MountHost } from './spec/mounts.ts'
 import { ContainerdStandalone } from './standalone.ts'
 import { listTaskFiles } from './task-files.ts'
@@ -209,9 +210,10 @@ export class ContainerdRuntime implements Runtime {
       room: join(runDirectory, 'copying'),
     })
     const contents = new SecretFiles(host, join(runDirectory, 'contents'))
+    const memory = new SharedMemory(host, join(runDirectory, 'shm'))
     const roots = new LimitedRoots(host, join(stateDirectory, 'roots'))
     const lifecycle = new Lifecycle({
-      ...{ client, host, cgroups, log, contents, roots, volumes, logShipping },
+      ...{ client, host, cgroups, log, contents, memory, roots, volumes, logShipping },
     })
     this.building = new BuildImages({
       ...{ client, images, rootfs, host, lifecycle, snapshotter, limits },
@@ -247,11 +249,11 @@ export class ContainerdRuntime implements Runtime {
       },
     })
     this.standalone = new ContainerdStandalone({
-      ...{ client, host, lifecycle, taskDirectory, specHost: machine.specHost },
+      ...{ client, host, lifecycle, memory, taskDirectory, specHost: machine.specHost },
       preparation: this.#preparation,
       // Start containers through `this.start`, which first reloads the AppArmor profile if it has
       // been unloaded.
-      processes: { start: (task) => this.start(task) },
+      processes: { start: (...args) => this.start(...args) },
     })
     const processes = new ExecProcesses(client, cgroups)
     this.#probes = new Probes({ processes, host, lifecycle, taskDirectory })
@@ -321,10 +323,10 @@ export class ContainerdRuntime implements Runtime {
     })
   }
 
-  async start(task: Task, contents?: Contents): Promise<Started> {
+  async start(task: Task, contents?: Contents, lastPorts?: readonly number[]): Promise<Started> {
     const { privileged = false, apparmorDisabled = false } = task.spec?.container ?? {}
     if (!privileged && !apparmorDisabled) await this.#apparmor.ensure()
-    return await this.#processes.start(task, contents)
+    return await this.#processes.start(task, contents, lastPorts)
   }
 
   probe(task: Task, probe: Probe, signal: AbortSignal): Promise<ProbeOutcome> {

@@ -5,7 +5,9 @@ import { newNodeImage } from '../../../../test/images.ts'
 
 const REMOVED_AND_RESTARTED = { AutoRemove: true, RestartPolicy: { Name: 'always' } }
 const OTHER_DEVICE = { DeviceRequests: [{ Driver: 'x', Count: 1, Capabilities: [['tpu']] }] }
-const WRONG_PORT = { PortBindings: { '80/tcp': [{ HostPort: '99999' }] } }
+const publish = (...ports: readonly string[]) => ({
+  PortBindings: { '80/tcp': ports.map((HostPort) => ({ HostPort })) },
+})
 
 let client: ApiClient
 
@@ -162,6 +164,66 @@ describe('a standalone container', () => {
     ])
   })
 
+  test('can have a range of host ports for one port', async () => {
+    await create({ Image: 'hello:1', HostConfig: publish('90-95', '90', '90-95', '70-70', '') })
+
+    const [container] = client.backend.standalone.list()
+    const ports = container?.task?.endpoint?.ports.map(({ publishedPort }) => publishedPort)
+    expect(ports).toEqual([90, 90, 70, 0])
+    expect(container?.options?.lastHostPorts).toEqual([95, 0, 0, 0])
+  })
+
+  test('can have a tmpfs that belongs to a user', async () => {
+    const Tmpfs = { '/a': 'uid=1,size=1m,gid=2', '/b': 'gid=3', '/c': 'exec' }
+    await create({ Image: 'hello:1', HostConfig: { Tmpfs } })
+
+    expect(client.backend.standalone.list()[0]?.options?.tmpfsOwners).toEqual([
+      { target: '/a', uid: 1, gid: 2 },
+      { target: '/b', uid: 0, gid: 3 },
+    ])
+  })
+
+  test('shares the processes and the memory of another, also after an update', async () => {
+    const db = await create({ Image: 'hello:1', HostConfig: { IpcMode: 'shareable' } }, 'db')
+    const HostConfig = { PidMode: 'container:db', IpcMode: 'container:db' }
+    const id = await create({ Image: 'hello:1', HostConfig })
+    await create({ Image: 'hello:1', HostConfig: { IpcMode: 'container:web' } }, 'third')
+
+    expect((await client.ask('POST /containers/web/update', { CpuShares: 2 })).status).toBe(200)
+    const container = client.backend.standalone.list().find((each) => each.id === id)
+    expect(container?.options).toMatchObject({ pidContainer: db, ipcContainer: db })
+    expect((await client.ask('GET /containers/web/json')).body).toMatchObject({
+      HostConfig: { PidMode: `container:${db}`, IpcMode: `container:${db}` },
+    })
+  })
+
+  test.each([
+    [{ IpcMode: 'container:web' }, 'non-shareable IPC'],
+    [{ IpcMode: 'container:web', ShmSize: 1_024 }, 'the size of /dev/shm and'],
+    [{ PidMode: 'container:web', Init: true }, 'init and the container type PID mode'],
+    [{ PidMode: 'container:none' }, 'No such container: none'],
+    [{ PidMode: 'container:' }, 'names no container'],
+  ])('cannot share a namespace with %j', async (HostConfig, message) => {
+    await create({ Image: 'hello:1' })
+
+    expect(
+      await client.ask('POST /containers/create', { Image: 'hello:1', HostConfig }),
+    ).toMatchObject({ status: 400, body: { message: expect.stringContaining(message) } })
+  })
+
+  test.each(['', 'host'])(
+    'has no network with NetworkDisabled and the mode "%s"',
+    async (NetworkMode) => {
+      await create({ Image: 'hello:1', NetworkDisabled: true, HostConfig: { NetworkMode } })
+
+      expect(client.backend.standalone.list()).toMatchObject([
+        { options: { network: 'none', onBridge: false }, task: { spec: { networks: [] } } },
+      ])
+      const { body } = await client.ask('GET /containers/web/json')
+      expect(body).toMatchObject({ Config: { NetworkDisabled: true } })
+    },
+  )
+
   test('gets GPUs and CDI devices by their names', async () => {
     const gpus = { Driver: '', Count: -1, DeviceIDs: null, Capabilities: [['gpu']], Options: {} }
     const cdi = { Driver: 'cdi', DeviceIDs: ['vendor.com/net=eth1'] }
@@ -190,17 +252,63 @@ describe('a standalone container', () => {
     [{ Image: 'hello:1', HostConfig: { Binds: ['a:b'] } }, 400, "mount path: 'b' mount path must"],
     [{ Image: 'hello:1', HostConfig: { Binds: ['a:/b:x'] } }, 400, 'invalid mode: x'],
     [{ Image: 'hello:1', HostConfig: { Binds: ['a:/b', 'c:/b/'] } }, 400, 'Duplicate mount point'],
-    [{ Image: 'hello:1', HostConfig: { Tmpfs: { '/a': 'uid=1' } } }, 501, 'option "uid=1" of /a'],
+    [{ Image: 'hello:1', HostConfig: { Tmpfs: { '/a': 'suid' } } }, 501, 'option "suid" of /a'],
+    [{ Image: 'hello:1', HostConfig: { Tmpfs: { '/a': 'uid=web' } } }, 400, '"uid=web" of /a'],
+    [{ Image: 'hello:1', HostConfig: { Tmpfs: { '/a': 'gid=4294967295' } } }, 400, 'invalid tmpfs'],
     [{ Image: 'hello:1', HostConfig: { Memory: 5 } }, 400, 'Minimum memory limit allowed is 6MB'],
     [{ Image: 'hello:1', HostConfig: { CapAdd: ['X'] } }, 400, 'unknown capability "X"'],
     [{ Image: 'hello:1', HostConfig: { SecurityOpt: ['x=y'] } }, 501, '"x=y" is not supported'],
     [{ Image: 'hello:1', HostConfig: REMOVED_AND_RESTARTED }, 400, "can't create 'AutoRemove'"],
     [{ Image: 'hello:1', HostConfig: OTHER_DEVICE }, 501, 'only GPUs and CDI devices'],
     [{ Image: 'hello:1', HostConfig: { Links: ['none:db'] } }, 400, 'No such container: none'],
-    [{ Image: 'hello:1', HostConfig: WRONG_PORT }, 400, 'invalid port specification: "99999"'],
+    [
+      { Image: 'hello:1', HostConfig: publish('99999') },
+      400,
+      'invalid port specification: "99999"',
+    ],
+    [{ Image: 'hello:1', HostConfig: publish('9-8') }, 400, 'invalid port specification: "9-8"'],
+    [{ Image: 'hello:1', HostConfig: publish('0-8') }, 400, 'invalid port specification: "0-8"'],
+    [{ Image: 'hello:1', HostConfig: publish('9-65536') }, 400, 'invalid port specification'],
   ])('is refused for %j', async (body, status, message) => {
     expect(await client.ask('POST /containers/create', body)).toMatchObject({
       ...{ status, body: { message: expect.stringContaining(message) } },
+    })
+  })
+})
+
+describe('a bridge network', () => {
+  const BRIDGE = 'com.docker.network.bridge'
+
+  test('accepts and shows the options that describe its behaviour', async () => {
+    const Options = {
+      [`${BRIDGE}.enable_icc`]: 'true',
+      [`${BRIDGE}.enable_ip_masquerade`]: '1',
+      [`${BRIDGE}.host_binding_ipv4`]: '0.0.0.0',
+      [`${BRIDGE}.default_bridge`]: 'false',
+      'com.docker.network.driver.mtu': '1400',
+    }
+    await client.ask('POST /networks/create', { Name: 'app', Options })
+
+    expect((await client.ask('GET /networks/app')).body).toMatchObject({ Options })
+  })
+
+  test('needs no masquerading if it is internal', async () => {
+    const Options = { [`${BRIDGE}.enable_ip_masquerade`]: 'false' }
+    const body = { Name: 'app', Internal: true, Options }
+
+    expect((await client.ask('POST /networks/create', body)).status).toBe(201)
+  })
+
+  test.each([
+    ['enable_icc', 'false', 'enable_icc: "false" is not supported yet, use "true"'],
+    ['enable_ip_masquerade', 'false', '"false" is not supported yet'],
+    ['host_binding_ipv4', '127.0.0.1', 'use "0.0.0.0"'],
+    ['name', 'br0', 'bridge.name is not supported yet'],
+  ])('is refused with %s=%s', async (name, value, message) => {
+    const body = { Name: 'app', Options: { [`${BRIDGE}.${name}`]: value } }
+
+    expect(await client.ask('POST /networks/create', body)).toMatchObject({
+      ...{ status: 501, body: { message: expect.stringContaining(message) } },
     })
   })
 })
