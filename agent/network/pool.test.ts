@@ -5,13 +5,14 @@ import { expect, test } from 'vitest'
 import { choosePool, findFreeAddress, gatewayOf, indexIn, POOL_SIZE, poolOf } from './pool.ts'
 
 test.each([
-  ['no routes but the default one', ['0.0.0.0/0', '192.0.2.0/24'], '172.28.0.0/20'],
-  ['the first /20 used in part', ['172.28.3.0/24'], '172.28.16.0/20'],
+  ['no routes but the default one', ['0.0.0.0/0', '192.0.2.0/24'], '172.29.0.0/20'],
+  ['the first /20 used in part', ['172.29.3.0/24'], '172.29.16.0/20'],
   ['a larger network around it', ['172.28.0.0/15'], '172.30.0.0/20'],
+  ['the first two /16s used', ['172.29.0.0/16', '172.30.0.0/16'], '172.24.0.0/20'],
   ['all of 172.16.0.0/12', ['172.16.0.0/12'], '192.168.0.0/20'],
   ['and the first of 192.168', ['172.16.0.0/12', '192.168.1.7/32'], '192.168.16.0/20'],
   ['everything but 10.128', ['172.16.0.0/12', '192.168.0.0/16'], '10.128.0.0/20'],
-  ['IPv6 and nonsense', ['fd00::/8', 'unreachable'], '172.28.0.0/20'],
+  ['IPv6 and nonsense', ['fd00::/8', 'unreachable'], '172.29.0.0/20'],
 ])('choosePool() with %s takes the first free one', (_name, routes, expected) => {
   expect(choosePool(routes)).toBe(expected)
 })

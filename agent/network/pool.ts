@@ -26,13 +26,21 @@ const GATEWAY_INDEX = 1
 
 /**
  * The private ranges that are searched for a free address pool, in this order. The search starts at
- * 172.28.0.0 to stay away from two commonly used parts of 172.16.0.0/12. Docker uses the beginning
- * of that range for its own networks, and a cloud provider uses the end.
+ * 172.29.0.0 to stay away from the commonly used parts of 172.16.0.0/12. Docker uses the beginning
+ * of that range for its own networks, Compose's manual uses 172.28.0.0/16 in its examples, and AWS
+ * uses 172.31.0.0/16.
  */
-const SEARCHED = ['172.28.0.0/14', '172.24.0.0/14', '192.168.0.0/16', '10.128.0.0/9'] as const
+const SEARCHED = [
+  '172.29.0.0/16',
+  '172.30.0.0/16',
+  '172.24.0.0/14',
+  '172.28.0.0/16',
+  '192.168.0.0/16',
+  '10.128.0.0/9',
+] as const
 
 /**
- * Returns the first free address pool, such as `172.28.0.0/20`. `routes` contains the IPv4 and IPv6
+ * Returns the first free address pool, such as `172.29.0.0/20`. `routes` contains the IPv4 and IPv6
  * subnets that are in use.
  */
 export function choosePool(routes: readonly string[]): string {
@@ -67,7 +75,7 @@ export function poolOf(address: string): string {
   return formatSubnet(getSubnet(`${address}/${POOL_PREFIX_LENGTH}`))
 }
 
-/** Returns a pool's gateway address, such as `172.28.0.1`. Tasks use it to reach their host. */
+/** Returns a pool's gateway address, such as `172.29.0.1`. Tasks use it to reach their host. */
 export function gatewayOf(pool: string): string {
   return atIndex(pool, GATEWAY_INDEX)
 }

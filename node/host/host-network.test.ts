@@ -65,14 +65,14 @@ const on = (last: number, networkId = 'front') => [{ networkId, addresses: [`10.
 const kinds = (kernel: SimKernel) => kernel.done.map((change) => change.kind)
 
 test('a task gets an address of the first free pool, and keeps it', async () => {
-  const kernel = new SimKernel(['0.0.0.0/0', '172.28.0.0/20'])
+  const kernel = new SimKernel(['0.0.0.0/0', '172.29.0.0/20'])
   const network = await open(kernel)
 
   const first = await network.attach('t1')
 
-  expect(first).toEqual({ address: '172.28.16.2', namespace: 'ts-abc1234-t1', networks: [] })
+  expect(first).toEqual({ address: '172.29.16.2', namespace: 'ts-abc1234-t1', networks: [] })
   expect(await network.attach('t1')).toEqual(first)
-  expect(kernel.gateways).toEqual(['172.28.16.1'])
+  expect(kernel.gateways).toEqual(['172.29.16.1'])
 })
 
 test('hosts that start on one machine at the same time get different pools', async () => {
@@ -84,8 +84,8 @@ test('hosts that start on one machine at the same time get different pools', asy
   const gateways = kernel.gateways
   await first?.remove()
 
-  expect(gateways).toEqual(['172.28.0.1', '172.28.16.1', '172.28.32.1'])
-  expect(kernel.gateways).toEqual(['172.28.16.1', '172.28.32.1'])
+  expect(gateways).toEqual(['172.29.0.1', '172.29.16.1', '172.29.32.1'])
+  expect(kernel.gateways).toEqual(['172.29.16.1', '172.29.32.1'])
 })
 
 test('requests during a round are combined in the next one', async () => {
@@ -106,7 +106,7 @@ test('a restarted daemon adopts links and remembers the pool', async () => {
   const after = await open(kernel)
 
   expect((await after.attach('t1')).address).toBe(address)
-  expect((await after.attach('t2')).address).toBe('172.28.0.3')
+  expect((await after.attach('t2')).address).toBe('172.29.0.3')
 })
 
 test('after a reboot the pool is the same, unless the host has a new route to it', async () => {
@@ -115,9 +115,9 @@ test('after a reboot the pool is the same, unless the host has a new route to it
     return (await network.attach('t1')).address
   }
 
-  expect(await addressAfter('172.28.0.0/20')).toBe('172.28.16.2')
-  expect(await addressAfter()).toBe('172.28.16.2')
-  expect(await addressAfter('172.28.0.0/16')).toBe('172.29.0.2')
+  expect(await addressAfter('172.29.0.0/20')).toBe('172.29.16.2')
+  expect(await addressAfter()).toBe('172.29.16.2')
+  expect(await addressAfter('172.29.0.0/16')).toBe('172.30.0.2')
 })
 
 test('a failed change fails its caller, and the next round reads the kernel first', async () => {
@@ -165,7 +165,7 @@ test('remove() leaves nothing until another task starts', async () => {
 
   expect(kernel.state()).toEqual({ gateways: [], tables: [], tasks: [], segments: [] })
   await network.attach('t2')
-  expect(kernel.gateways).toEqual(['172.28.0.1'])
+  expect(kernel.gateways).toEqual(['172.29.0.1'])
   expect(kernel.table('tsswarm-abc1234')).toBeDefined()
 })
 
@@ -447,7 +447,7 @@ test('a task on a macvlan network keeps its address after a restart, and a VLAN 
   await after.retain(new Set(['t1']))
 
   expect(networks).toEqual([{ networkId: 'lan', addresses: ['192.168.7.64/24'] }, ...on(1)])
-  expect(kernel.table('tsswarm-abc1234')).toContain('udp ip daddr { 172.28.0.2 } snat ip to')
+  expect(kernel.table('tsswarm-abc1234')).toContain('udp ip daddr { 172.29.0.2 } snat ip to')
   expect(kernel.state()).toEqual(state)
   expect((await after.attach('t1', asked)).networks).toEqual(networks)
   expect(CONFIGS.map((config) => after.isUsed(config))).toEqual([true, false])
