@@ -61,6 +61,8 @@ const STATUSES_OF_ALL = [400, 413, 414, 500, 501, 503]
  * definition does not list them.
  */
 const STATUSES_BESIDE: Readonly<Record<string, readonly number[]>> = {
+  // Status 404 is returned if the volume's driver does not exist.
+  'POST /volumes/create': [404],
   'GET /containers/{id}/top': [409],
   // tsswarm returns 409 for an image that was built or loaded on this node and cannot be sent to
   // other nodes. Docker never returns 409 here.

@@ -90,7 +90,7 @@ describe('volumes', () => {
   })
 
   test.each([
-    [{ Driver: 'nfs' }, 501, 'Driver: volume driver "nfs" is not supported, only "local"'],
+    [{ Driver: 'nfs' }, 404, 'Driver: volume driver "nfs" is not supported, only "local"'],
     [{ ClusterVolumeSpec: { Group: 'a' } }, 501, 'ClusterVolumeSpec is not supported yet'],
   ])('are not made of %j', async (body, status, message) => {
     expect(await client.ask('POST /volumes/create', body)).toMatchObject({

@@ -27,7 +27,8 @@ const wantedVolume: Shape<WantedVolume> = object<WantedVolume>(
   { name: '', labels: new Map(), options: new Map() },
   {
     Name: ofVolume.some('name', text),
-    Driver: volumeDriver(),
+    // Docker answers 404 if no plugin provides the driver.
+    Driver: volumeDriver('not-found'),
     DriverOpts: ofVolume.some('options', labels),
     Labels: ofVolume.some('labels', labels),
     ClusterVolumeSpec: unsupported(),

@@ -180,7 +180,7 @@ export const mount: Shape<Mount> = object(
       NoCopy: ofMount.some('volumeNoCopy', flag),
       Labels: ofMount.some('volumeLabels', labels),
       DriverConfig: group({
-        Name: volumeDriver(),
+        Name: volumeDriver('unimplemented'),
         Options: ofMount.some('volumeOptions', labels),
       }),
       Subpath: since(145, ofMount.some('volumeSubpath', text)),

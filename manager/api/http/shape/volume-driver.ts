@@ -5,13 +5,16 @@
 import { SwarmError } from '../../../../lib/errors.ts'
 import type { Field } from './shape.ts'
 
-/** Describes a volume's driver field, which must be empty or `local`. */
-export function volumeDriver<T>(): Field<T> {
+/**
+ * Describes a volume's driver field, which must be empty or `local`. Any other driver is refused
+ * with the error `code`.
+ */
+export function volumeDriver<T>(code: 'unimplemented' | 'not-found'): Field<T> {
   return {
     read: (value, json, path) => {
       if (json === null || json === '' || json === 'local') return value
       throw new SwarmError(
-        'unimplemented',
+        code,
         `${path}: volume driver ${JSON.stringify(json)} is not supported, only "local". It mounts NFS and CIFS shares with the options type, o and device. For other storage, mount it on the nodes and use a bind mount`,
       )
     },
