@@ -33,7 +33,7 @@ import {
   listStackServices,
   withoutBuild,
 } from '../model/stacks.ts'
-import { formerOf, startOf } from '../model/start-order.ts'
+import { formerOf, startOf, statusOf } from '../model/start-order.ts'
 import { rollBack } from '../model/update-status.ts'
 import { type Change, type Put, requireVersion } from '../store/change.ts'
 import { Draft } from '../store/draft.ts'
@@ -223,13 +223,13 @@ export function referToVersions(
  * `formerOf` lists the exceptions.
  */
 function withSpec(service: Service, spec: ServiceSpec): Service {
-  const updated: Service = {
-    ...service,
-    spec,
-    specVersion: service.specVersion + 1,
-    updateStatus: undefined,
+  const updated: Service = { ...service, spec, specVersion: service.specVersion + 1 }
+  return {
+    ...updated,
+    ...formerOf(service, updated),
+    ...startOf(service, updated),
+    updateStatus: statusOf(service, updated),
   }
-  return { ...updated, ...formerOf(service, updated), ...startOf(service, updated) }
 }
 
 /**

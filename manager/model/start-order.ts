@@ -6,7 +6,7 @@
  */
 import { isEqual } from '../../lib/equal.ts'
 import { describeAwaited } from '../../proto/dependency-goal.ts'
-import type { Service, Task } from '../../proto/gen/objects.ts'
+import type { Service, Task, UpdateStatus } from '../../proto/gen/objects.ts'
 import { emptyServiceSpec, type ServiceDependency } from '../../proto/gen/specs.ts'
 import { isJob } from './mode.ts'
 import { withoutCredentials } from './stacks.ts'
@@ -92,9 +92,24 @@ export function formerOf(
   const { spec, specVersion, previousSpec, previousSpecVersion, startedSpecVersion } = before
   const isUntried = isWaiting(before) && startedSpecVersion > 0
   const isContinued = isUnfinished(before) && !replacesTasks(before, after)
-  if ((isUntried || isContinued) && previousSpec !== undefined)
-    return { previousSpec, previousSpecVersion }
-  return { previousSpec: spec ?? emptyServiceSpec, previousSpecVersion: specVersion }
+  if (previousSpec === undefined || !(isUntried || isContinued))
+    return { previousSpec: spec ?? emptyServiceSpec, previousSpecVersion: specVersion }
+  // A rollback of the update must not undo the scaling.
+  const mode = after.spec?.mode
+  const isScaled = isContinued && !isEqual(spec?.mode, mode)
+  return { previousSpec: isScaled ? { ...previousSpec, mode } : previousSpec, previousSpecVersion }
+}
+
+/**
+ * Returns the update status of a service that changes from `before` to `after`. A running update
+ * continues if the change replaces no tasks, so that it still notices if its last new tasks fail.
+ * Otherwise the status is cleared, and the update reconciler begins a new update if necessary.
+ */
+export function statusOf(before: Service, after: Service): UpdateStatus | undefined {
+  const status = findCurrentStatus(before)
+  if (status?.state !== 'updating' || isWaiting(before) || replacesTasks(before, after))
+    return undefined
+  return { ...status, targetSpecVersion: after.specVersion, failedTaskIds: [] }
 }
 
 /** Returns whether an update away from the service's previous spec is running or paused. */

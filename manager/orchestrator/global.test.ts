@@ -1,5 +1,6 @@
 /** Tests which nodes get a task of a global service, with cases from SwarmKit. */
 import { expect, test } from 'vitest'
+import { DAY_MS } from '../../lib/clock.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import { node, type Part, service } from '../../test/build.ts'
@@ -144,6 +145,25 @@ test('global does not restart a finished task', () => {
   changeNode(world, 'n1', { spec: { availability: 'active' } })
 
   expect(nodesOf(world)).toEqual([])
+})
+
+test('global gives no task to a node that has joined but never connected', () => {
+  const world = running()
+
+  world.setNode(node({ id: 'n4', status: { state: 'unknown' } }))
+  expect(nodesOf(world)).toEqual(['n1', 'n2', 'n3'])
+  world.turnNode('n4', 'ready')
+
+  expect(nodesOf(world)).toEqual(['n1', 'n2', 'n3', 'n4'])
+})
+
+test('the tasks of a global service on a removed node are deleted after a day', () => {
+  const world = running()
+  world.write([{ kind: 'remove', table: 'nodes', id: 'n3' }])
+
+  world.advance(DAY_MS)
+
+  expect(world.tasksOf('agent').map(({ nodeId }) => nodeId)).toEqual(['n1', 'n2'])
 })
 
 test('global orphans the task of a node that is removed', () => {

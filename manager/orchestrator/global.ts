@@ -92,7 +92,7 @@ function lookAtSlot(round: Round, key: string): Look {
   if (node?.status?.state === 'down' && mayKeepUp(service, node)) return lookAtAway(round, wanted)
   if (node === undefined || !mayKeep(service, node))
     return { changes: endTasks(wanted, 'shutdown', round.now) }
-  if (node.spec?.availability === 'pause') {
+  if (!mayStart(service, node)) {
     const ended = wanted.filter((task) => isTerminal(getState(task)))
     return { changes: endTasks(ended, 'shutdown', round.now) }
   }
@@ -125,10 +125,12 @@ function mayKeep(service: Service, node: Node): boolean {
 }
 
 /**
- * Returns whether new tasks of the service may start on the node. Paused nodes accept no new tasks.
+ * Returns whether new tasks of the service may start on the node. A node accepts no new tasks if it
+ * is paused or has never connected.
  */
 export function mayStart(service: Service, node: Node | undefined): boolean {
-  return node !== undefined && mayKeep(service, node) && node.spec?.availability === 'active'
+  if (node === undefined || node.status?.state === 'unknown') return false
+  return mayKeep(service, node) && node.spec?.availability === 'active'
 }
 
 /**

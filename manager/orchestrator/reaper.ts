@@ -9,7 +9,7 @@
 import { DAY_MS } from '../../lib/clock.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { compareTaskState, isTerminal, isWanted } from '../../proto/task-state.ts'
-import { getState, isDead, withDesired, withManagerState } from '../model/task.ts'
+import { getState, isDead, isJobTask, withDesired, withManagerState } from '../model/task.ts'
 import { isUnderWay } from '../model/update-status.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
@@ -69,7 +69,10 @@ function lookAtTask(round: Round, taskId: string): Look {
   const inWayMs = getInWayMs(round.view, task)
   return {
     changes,
-    nextMs: inWayMs > round.now ? inWayMs : getOrphanMs(round.view, task),
+    nextMs:
+      inWayMs > round.now
+        ? inWayMs
+        : (getOrphanMs(round.view, task) ?? getExpiryMs(round.view, task)),
     more: key === undefined ? [] : [key],
   }
 }
@@ -79,10 +82,22 @@ function decideFate(round: Round, task: Task): readonly Change[] {
   const isOnNode = compareTaskState(state, 'assigned') >= 0 && !isTerminal(state)
   if (task.desiredState === 'remove' && !isOnNode)
     return getInWayMs(round.view, task) > round.now ? [] : [removeTask(task)]
+  if ((getExpiryMs(round.view, task) ?? Infinity) <= round.now) return [removeTask(task)]
   if (isOnNode && isOverdue(round, task)) return [orphan(round, task)]
   if (task.desiredState !== 'remove' && round.view.services.get(task.serviceId) === undefined)
     return [updateTask(withDesired(task, 'remove', round.now))]
   return []
+}
+
+/**
+ * Returns the cluster time at which to delete an ended task of a global service whose node was
+ * removed. The history limit would keep such a task forever, because its slot gets no new tasks.
+ * Returns undefined for all other tasks.
+ */
+function getExpiryMs(view: View, task: Task): number | undefined {
+  if (task.slot !== 0 || isJobTask(task) || isWanted(task.desiredState) || !isDead(task))
+    return undefined
+  return view.nodes.get(task.nodeId) === undefined ? task.desiredClusterMs + DAY_MS : undefined
 }
 
 function isOverdue({ view, now }: Round, task: Task): boolean {

@@ -1,8 +1,9 @@
 /**
  * The orchestrator for replicated services. It keeps the number of occupied slots equal to the
  * requested number of replicas. New tasks get the lowest free slot numbers. When scaling down, it
- * first removes slots without a running task, and next those whose node is down or being drained.
- * It then removes slots from the nodes that run the most tasks of the service.
+ * first removes slots without a running task, and next those on down nodes, and then those on
+ * drained nodes. After that, it removes slots from the nodes that run the most tasks of the
+ * service.
  *
  * Other control loops do the rest:
  * - The restart reconciler replaces tasks that failed or lost their node.
@@ -105,7 +106,8 @@ function keepSlots(
     const running = listWanted(slot.tasks).filter((task) => getState(task) === 'running')
     if (running.length === 0) return { slot, rank: Number.POSITIVE_INFINITY }
     const nodeId = running.find(isStaying)?.nodeId
-    if (nodeId === undefined) return { slot, rank: slots.length }
+    if (nodeId === undefined)
+      return { slot, rank: slots.length + (running.some((task) => isServing(view, task)) ? 0 : 1) }
     const rank = perNode.get(nodeId) ?? 0
     perNode.set(nodeId, rank + 1)
     return { slot, rank }

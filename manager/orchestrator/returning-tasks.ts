@@ -18,7 +18,7 @@ import { isTaskDirty, matchesPlacement } from '../model/dirty.ts'
 import { isKept } from '../model/disconnect.ts'
 import { isWaiting } from '../model/start-order.ts'
 import { getState } from '../model/task.ts'
-import { findCurrentStatus, isPaused } from '../model/update-status.ts'
+import { findCurrentStatus, isPaused, isUnderWay } from '../model/update-status.ts'
 import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
 import { getGiveUpMs } from './lost-tasks.ts'
@@ -76,12 +76,14 @@ function decideFate(
 }
 
 /**
- * Returns whether the task is outdated and an update is about to replace it. Returns false while
- * the update is paused or waiting for other services. Tasks with the new spec might not be able to
- * start then, so the outdated task is still needed.
+ * Returns whether the task is outdated and an update is about to replace it. Returns false if the
+ * update is paused, is waiting for other services, or has completed despite failures. Tasks with
+ * the new spec might not be able to start then, so the outdated task is still needed.
  */
 export function isToBeUpdated(task: Task, service: Service, node: Node): boolean {
-  const isHalted = isWaiting(service) || isPaused(findCurrentStatus(service))
+  const status = findCurrentStatus(service)
+  const hasFailed = !isUnderWay(status) && (status?.failedTaskIds.length ?? 0) > 0
+  const isHalted = isWaiting(service) || isPaused(status) || hasFailed
   return !isHalted && isTaskDirty(task, service, node)
 }
 

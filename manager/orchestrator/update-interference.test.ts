@@ -4,6 +4,7 @@
  */
 import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
+import { emptyCaller } from '../../proto/gen/control.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import {
   type ContainerSpec,
@@ -33,6 +34,32 @@ test('after scaling during an update, a rollback restores the image from before 
   expect(getContainer(story.world).image).toBe(image)
 })
 
+test('a rollback keeps the number of replicas that was set during the update', () => {
+  const story = new UpdateStory({ replicas: 3, update: ROLLS_BACK }, false)
+  editContainer(story.world, { image: 'bad:2' })
+  story.stopOld()
+  scale(story.world, 10)
+  story.advance(1_000)
+
+  story.report(findInSlot(story.world, 1), 'failed')
+
+  expect(story.status()?.state).toBe('rollback-started')
+  expect(new Set(story.world.wantedOf('web').map(({ slot }) => slot)).size).toBe(10)
+})
+
+test('after scaling, an update still watches the new task in its last slot', () => {
+  const story = new UpdateStory({ update: ROLLS_BACK }, false)
+  editContainer(story.world, { image: 'bad:2' })
+  story.stopOld()
+  story.report(findInSlot(story.world, 1), 'starting')
+  scale(story.world, 2)
+  story.advance(1_000)
+
+  story.report(findInSlot(story.world, 1), 'failed')
+
+  expect(story.status()?.state).toBe('rollback-started')
+})
+
 test('a crash after a renewal of registry credentials starts no update', () => {
   const story = new UpdateStory({ replicas: 2, update: ROLLS_BACK }, false)
   const registryAuth = Buffer.from('{"username":"u","password":"p"}').toString('base64url')
@@ -59,21 +86,26 @@ test('a task that cannot move to another node does not undo the last scaling', (
   expect(story.world.getService('web').spec?.mode).toMatchObject({ replicated: { replicas: 6 } })
 })
 
-test('the old task of a paused start-first update survives a short outage of its node', () => {
-  const story = new UpdateStory({ update: { order: 'start-first' } }, false)
-  const old = findInSlot(story.world, 1)
-  story.update()
-  story.report(story.tasks('new')[0], 'failed')
-  story.advance(6_000)
-  expect(story.status()?.state).toBe('paused')
+test.each([
+  ['pause', 'paused'],
+  ['continue', 'completed'],
+] as const)(
+  'an old task that a failed update left survives a short outage (%s)',
+  (failureAction, state) => {
+    const story = new UpdateStory({ update: { order: 'start-first', failureAction } }, false)
+    const old = findInSlot(story.world, 1)
+    story.update()
+    failNewTasks(story)
+    expect(story.status()?.state).toBe(state)
 
-  story.world.turnNode(old.nodeId, 'down')
-  story.advance(10_000)
-  story.world.turnNode(old.nodeId, 'ready')
-  story.advance(10_000)
+    story.world.turnNode(old.nodeId, 'down')
+    story.advance(10_000)
+    story.world.turnNode(old.nodeId, 'ready')
+    story.advance(10_000)
 
-  expect(story.get(old).desiredState).toBe('running')
-})
+    expect(story.get(old).desiredState).toBe('running')
+  },
+)
 
 test.each([
   [0, 3],
@@ -86,11 +118,7 @@ test.each([
     const old = findInSlot(story.world, 1)
     story.update()
 
-    for (let step = 0; step < 10; step++) {
-      const started = story.tasks('new').filter(({ desiredState }) => desiredState === 'running')
-      for (const task of started) story.report(task, 'failed')
-      story.advance(10_000)
-    }
+    failNewTasks(story)
 
     expect(story.status()?.message).toContain('update completed, but 1 old task goes on')
     expect(story.status()?.failedTaskIds).toHaveLength(tries)
@@ -128,6 +156,35 @@ test('a scale-down during a drain removes the slot on the drained node', () => {
 
   expect(world.wantedOf('web')).toEqual(others)
 })
+
+test('a scale-down keeps a task that still serves on a drained node over one on a down node', () => {
+  const spec = {
+    mode: { kind: 'replicated', replicated: { replicas: 2 } },
+    task: { disconnect: { lostAfterMs: DAY_MS } },
+  } as const
+  const world = new Orchestration({
+    nodes: [node({ id: 'n1' }), node({ id: 'n2' })],
+    services: [service({ id: 'web', spec })],
+  })
+  world.settle()
+  for (const { id } of world.wantedOf('web')) world.report(id, 'running')
+  const serving = findInSlot(world, 2)
+  world.turnNode(findInSlot(world, 1).nodeId, 'down')
+  drain(world, serving.nodeId)
+
+  scale(world, 1)
+
+  expect(world.getTask(serving.id).desiredState).toBe('running')
+})
+
+/** Lets every task with the current spec fail at its start, for 100 seconds. */
+function failNewTasks(story: UpdateStory): void {
+  for (let step = 0; step < 10; step++) {
+    const started = story.tasks('new').filter(({ desiredState }) => desiredState === 'running')
+    for (const task of started) story.report(task, 'failed')
+    story.advance(10_000)
+  }
+}
 
 function findInSlot(world: Orchestration, number: number): Task {
   const task = world.wantedOf('web').findLast(({ slot }) => slot === number)
