@@ -63,13 +63,33 @@ export function parseDockerfile(given: string): Dockerfile {
     at = next
     if (text === '') continue
     const instruction = parseInstruction(text, first + 1, escapeChar)
-    const { documents, end } = readDocuments(lines, at, instruction)
+    const isTrigger = instruction.name === 'ONBUILD'
+    const inner = isTrigger
+      ? parseInstruction(instruction.text, first + 1, escapeChar)
+      : instruction
+    const { documents, end } = readDocuments(lines, at, inner)
     at = end
     instructions.push({ ...instruction, documents })
   }
   if (instructions.length === 0)
     throw new SwarmError('invalid-argument', 'file with no instructions')
   return { instructions, escapeChar }
+}
+
+/** Returns the text of an instruction, followed by its here-documents. */
+export function formatWithDocuments({
+  text,
+  documents,
+}: Pick<Instruction, 'text' | 'documents'>): string {
+  return [text, ...documents.map(({ content, name }) => `${content}${name}`)].join('\n')
+}
+
+/** Parses an ONBUILD trigger of an image. Its here-documents follow the first line. */
+export function parseTrigger(text: string, escapeChar: string): Instruction {
+  const lines = text.split('\n')
+  const first = joinLines(lines, 0, escapeChar)
+  const instruction = parseInstruction(first.text, 0, escapeChar)
+  return { ...instruction, documents: readDocuments(lines, first.next, instruction).documents }
 }
 
 /**

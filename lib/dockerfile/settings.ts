@@ -6,7 +6,7 @@
 import { findDuration } from '../amount.ts'
 import { SwarmError } from '../errors.ts'
 import { type Json, type JsonObject, objectAt, textAt, textsAt } from '../json.ts'
-import { type Instruction, parseArray, parseInstruction } from './parse.ts'
+import { formatWithDocuments, type Instruction, parseArray, parseInstruction } from './parse.ts'
 import { type Expansion, expandWord, expandWords, splitWords } from './words.ts'
 
 export type Applied = {
@@ -116,11 +116,11 @@ const SETTINGS: Readonly<Record<string, Apply>> = {
     const labels = { ...objectAt(config, 'Labels'), ...Object.fromEntries(pairs) }
     return { config: { ...config, Labels: labels }, note: `LABEL ${formatPairs(pairs)}` }
   },
-  ONBUILD: (config, { text, line }, { escapeChar }) => {
+  ONBUILD: (config, { text, line, documents }, { escapeChar }) => {
     const { name } = parseInstruction(text, line, escapeChar)
     if (name === 'ONBUILD') throw refusal("Chaining ONBUILD via `ONBUILD ONBUILD` isn't allowed")
     if (NOT_TRIGGERS.includes(name)) throw refusal(`${name} isn't allowed as an ONBUILD trigger`)
-    const triggers = [...textsAt(config, 'OnBuild'), text]
+    const triggers = [...textsAt(config, 'OnBuild'), formatWithDocuments({ text, documents })]
     return { config: { ...config, OnBuild: triggers }, note: `ONBUILD ${text}` }
   },
   SHELL: (config, { text }) => {

@@ -2,13 +2,18 @@
  * Tests complete builds against simulated containers and a simulated image store. The real store is
  * tested in `test/e2e/standalone.test.ts`.
  */
+import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { lstat, readdir, readFile, symlink } from 'node:fs/promises'
+import { createServer, type RequestListener } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { gzipSync } from 'node:zlib'
+import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
 import { KeyedLock } from '../../agent/runtime/containerd/keyed-lock.ts'
 import { packContext } from '../../cli/build/pack-context.ts'
+import { formatTar, imageFile } from '../../deploy/quickstart/image.ts'
 import type { JsonObject } from '../../lib/json.ts'
 import type { BuildEvent, BuildRequest } from '../../manager/api/local-builds.ts'
 import { host, openTestBuilder, type TestBuilder } from '../../test/builder.ts'
@@ -63,6 +68,14 @@ async function build(
   }
   await builder.builds.build(request, report, leaving.signal)
   return output
+}
+
+/** Starts a web server for one test, and returns its URL. */
+async function serve(answer: RequestListener): Promise<string> {
+  const server = createServer(answer).listen(0, '127.0.0.1')
+  onTestFinished(() => server.close().closeAllConnections())
+  await once(server, 'listening')
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
 }
 
 test.each([
@@ -128,6 +141,79 @@ test('a pattern may match no file if another source exists', async () => {
 
   await expect(build('FROM base\nCOPY a b* /d/', { files })).resolves.toContain('--->')
   await expect(build('FROM base\nCOPY b* /d/', { files })).rejects.toThrow('no source files')
+})
+
+test('ADD follows a redirect, and uses the cache until the download changes', async () => {
+  let content = 'first'
+  const url = await serve((request, response) => {
+    if (request.url === '/moved') response.end(content)
+    else response.writeHead(302, { location: '/moved' }).end()
+  })
+  const text = `FROM base\nADD ${url}/a /d/`
+  await build(text)
+
+  expect(await build(text)).toContain('Using cache')
+  content = 'other'
+  expect(await build(text)).not.toContain('Using cache')
+})
+
+test.each([
+  ['URL/missing', 'missing answered with 404'],
+  ['URL/half', 'the download of URL/half broke off'],
+  ['URL/', 'cannot determine filename'],
+  ['URL/?..', 'cannot determine filename'],
+  ['http://', 'ADD failed: http:// is not a valid URL'],
+])('ADD %s fails', async (source, reason) => {
+  const url = await serve(({ url: path = '' }, response) => {
+    const [, name] = path.split('?')
+    if (name !== undefined) response.setHeader('content-disposition', `inline; filename=${name}`)
+    if (path === '/half') response.write('a', () => response.destroy())
+    else response.writeHead(path === '/missing' ? 404 : 200).end()
+  })
+
+  await expect(build(`FROM base\nADD ${source.replace('URL', url)} /d/`)).rejects.toThrow(
+    reason.replace('URL/', `${url}/`),
+  )
+})
+
+test('the context can be the URL of an archive or of a Dockerfile', async () => {
+  const files = [imageFile('sub/Other', 'FROM base\nCOPY a /\nLABEL of=tar'), imageFile('a', '1')]
+  const url = await serve((request, response) =>
+    response.end(request.url === '/all' ? gzipSync(formatTar(files)) : 'FROM base\nLABEL of=text'),
+  )
+  for (const [path, dockerfile, of] of [
+    ['all', 'sub/Other', 'tar'],
+    ['one', 'Dockerfile', 'text'],
+    ['one', 'sub/Other', 'text'],
+  ] as const) {
+    await build('', { context: new URL(`${url}/${path}`), dockerfile, usesCache: false })
+    expect(builder.building.steps.at(-1)?.config['Labels']).toEqual({ of })
+  }
+})
+
+test('a trigger runs in the next build only, with its here-document', async () => {
+  await build('FROM base\nONBUILD ENV A=1\nONBUILD RUN cat <<END\n# a\n\nb\nEND')
+  const parent = builder.building.steps.at(-1)
+  expect(parent?.config['OnBuild']).toEqual(['ENV A=1', 'RUN cat <<END\n# a\n\nb\nEND'])
+
+  expect(await build(`FROM ${parent?.name}`)).toContain('# Executing 2 build triggers')
+  expect(builder.building.steps.at(-1)).toMatchObject({
+    createdBy: '/bin/sh -c cat <<END\n# a\n\nb\nEND',
+    config: { OnBuild: null, Env: expect.arrayContaining(['A=1']) },
+  })
+})
+
+test('buildx builds a stage that only a trigger of the base image uses', async () => {
+  await build('FROM base\nONBUILD COPY --from=tools /a /a')
+  const parent = builder.building.steps.at(-1)?.name
+  const text = `FROM base AS tools\nRUN used\nFROM base\nRUN unused\nFROM ${parent}`
+  const findSecret = async () => undefined
+  await build(text, { buildx: { dockerfileFolder: undefined, contexts: new Map(), findSecret } })
+
+  expect(builder.building.steps.slice(1).map(({ createdBy }) => createdBy)).toEqual([
+    '/bin/sh -c used',
+    expect.stringContaining('COPY --from=tools'),
+  ])
 })
 
 test('no container and no file is left if the client leaves before a command runs', async () => {

@@ -11,7 +11,12 @@ import type {
   ImageBuilding,
   StepFiles,
 } from '../../agent/runtime/image-building.ts'
-import { type Instruction, parseArray, parseInstruction } from '../../lib/dockerfile/parse.ts'
+import {
+  formatWithDocuments,
+  type Instruction,
+  parseArray,
+  parseTrigger,
+} from '../../lib/dockerfile/parse.ts'
 import { applySetting, isSetting, parseCommand, shellOf } from '../../lib/dockerfile/settings.ts'
 import { expandWord, splitWords } from '../../lib/dockerfile/words.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -27,7 +32,13 @@ import type { Files } from './client-files.ts'
 import type { Context, HostPrograms } from './context.ts'
 import { makeFolder } from './copy.ts'
 import { findOwner, type Origin, planCopy } from './copy-step.ts'
-import { type Plan, type PlannedStage, withoutUnusedStages } from './plan.ts'
+import {
+  countSteps,
+  listUsedStages,
+  type Plan,
+  type PlannedStage,
+  withoutUnusedStages,
+} from './plan.ts'
 import { planMount, type RunMount, withMounts } from './run-mounts.ts'
 import { formatScript, type RunTools, runStep } from './run-step.ts'
 import { envOf, expansionOf, newStage, type Stage } from './stage.ts'
@@ -145,7 +156,8 @@ export class Build {
     return new Map([...steps].filter(([, { id }]) => allowed.has(id)))
   }
 
-  async #runStage({ from, base, name, instructions, position }: PlannedStage): Promise<Stage> {
+  async #runStage(planned: PlannedStage): Promise<Stage> {
+    const { from, base, name, instructions, position } = planned
     const { escapeChar } = this.#parts.plan
     await this.#begin(from)
     const find = (key: string): string | undefined => this.#args.findGlobal(key)
@@ -158,7 +170,16 @@ export class Build {
     const image = reference === 'scratch' ? undefined : await this.#findBase(reference)
     const document = image === undefined ? {} : await this.#parts.images.read(image)
     const stage = newStage(name, image, document)
-    await this.#runTriggers(stage, textsAt(document, 'config', 'OnBuild'))
+    const texts = textsAt(document, 'config', 'OnBuild')
+    const triggers = texts.map((text) => parseTrigger(text, escapeChar))
+    // With buildx, unused stages were skipped. Only now is it known which of them the triggers use.
+    const used = listUsedStages(this.#parts.plan, { ...planned, instructions: triggers }, find)
+    for (const other of used) {
+      if (this.#stages.has(other.position)) continue
+      this.#count += countSteps([], [other])
+      await this.#runStage(other)
+    }
+    await this.#runTriggers(stage, triggers)
     await this.#showImage(stage)
     for (const instruction of instructions) {
       await this.#begin(instruction)
@@ -171,13 +192,12 @@ export class Build {
   }
 
   /** Runs the instructions that the base image defines with ONBUILD. */
-  async #runTriggers(stage: Stage, triggers: readonly string[]): Promise<void> {
+  async #runTriggers(stage: Stage, triggers: readonly Instruction[]): Promise<void> {
     if (triggers.length === 0) return
     const noun = triggers.length === 1 ? 'trigger' : 'triggers'
     await this.#say(`# Executing ${triggers.length} build ${noun}`)
     await this.#say('\n')
-    const { escapeChar } = this.#parts.plan
-    for (const text of triggers) await this.#run(stage, parseInstruction(text, 0, escapeChar))
+    for (const trigger of triggers) await this.#run(stage, trigger)
   }
 
   /** Executes one instruction and makes its result the stage's current image. */
@@ -291,7 +311,7 @@ export class Build {
     const isScript = document !== undefined && /^<<-?["']?[\w.-]+["']?$/.test(text)
     const line = isScript
       ? formatScript(document.content)
-      : [text, ...documents.map((each) => `${each.content}${each.name}`)].join('\n')
+      : formatWithDocuments({ text, documents })
     const command = parseArray(text) ?? parseCommand(config, line)
     const { all, keyed } = this.#args.listFor(envOf(stage))
     // Use JSON for the command in the cache key. The image history's format joins arguments with

@@ -31,6 +31,8 @@ export class Context {
   /** The folder for all temporary files of the build. */
   readonly #folder: string
   readonly #host: HostPrograms
+  /** Whether the context is a downloaded Dockerfile. As in Docker, `--file` then has no meaning. */
+  #isOneFile = false
 
   private constructor(folder: string, host: HostPrograms) {
     this.#folder = folder
@@ -56,8 +58,10 @@ export class Context {
       await pipeline(chunks, createWriteStream(path, { mode: 0o600 }), { signal })
       if (await isArchive(path)) await context.#unpack(path)
       // A context URL that is not an archive is treated as a single Dockerfile.
-      else if (source instanceof URL) await copyFile(path, join(context.root, 'Dockerfile'))
-      else if ((await stat(path)).size > 0)
+      else if (source instanceof URL) {
+        await copyFile(path, join(context.root, 'Dockerfile'))
+        context.#isOneFile = true
+      } else if ((await stat(path)).size > 0)
         throw new SwarmError('invalid-argument', 'the build context is no tar archive')
       await rm(path)
       return context
@@ -77,7 +81,8 @@ export class Context {
     return mkdtemp(join(this.#folder, 'part-'))
   }
 
-  async readDockerfile(name: string): Promise<string> {
+  async readDockerfile(given: string): Promise<string> {
+    const name = this.#isOneFile ? 'Dockerfile' : given
     return checkDockerfile(name, await findText(this.root, name))
   }
 

@@ -1,6 +1,7 @@
 /** Prepares COPY and ADD instructions by resolving their flags, sources and build cache key. */
 import { hash } from 'node:crypto'
-import { downloadFile } from '../../agent/runtime/containerd/image/download.ts'
+import { utimes } from 'node:fs/promises'
+import { openDownload } from '../../agent/runtime/containerd/image/download.ts'
 import { readFileInRoot } from '../../agent/runtime/containerd/rootfs.ts'
 import { resolveUser } from '../../agent/runtime/containerd/spec/user.ts'
 import type { BuildImage, ImageBuild, StepFiles } from '../../agent/runtime/image-building.ts'
@@ -53,6 +54,8 @@ export type PlannedCopy = {
 
 const FLAGS = ['chown', 'chmod', 'link']
 const ROOT = { uid: 0, gid: 0 }
+/** Matches the texts that cannot be the name of a file in a folder. */
+const NO_NAME = /^\.{0,2}$|[/\0]/
 
 export async function planCopy(parts: CopyParts): Promise<PlannedCopy> {
   const { instruction, expansion, directory, images } = parts
@@ -144,12 +147,21 @@ async function download(
   address: string,
   place: { readonly target: string; readonly folder: string; readonly signal: AbortSignal },
 ): Promise<Source> {
-  const url = new URL(address)
-  const name = nameOf(url)
-  if (name === '' && isFolderPath(place.target))
-    throw refusal(`ADD failed: cannot determine filename from url: ${address}`)
-  const chunks = downloadFile(url, place.signal)
-  return newSource(place.folder, name === '' ? 'download' : name, chunks, 0o600)
+  const url = URL.parse(address)
+  if (url === null) throw refusal(`ADD failed: ${address} is not a valid URL`)
+  const { headers, chunks, close } = await openDownload(url, place.signal)
+  try {
+    const name = nameOf(url) || findOfferedName(headers['content-disposition'] ?? '')
+    if (name === '' && isFolderPath(place.target))
+      throw refusal(`ADD failed: cannot determine filename from url: ${address}`)
+    const source = await newSource(place.folder, name === '' ? 'download' : name, chunks, 0o600)
+    // As in Docker, the file gets the time that the server reports, or else the start of 1970.
+    const modified = new Date(Date.parse(headers['last-modified'] ?? '') || 0)
+    await utimes(source.path, modified, modified)
+    return source
+  } finally {
+    close()
+  }
 }
 
 /** Returns the file name at the end of a URL's path, or an empty string if there is none. */
@@ -157,11 +169,18 @@ function nameOf({ pathname }: URL): string {
   const last = pathname.split('/').at(-1) ?? ''
   try {
     const name = decodeURIComponent(last)
-    return /^\.{0,2}$|[/\0]/.test(name) ? '' : name
+    return NO_NAME.test(name) ? '' : name
   } catch {
     // The URL has a malformed percent escape, so use the name without decoding it.
     return last
   }
+}
+
+/** Returns the file name in a Content-Disposition header, or an empty string if there is none. */
+function findOfferedName(header: string): string {
+  const [, quoted, plain] = /;\s*filename=(?:"([^"]*)"|([^;\s]+))/i.exec(header) ?? []
+  const name = (quoted ?? plain ?? '').split('/').at(-1) ?? ''
+  return NO_NAME.test(name) ? '' : name
 }
 
 /**

@@ -83,6 +83,16 @@ export function withoutUnusedStages(plan: Plan, find: (name: string) => string |
   return { ...plan, stages, count: countSteps(globals, stages) }
 }
 
+/** Returns the earlier stages of the plan that `stage` depends on, directly or through others. */
+export function listUsedStages(
+  plan: Plan,
+  stage: PlannedStage,
+  find: (name: string) => string | undefined,
+): readonly PlannedStage[] {
+  const stages = [...plan.stages.slice(0, stage.position), stage]
+  return withoutUnusedStages({ ...plan, stages }, find).stages.slice(0, -1)
+}
+
 /** Returns the stages and images that an instruction takes files from. */
 function listOrigins({ name, text, flags, line }: Instruction): readonly string[] {
   // Also check the instruction that ONBUILD wraps, because a later stage based on this one will run
@@ -94,7 +104,11 @@ function listOrigins({ name, text, flags, line }: Instruction): readonly string[
   })
 }
 
-function countSteps(globals: readonly Instruction[], stages: readonly PlannedStage[]): number {
+/** Returns the number of steps that the build output shows for these parts of a Dockerfile. */
+export function countSteps(
+  globals: readonly Instruction[],
+  stages: readonly PlannedStage[],
+): number {
   return stages.reduce((sum, stage) => sum + 1 + stage.instructions.length, globals.length)
 }
 

@@ -1,12 +1,19 @@
 /**
- * Downloads a file from a web server for `docker import URL`, using the same proxy and certificates
- * as for registries.
+ * Downloads a file from a web server for `docker import URL` and for builds, using the same proxy
+ * and certificates as for registries.
  */
+import type { IncomingHttpHeaders } from 'node:http'
 import { SwarmError } from '../../../../lib/errors.ts'
 import { NO_HOST_CONFIG } from './host-config.ts'
-import { bodyChunks, fetchHttp } from './http.ts'
+import { bodyChunks, fetchHttp, type HttpResponse } from './http.ts'
 import { findProxy } from './proxy.ts'
 import { plainAgent, TlsAgents } from './tls-agents.ts'
+
+export type Download = {
+  readonly headers: IncomingHttpHeaders
+  readonly chunks: AsyncIterable<Uint8Array>
+  readonly close: () => void
+}
 
 const agents = new TlsAgents()
 
@@ -14,6 +21,11 @@ export async function* downloadFile(
   url: URL,
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array, void> {
+  yield* (await openDownload(url, signal)).chunks
+}
+
+/** Starts a download. The caller must read `chunks` to the end, or call `close`. */
+export async function openDownload(url: URL, signal: AbortSignal): Promise<Download> {
   const response = await fetchHttp({
     ...{ url, method: 'GET', headers: {}, body: '', dialMs: undefined, signal },
     hostHeaders: () => ({}),
@@ -27,5 +39,16 @@ export async function* downloadFile(
     response.body.destroy()
     throw new SwarmError('failed-precondition', `${url.href} answered with ${response.status}`)
   }
-  yield* bodyChunks(response)
+  const close = (): void => void response.body.destroy()
+  return { headers: response.headers, chunks: readChunks(url, response), close }
+}
+
+async function* readChunks(url: URL, response: HttpResponse): AsyncGenerator<Uint8Array, void> {
+  try {
+    yield* bodyChunks(response)
+  } catch (cause) {
+    // The error of `bodyChunks` speaks of a registry.
+    const message = `the download of ${url.href} broke off`
+    throw new SwarmError('unavailable', message, { cause, retriable: true })
+  }
 }

@@ -108,6 +108,8 @@ test.each([
   ['squash=1', 501, 'squash'],
   ['version=2&remote=client-session', 501, 'BuildKit'],
   ['remote=git://x/y', 501, 'remote'],
+  ['remote=https://x/y.git%23main', 501, 'clone the repository'],
+  ['remote=http://', 400, 'not a valid URL'],
   ['memory=much', 400, 'memory'],
   ['buildargs=[]', 400, 'buildargs'],
   ['t=A', 400, ''],

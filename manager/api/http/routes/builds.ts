@@ -305,11 +305,13 @@ function readRequest({ query, headers, body }: Ask): BuildRequest {
       'unimplemented',
       'this docker command uses BuildKit in an old way: install buildx, or set DOCKER_BUILDKIT=0',
     )
-  if (remote !== '' && !/^https?:\/\//.test(remote))
+  if (remote !== '' && (!/^https?:\/\//.test(remote) || /\.git(?:#|$)/.test(remote)))
     throw new SwarmError(
       'unimplemented',
       `remote: "${remote}" is no address of a file: clone the repository, and build from its folder`,
     )
+  if (remote !== '' && !URL.canParse(remote))
+    throw new SwarmError('invalid-argument', `remote: "${remote}" is not a valid URL`)
   const platform = query.get('platform') ?? ''
   return {
     context: remote === '' ? (isBytes(body) ? body : undefined) : new URL(remote),
