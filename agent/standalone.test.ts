@@ -51,6 +51,8 @@ describe('an ended container', () => {
     [{ restart: 'always' }, { runs: 0, state: 'created' }, false],
     [{ restart: 'always' }, { state: 'running' }, false],
     [{ restart: 'unless-stopped' }, { stopped: true }, false],
+    [{ restart: 'on-failure' }, { exitCode: 255 }, true],
+    [{ restart: 'on-failure' }, { exitCode: 137, stopped: true }, false],
     [{ restart: 'no' }, { state: 'restarting' }, true],
     [{ restart: 'no' }, {}, false],
   ] as const)('with %j and %j is started by a new daemon: %j', (options, status, expected) => {

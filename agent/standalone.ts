@@ -110,7 +110,7 @@ export function mustRestart(container: StandaloneContainer, isEnding: boolean): 
     case 'unless-stopped':
       return !stopped
     case 'on-failure':
-      return exitCode !== 0 && (restartsMax === 0 || restarts < restartsMax)
+      return !stopped && exitCode !== 0 && (restartsMax === 0 || restarts < restartsMax)
     default:
       return restart satisfies never
   }
