@@ -458,7 +458,7 @@ export class NodeStandalone implements StandaloneContainers {
       if (networkId === DEFAULT_NETWORK ? onBridge : isOn(container, networkId))
         throw new SwarmError(
           'permission-denied',
-          `endpoint with name ${container.name} already exists in network ${networkId}`,
+          `endpoint with name ${container.name} already exists in network ${this.#networkName(networkId)}`,
         )
       this.#refuseLiveMacvlan(held, networkId)
       const placed = this.#place(container, [endpoint])
@@ -475,7 +475,7 @@ export class NodeStandalone implements StandaloneContainers {
       if (networkId === DEFAULT_NETWORK ? !options.onBridge : !isOn(container, networkId))
         throw new SwarmError(
           'permission-denied',
-          `container ${id} is not connected to network ${networkId}`,
+          `container ${id} is not connected to network ${this.#networkName(networkId)}`,
         )
       this.#refuseLiveMacvlan(held, networkId)
       const isOther = (each: { readonly networkId: string }): boolean =>

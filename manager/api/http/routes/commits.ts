@@ -2,6 +2,7 @@
 import { SwarmError } from '../../../../lib/errors.ts'
 import { isObject, type JsonObject, objectAt, parseJson, textsAt } from '../../../../lib/json.ts'
 import { findStandalone } from '../container/standalone-task.ts'
+import { tellContainer } from '../container/tell-event.ts'
 import { isSet } from '../query.ts'
 import { type Answer, type Api, type Ask, json, type Route } from '../route.ts'
 import { isBlank } from '../shape/shape.ts'
@@ -52,6 +53,7 @@ async function commitContainer(api: Api, ask: Ask): Promise<Answer> {
     (await pauseIfRunning(api, task.id))
   try {
     const id = await images.commit(task.id, request, new AbortController().signal)
+    tellContainer(api, task.id, 'commit', { comment, imageID: id })
     return json({ Id: id }, 201)
   } finally {
     if (isPaused) await standalone.resume(task.id)

@@ -218,7 +218,7 @@ async function readImage(api: Api, ask: Ask): Promise<Answer> {
     case 'history': {
       refusePlatform(ask)
       const { image, details } = await api.backend.images.get(name)
-      return json(historyToJson(image, details))
+      return json(historyToJson(image, details, await api.backend.images.list()))
     }
     case 'get':
       return saveImages(api, ask, [name])

@@ -95,8 +95,13 @@ export function imageToJson(image: NodeImage, details: ImageDetails, version: nu
 
 /**
  * Returns the history of an image in Docker's JSON. As in Docker, the last build step comes first.
+ * A step has an ID if its image is among `all`, which are the images of the node.
  */
-export function historyToJson(image: NodeImage, { history }: ImageDetails): readonly JsonObject[] {
+export function historyToJson(
+  image: NodeImage,
+  { history }: ImageDetails,
+  all: readonly NodeImage[],
+): readonly JsonObject[] {
   const layers = [...image.layers]
   // Some image builders do not record build steps. In that case, the history has one entry per
   // layer, each with the image's creation time.
@@ -111,8 +116,14 @@ export function historyToJson(image: NodeImage, { history }: ImageDetails): read
     Size: hasLayer ? (layers.shift()?.sizeBytes ?? 0) : 0,
     Comment: comment,
   }))
-  const [last, ...others] = shown.reverse()
-  return last === undefined ? [] : [{ ...last, Id: image.id, Tags: listTags(image) }, ...others]
+  let next: NodeImage | undefined = image
+  return shown.toReversed().map((step) => {
+    const own = next
+    if (own === undefined) return step
+    next = all.find(({ id }) => id === own.parentId)
+    const tags = listTags(own)
+    return { ...step, Id: own.id, Tags: own === image || tags.length > 0 ? tags : null }
+  })
 }
 
 function sizeBefore(image: NodeImage, version: number): JsonObject {
