@@ -89,6 +89,18 @@ test('copies that nodes got for services are listed and removed with the tag', a
   expect(removed).toMatchObject({ code: 0, out: expect.stringContaining(`h1: Deleted: ${OTHER}`) })
 })
 
+test('a node that has only a copy without a tag is not asked to push all tags', async () => {
+  const daemon = await ScriptedDaemon.start((asked) => {
+    if (!asked.call.startsWith('GET /images/json')) return answer(asked)
+    const tags = asked.headers['tsswarm-node'] === 'id-h2' ? ['shop:7'] : []
+    return { body: [newImage(OTHER, ...tags)] }
+  })
+  const pushed = await daemon.run(['image', 'push', '--all-tags', 'shop'])
+  await daemon.close()
+
+  expect(pushed).toMatchObject({ code: 0, err: '' })
+})
+
 test('a node that has the image pushes it', async () => {
   const daemon = await ScriptedDaemon.start(answer)
   const { out } = await daemon.run(['image', 'push', 'shop:7'])

@@ -12,7 +12,13 @@ import { type CommandSpec, forEachArgument, type Invocation, type World } from '
 import { confirm } from '../confirm.ts'
 import { filterFlag, readFilters } from '../filters.ts'
 import { formatRemoved, removeEverywhere } from '../image/remove.ts'
-import { listImageNodes, listSwarmImages, type SwarmImage } from '../image/swarm-images.ts'
+import {
+  addCopyNodes,
+  hasTags,
+  listImageNodes,
+  listSwarmImages,
+  type SwarmImage,
+} from '../image/swarm-images.ts'
 import { hasTarget, pullQuery, readJsonLines, type Transfer, transfer } from '../image/transfer.ts'
 import { INSPECT_FORMAT_FLAG, inspect } from '../inspect.ts'
 import { formatAgo, formatTime } from '../text/ago.ts'
@@ -54,7 +60,8 @@ const lsCommand: CommandSpec = {
     const reference = [...(given['reference'] ?? []), ...(name === undefined ? [] : [name])]
     const nodes = await listImageNodes(client)
     const query = { filters: encodeFilters({ ...given, reference }) }
-    const images = await listSwarmImages(world, nodes, query)
+    const found = await listSwarmImages(world, nodes, query)
+    const images = reference.length === 0 ? found : await addCopyNodes(found, nodes)
     const isWhole = flags.has('no-trunc')
     const rows = images.flatMap((image) => toRows(image, { isWhole, nowMs: world.nowMs() }))
     printListing(world, flags, {
@@ -297,7 +304,9 @@ const tagCommand: CommandSpec = {
 async function findHolder(client: Client, name: string, world: World): Promise<Client> {
   const filters = encodeFilters({ reference: [name] })
   const hasIt = async (each: Client): Promise<boolean> =>
-    (await listSwarmImages(world, [{ name: '', client: each }], { filters })).length > 0
+    (await listSwarmImages(world, [{ name: '', client: each }], { filters })).some(({ image }) =>
+      hasTags(image),
+    )
   if (await hasIt(client)) return client
   for (const node of await listImageNodes(client))
     if (await hasIt(node.client).catch(() => false)) return node.client

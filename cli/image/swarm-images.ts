@@ -4,7 +4,7 @@
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { type Json, listAt, textAt, textsAt } from '../../lib/json.ts'
-import type { Client, Query } from '../client.ts'
+import { type Client, encodeFilters, type Query } from '../client.ts'
 import { messageOf, type World } from '../command.ts'
 
 export type SwarmImage = {
@@ -79,6 +79,24 @@ function withCopies(images: readonly SwarmImage[]): readonly SwarmImage[] {
     const tagged = same.filter((each) => each !== copies)
     if (copies === undefined || tagged.length === 0) return same
     return tagged.map(({ image, nodes }) => ({ image, nodes: [...nodes, ...copies.nodes] }))
+  })
+}
+
+/**
+ * Adds the nodes that have an untagged copy to a list of images that was filtered by name. Such a
+ * filter leaves out the copies, because they do not have the tag.
+ */
+export async function addCopyNodes(
+  images: readonly SwarmImage[],
+  nodes: readonly ImageNode[],
+): Promise<readonly SwarmImage[]> {
+  if (nodes.length < 2) return images
+  const filters = encodeFilters({ dangling: ['true'] })
+  // The first list has already warned about the nodes that do not answer.
+  const copies = await listSwarmImages({ warn: () => undefined }, nodes, { filters })
+  return images.map(({ image, nodes: known }) => {
+    const copy = copies.find((each) => textAt(each.image, 'Id') === textAt(image, 'Id'))
+    return { image, nodes: [...new Set([...known, ...(copy?.nodes ?? [])])] }
   })
 }
 

@@ -3,6 +3,7 @@
  * - An image built or loaded on one host runs on all of them.
  * - The registry serves each image only once.
  * - While the registry is down, tasks start with images from other hosts.
+ * - A manager builds, lists, pushes and removes the images of other nodes.
  * - A private image is sent only to nodes whose tasks have credentials for it.
  * - An update with expired credentials does not stop any task.
  */
@@ -12,7 +13,7 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Host, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
 import {
   type BuiltImage,
   buildImage,
@@ -103,13 +104,17 @@ const create = (name: string, image: string, ...args: readonly string[]): Promis
     image,
   )
 
-/** Builds an image that contains a file `/version` with the image's name. */
-async function build(host: Host, name: string): Promise<void> {
+/** Writes the build context of an image that contains a file `/version` with the image's name. */
+function writeContext(name: string): string {
   const folder = join(cluster.state.place.folder, 'context')
   mkdirSync(folder, { recursive: true })
   const dockerfile = `FROM ${IMAGE}\nRUN echo ${name} > /version\nCMD ["sleep", "1000"]\n`
   writeFileSync(join(folder, 'Dockerfile'), dockerfile)
-  await docker(host, 'build', '-q', '-t', name, folder)
+  return folder
+}
+
+async function build(host: Host, name: string): Promise<void> {
+  await docker(host, 'build', '-q', '-t', name, writeContext(name))
 }
 
 test('an image that was built on the manager runs on the other nodes at once', async () => {
@@ -185,6 +190,30 @@ test('a registry sends an image once, and is not needed after that', async () =>
   await docker(first, 'service', 'update', '-d', '--constraint-rm', 'node.hostname!=h3', 'app')
   await cluster.untilRunning(first, 'app', 3)
   await cluster.call(first, 'DELETE', '/services/app')
+})
+
+test('a manager builds an image on a worker, and lists, pushes and removes it', async () => {
+  await startRegistry(PORT)
+  const name = `${first.address}:${PORT}/far:1`
+  const listNodes = async (): Promise<string> =>
+    (await mustTsswarm(first, 'image', 'ls', '--format', '{{.Tag}} {{.Nodes}}', name)).trim()
+
+  await mustTsswarm(first, 'build', '--node', 'h2', '-t', name, writeContext(name))
+  expect(await listNodes()).toBe('1 h2')
+  await create('far', name, '--constraint', 'node.hostname==h3')
+  await cluster.untilRunning(first, 'far', 1)
+  expect(await listNodes()).toBe('1 h2, h3')
+
+  await mustTsswarm(first, 'image', 'push', name)
+  const tags = await fetch(`http://${first.address}:${PORT}/v2/far/tags/list`)
+  expect(await tags.json()).toMatchObject({ tags: ['1'] })
+
+  const id = await docker(cluster.host(2), 'images', '-q', name)
+  await cluster.call(first, 'DELETE', '/services/far')
+  await expect.poll(() => docker(cluster.host(3), 'ps', '-aq', '-f', 'name=far')).toBe('')
+  await mustTsswarm(first, 'image', 'rm', name)
+  for (const host of cluster.hosts) expect(await docker(host, 'images', '-aq')).not.toContain(id)
+  for (const child of registries.splice(0)) child.kill('SIGKILL')
 })
 
 test('a node gets a private image only for a task with credentials', async () => {
