@@ -3,10 +3,11 @@
  * ports, volumes, networks, daemon crashes and power failures.
  */
 import { execFile, spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type Host, waitFor } from '../../deploy/quickstart/cluster.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { makeNewerTree } from './newer-tree.ts'
@@ -69,6 +70,34 @@ function fetchAt(host: Host, url: string): Promise<string> {
   const args = [`--net=/run/netns/${host.netns}`, 'curl', '-s', '-m', '5', url]
   return new Promise((resolve) => {
     execFile('nsenter', args, (_error, stdout) => resolve(stdout.trim()))
+  })
+}
+
+/**
+ * Starts a server in the container's network. It answers on TCP and UDP port 81 with the client's
+ * address.
+ */
+async function startMirror(host: Host, name: string): Promise<void> {
+  const script = `
+    const udp = dgram.createSocket('udp4')
+    udp.on('message', (_, from) => udp.send(from.address, from.port, from.address))
+    const tcp = http.createServer(({ socket }, response) => response.end(socket.remoteAddress))
+    udp.bind(81, () => tcp.listen(81, '0.0.0.0', () => console.log('ready')))`
+  const net = `--net=/proc/${await inspect(host, name, '{{.State.Pid}}')}/ns/net`
+  const child = spawn('nsenter', [net, process.execPath, '-e', script])
+  onTestFinished(() => void child.kill('SIGKILL'))
+  await once(child.stdout, 'data')
+}
+
+/** Sends a datagram from the host, and returns the answer. Returns '' if there is none. */
+function askUdp(host: Host, address: string, port: number): Promise<string> {
+  const script = `
+    const udp = dgram.createSocket('udp4')
+    udp.on('message', (data) => udp.close(() => console.log(String(data))))
+    udp.connect(${port}, '${address}', () => udp.send('hello'))`
+  const args = [`--net=/run/netns/${host.netns}`, process.execPath, '-e', script]
+  return new Promise((resolve) => {
+    execFile('nsenter', args, { timeout: 10_000 }, (_error, stdout) => resolve(stdout.trim()))
   })
 }
 
@@ -167,6 +196,31 @@ test('published ports, volumes and the network of another container', async () =
   expect(await must(manager, 'volume', 'ls', '-q')).toBe('')
 })
 
+test('a published port shows the client’s address, and an internal network cannot reach it', async () => {
+  const ports = ['-p', '8092:81', '-p', '8092:81/udp']
+  await must(manager, 'run', '-d', '--name', 'mirror', ...ports, IMAGE, 'sleep', '1000')
+  await startMirror(manager, 'mirror')
+  const url = `http://${manager.address}:8092`
+
+  expect(await fetchAt(worker, url)).toBe(worker.address)
+  expect(await askUdp(worker, manager.address, 8092)).toBe(worker.address)
+  expect(await askUdp(manager, '127.0.0.1', 8092)).not.toBe('')
+
+  await must(worker, 'network', 'create', '--internal', 'inner')
+  await must(worker, 'run', '-d', '--name', 'shut', '--network', 'inner', IMAGE, 'sleep', '1000')
+  // The firewall drops the packets of an internal network, so the request ends only by a timeout.
+  const ask = (seconds: number): Promise<Result> =>
+    docker(worker, ['exec', 'shut', 'sh', '-c', `timeout ${seconds} wget -qO- ${url}; echo " $?"`])
+  expect((await ask(1)).out).toBe(' 143\n')
+  await must(worker, 'network', 'connect', 'bridge', 'shut')
+  expect((await ask(30)).out).toBe(`${worker.address} 0\n`)
+  await must(worker, 'network', 'disconnect', 'bridge', 'shut')
+  expect((await ask(1)).out).toBe(' 143\n')
+  await must(worker, 'rm', '-f', 'shut')
+  await must(worker, 'network', 'rm', 'inner')
+  await must(manager, 'rm', '-f', 'mirror')
+})
+
 test('containers survive the daemon and its upgrade, and their policies a power cut', async () => {
   const sleep = [IMAGE, 'sleep', '1000']
   await must(worker, 'run', '-d', '--name', 'kept', ...sleep)
@@ -174,8 +228,19 @@ test('containers survive the daemon and its upgrade, and their policies a power 
   await must(worker, 'run', '-d', '--name', 'stopped', '--restart', 'unless-stopped', ...sleep)
   await must(worker, 'stop', '-t', '0', 'stopped')
   await must(worker, 'run', '-d', '--name', 'unless', '--restart', 'unless-stopped', ...sleep)
+  const limited = ['run', '-d', '--restart', 'on-failure:1', '--name']
+  await must(worker, ...limited, 'spent', IMAGE, 'false')
+  await must(worker, ...limited, 'limited', ...sleep)
+  await must(worker, ...limited, 'halted', ...sleep)
+  await must(worker, 'stop', '-t', '0', 'halted')
+  await untilState(worker, 'spent', 'exited')
+  const lookAtEnded = (): Promise<string> =>
+    must(worker, 'inspect', '-f', '{{.RestartCount}} {{json .State}}', 'spent', 'halted')
+  const ended = await lookAtEnded()
+  expect(ended).toMatch(/^1 .*\n0 /)
+  const names = ['kept', 'always', 'stopped', 'limited']
   const look = (): Promise<string> =>
-    must(worker, 'inspect', '-f', '{{.State.Pid}} {{.RestartCount}}', 'kept', 'always', 'stopped')
+    must(worker, 'inspect', '-f', '{{.State.Pid}} {{.RestartCount}}', ...names)
   const before = await look()
   const newer = makeNewerTree(join(folder, 'newer'))
 
@@ -186,12 +251,15 @@ test('containers survive the daemon and its upgrade, and their policies a power 
     await cluster.end(worker, signal)
     await cluster.start(worker, program)
     expect(await look()).toBe(before)
+    expect(await lookAtEnded()).toBe(ended)
   }
 
   cluster.cutPower(worker)
   await cluster.start(worker, newer)
   await untilState(worker, 'always', 'running')
   await untilState(worker, 'unless', 'running')
+  await untilState(worker, 'limited', 'running')
+  expect(await lookAtEnded()).toBe(ended)
   expect(await inspect(worker, 'kept', '{{.State.Status}}')).toBe('exited')
   expect(await inspect(worker, 'stopped', '{{.State.Status}}')).toBe('exited')
 })
@@ -268,8 +336,8 @@ test('docker-compose builds, starts, scales, changes and removes a project', asy
   const command = SERVE.join(' ')
   const text = `version: "3.7"
 services:
-  db: {image: "${IMAGE}", command: ${command} /etc, restart: always, environment: {A: "1"}, volumes: ["data:/data"]}
-  web: {build: ., depends_on: [db], ports: ["80"]}
+  db: {image: "${IMAGE}", container_name: base, ports: ["3306:80"], command: ${command} /etc, restart: always, environment: {A: "1"}, volumes: ["data:/data"]}
+  web: {build: ., restart: always, depends_on: [db], ports: ["80"]}
 volumes: {data: {}}
 `
   const compose = (...args: readonly string[]): Promise<string> =>
@@ -308,7 +376,43 @@ volumes: {data: {}}
   await compose('up', '-d', '--force-recreate', '-t', '0', 'db')
   expect(await compose('ps', '-q', 'db')).not.toBe(edited)
   expect(await compose('run', '--rm', '-T', 'db', 'sh', '-c', 'echo $A')).toBe('1')
+
+  await compose('stop', '-t', '0')
+  expect(await must(manager, 'ps', '-q', '--filter', 'is-task=false')).toBe('')
+  await compose('start')
+  await expect.poll(() => fetchAt(manager, 'http://127.0.0.1:3306/group')).toContain('root:x:0:')
+  const listWeb = async (): Promise<readonly string[]> =>
+    (await must(manager, 'ps', '-q', '--no-trunc', '--filter', 'name=shop_web')).split('\n')
+  expect((await listWeb()).toSorted()).toEqual(before.split('\n').toSorted())
+  await compose('scale', '-t', '0', 'web=3')
+  expect(await listWeb()).toHaveLength(3)
+  await compose('scale', '-t', '0', 'web=1')
+  expect(await listWeb()).toEqual([expect.toBeOneOf(before.split('\n'))])
+  writeFileSync(join(project, 'Dockerfile'), `${dockerfile}\nENV B=2`)
+  await compose('build')
+  await compose('up', '-d', '-t', '0')
+  const script = 'echo $B; wget -qO- http://base/group'
+  expect(await must(manager, 'exec', 'shop_web_1', 'sh', '-c', script)).toMatch(/^2\nroot:/)
   await compose('down', '-v', '-t', '0')
   expect(await must(manager, 'ps', '-aq', '--filter', 'is-task=false')).toBe('')
   rmSync(project, { recursive: true })
+})
+
+// This test comes last, because it takes the worker out of the swarm.
+test('a daemon that is in no swarm keeps its containers and runs new ones', async () => {
+  await must(worker, 'run', '-d', '--name', 'old', '-p', '8093:80', IMAGE, ...SERVE, '/etc')
+  await must(worker, 'swarm', 'leave')
+  await cluster.end(worker, 'SIGTERM')
+  await cluster.start(worker)
+  expect(await must(worker, 'info', '-f', '{{.Swarm.LocalNodeState}}')).toBe('inactive')
+
+  await must(worker, 'network', 'create', 'alone')
+  const options = ['--name', 'new', '--network', 'alone', '-p', '8094:80']
+  await must(worker, 'run', '-d', ...options, IMAGE, ...SERVE, '/etc')
+  for (const port of [8093, 8094])
+    await expect
+      .poll(() => fetchAt(manager, `http://${worker.address}:${port}/group`))
+      .toContain('root:x:0:')
+  const ask = ['wget', '-qO-', 'http://new/group']
+  expect(await must(worker, 'run', '--rm', '--network', 'alone', IMAGE, ...ask)).toContain('root:')
 })
