@@ -61,7 +61,7 @@ export async function runStep(
     gateway: standalone.bridge.gateway,
     findContainer: (name) => {
       const found = standalone.list().find((each) => each.name === name || each.id === name)
-      if (found !== undefined) return { id: found.id, mounts: [] }
+      if (found !== undefined) return { id: found.id, hostname: '', mounts: [] }
       throw new SwarmError('invalid-argument', `No such container: ${name}`)
     },
     findNetwork: (name) => {

@@ -158,6 +158,7 @@ describe('a standalone container', () => {
     const container = client.backend.standalone.list().find((each) => each.id === id)
 
     expect(container?.options).toMatchObject({ network: 'container', networkContainer: db })
+    expect(container?.task?.spec?.container?.hostname).toBe(db.slice(0, 12))
     expect(container?.task?.spec?.container?.mounts).toMatchObject([
       { source: 'data', target: '/db', readOnly: true },
       { target: '/data', readOnly: true },

@@ -3,6 +3,7 @@
  * and `docker rm`. They are rejected for service containers, because the service controls when its
  * containers start and stop.
  */
+
 import { SwarmError } from '../../../../lib/errors.ts'
 import { formatReference, parseReference } from '../../../../lib/image-reference.ts'
 import type { Network } from '../../../../proto/gen/objects.ts'
@@ -19,6 +20,7 @@ import { findStandalone } from '../container/standalone-task.ts'
 import { getFilters, isSet, passesLabels } from '../query.ts'
 import { type Answer, type Api, type Ask, done, json, type Route } from '../route.ts'
 import { fieldsOf, findMember, object, type Shape, text, unsupported } from '../shape/shape.ts'
+import { HOSTNAME_LENGTH } from '../shape/standalone.ts'
 import {
   containerRequest,
   type EndpointRequest,
@@ -95,9 +97,9 @@ async function createContainer(api: Api, ask: Ask): Promise<Answer> {
         task,
         options = emptyStandaloneOptions,
       } = withoutPull(() => findByName(api, name))
-      const { mounts, ipcHost } = task?.spec?.container ?? emptyContainerSpec
+      const { hostname, mounts, ipcHost } = task?.spec?.container ?? emptyContainerSpec
       const isIpcShareable = ipcHost || options.ipcShareable || options.ipcContainer !== ''
-      return { id, mounts, isIpcShareable }
+      return { id, hostname: hostname || id.slice(0, HOSTNAME_LENGTH), mounts, isIpcShareable }
     },
     findNetwork: (name) => withoutPull(() => findNetwork(api, networks, name)),
   })

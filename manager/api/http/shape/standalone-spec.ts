@@ -47,6 +47,7 @@ export type StandaloneSources = {
    */
   readonly findContainer: (reference: string) => {
     readonly id: string
+    readonly hostname: string
     readonly mounts: readonly Mount[]
     /** Whether other containers may use the container's IPC namespace. */
     readonly isIpcShareable?: boolean
@@ -126,8 +127,7 @@ export function newWantedStandalone(
     container: {
       ...request.container,
       ...{ image: imageName, labels, command: [...command.entrypoint, ...command.words] },
-      hostname:
-        request.container.hostname || (isOnHost || request.options.utsHost ? sources.hostname : ''),
+      hostname: request.container.hostname || findSharedHostname(request, network, sources),
       stopSignal: request.container.stopSignal || details.stopSignal,
       mounts: newMounts(request, sources),
       devices: [...request.container.devices, ...request.requestedDevices],
@@ -466,4 +466,17 @@ function withoutPath(check: () => void): void {
 
 function refusal(message: string): SwarmError {
   return new SwarmError('invalid-argument', message)
+}
+
+/**
+ * Returns the hostname of the host or of the container whose network the new container shares.
+ * Returns an empty string if the new container has its own network.
+ */
+function findSharedHostname(
+  { options }: ContainerRequest,
+  { network, networkContainer }: ReturnType<typeof newNetwork>,
+  sources: StandaloneSources,
+): string {
+  if (network === 'host' || options.utsHost) return sources.hostname
+  return networkContainer ? sources.findContainer(networkContainer).hostname : ''
 }

@@ -24,7 +24,7 @@ import {
 import { healthToJson } from './healthcheck.ts'
 import { formatTime, type JsonObject, ZERO_TIME } from './objects.ts'
 
-const HOSTNAME_LENGTH = 12
+export const HOSTNAME_LENGTH = 12
 
 export function standaloneSummaryToJson(
   container: StandaloneContainer,
