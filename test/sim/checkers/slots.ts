@@ -119,17 +119,18 @@ function countWaiting(view: View, id: string): number {
  * Whether an update's new task is still waiting and so has no effect on its slot yet. There are two
  * cases:
  * - No node has room for the task.
- * - The task is not running yet, and another task in the slot is still running.
+ * - The task is not running yet, and another task in the slot is running or starting.
  */
 export function isWaiting(view: View, task: Task): boolean {
   const isNew = task.madeByUpdate && isWanted(task) && stateOf(task) !== 'running'
   return isUnplaced(task) || (isNew && isServed(view, task))
 }
 
-/** Whether another task of the slot is running and should continue to run. */
+/** Whether another task of the slot is running or starting, and has not been told to stop. */
 function isServed(view: View, task: Task): boolean {
   return [...view.tasks.by('slot', slotOf(task))].some(
-    (other) => other.id !== task.id && isWanted(other) && stateOf(other) === 'running',
+    (other) =>
+      other.id !== task.id && isWanted(other) && ['starting', 'running'].includes(stateOf(other)),
   )
 }
 
