@@ -119,6 +119,19 @@ test('the first of several lost tasks gets the slot back', () => {
   expect(states(world)).toEqual(['n1 running', 'n2 shutdown', 'n3 shutdown'])
 })
 
+test('the original can still return after its lost replacement has returned', () => {
+  const world = replaced()
+  world.turnNode('n2', 'down')
+  world.turnNode('n2', 'ready')
+  world.advance(5_000)
+  expect(states(world)).toEqual(['n1 running', 'n2 running', 'n3 shutdown'])
+
+  world.turnNode('n1', 'ready')
+  world.advance(5_000)
+
+  expect(states(world)).toEqual(['n1 running', 'n2 shutdown', 'n3 shutdown'])
+})
+
 test('it stays if no replacement may be created', () => {
   const world = replaced({ task: { restart: { condition: 'none' } } })
   world.advance(600_000)

@@ -89,9 +89,12 @@ export function isToBeUpdated(task: Task, service: Service, node: Node): boolean
 
 /**
  * Returns the changes that give a task its slot back after its node returns, and stop the tasks
- * that replaced it.
+ * that replaced it. An older missing task keeps waiting for its own node.
  */
 function giveBack({ now }: Round, task: Task, tasks: readonly Task[]): readonly Change[] {
-  const others = tasks.filter((other) => other !== task && isWanted(other.desiredState))
+  const earlier = tasks.slice(0, tasks.indexOf(task)).filter(isMissing)
+  const others = tasks.filter(
+    (other) => other !== task && isWanted(other.desiredState) && !earlier.includes(other),
+  )
   return [updateTask({ ...task, lostClusterMs: 0 }), ...endTasks(others, 'shutdown', now)]
 }

@@ -94,7 +94,9 @@ function isMisplaced(view: View, { nodeId, serviceId, spec }: Task): boolean {
 function* checkReturn({ before, after }: Step, was: Task, is: Task): Iterable<string> {
   const slot = [...after.tasks.by('slot', slotOf(is))]
   if (isWanted(is) && is.lostClusterMs === 0) {
-    const other = slot.find((task) => task.id !== is.id && isWanted(task))
+    const isAwaited = (task: Task): boolean =>
+      isMissing(task) && task.createdClusterMs < is.createdClusterMs
+    const other = slot.find((task) => task.id !== is.id && isWanted(task) && !isAwaited(task))
     if (other !== undefined)
       yield `D4: task ${is.id} has its slot back, but ${other.id} is still wanted`
     const node = before.nodes.get(is.nodeId) ?? after.nodes.get(is.nodeId)
