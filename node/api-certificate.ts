@@ -7,7 +7,7 @@
 import { hostname, networkInterfaces } from 'node:os'
 import type { Log } from '../lib/log.ts'
 import { getApiCa, type Issuer } from '../manager/api/http/api-ca.ts'
-import type { ServerTls } from '../manager/api/http/server/listen.ts'
+import type { ServerTls, TlsWatch } from '../manager/api/http/server/listen.ts'
 
 const CHECK_MS = 1_000
 const DAY_MS = 86_400_000
@@ -20,15 +20,15 @@ export type CertificateOptions = Issuer & {
   readonly log: Log
 }
 
-/** Calls `onTls` with each new certificate. Returns a function that ends the subscription. */
+/** Calls `onTls` with each new certificate. */
 export function watchCertificate(
   { names, log, ...issuer }: CertificateOptions,
   onTls: (tls: ServerTls) => void,
-): () => void {
+): TlsWatch {
   const { backend, signer, wallMs } = issuer
   let issuedFor = ''
   let lastError = ''
-  let isBusy = false
+  let running: Promise<void> | undefined
   const renew = async (): Promise<void> => {
     const { isManager, addr } = backend.local()
     if (!isManager) return
@@ -49,22 +49,28 @@ export function watchCertificate(
     onTls({ ca: ca.certificatePem, cert: `${certificatePem}\n${ca.certificatePem}`, key: keyPem })
     issuedFor = purpose
   }
-  const check = (): void => {
-    if (isBusy) return
-    isBusy = true
-    renew()
+  const check = (): Promise<void> => {
+    running ??= renew()
       .catch((error: unknown) => {
         if (String(error) !== lastError)
           log.warn({ error: String(error) }, 'API has no certificate')
         lastError = String(error)
       })
       .finally(() => {
-        isBusy = false
+        running = undefined
       })
+    return running
   }
-  const timer = setInterval(check, CHECK_MS).unref()
-  check()
-  return () => clearInterval(timer)
+  const timer = setInterval(() => void check(), CHECK_MS).unref()
+  void check()
+  return {
+    refresh: async () => {
+      // A check that is already running might have read the state before the CA changed.
+      await running
+      await check()
+    },
+    stop: () => clearInterval(timer),
+  }
 }
 
 function listAddresses(): readonly string[] {

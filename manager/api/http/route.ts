@@ -40,6 +40,8 @@ export type Api = {
    * clients.
    */
   readonly findTokenAddress: () => string | undefined
+  /** Resolves once this node's listeners have a certificate from the API's current CA. */
+  readonly refreshCertificates: () => Promise<void>
   readonly wallMs: () => number
   /** The oldest API version that clients may use. 140 stands for 1.40. */
   readonly versionMin: number

@@ -29,7 +29,7 @@ import type { ContainerStream } from '../../backend.ts'
 import { findPermission, type Guarded } from '../permissions.ts'
 import { ROUTES, TAKEOVERS } from '../routes/all-routes.ts'
 import { formatForwarded } from './forwarded-caller.ts'
-import type { ServerTls } from './listen.ts'
+import type { ServerTls, TlsWatch } from './listen.ts'
 import { getMethod } from './takeover.ts'
 
 type Headers = Readonly<Record<string, string>>
@@ -47,7 +47,7 @@ let ca = ''
 
 /** Starts an HTTPS listener with token authentication on a free port, and returns the port. */
 async function listenForTokens(
-  watchTls: (onTls: (tls: ServerTls) => void) => () => void,
+  watchTls: (onTls: (tls: ServerTls) => void) => TlsWatch,
 ): Promise<number> {
   let chosen = 0
   const ready = Promise.withResolvers<void>()
@@ -293,8 +293,20 @@ test('a client sends its token only to a server with a server certificate of its
   ] as const) {
     const impostor = await listenForTokens((onTls) => {
       onTls({ ca, cert: `${cert}\n${ca}`, key })
-      return () => undefined
+      return { refresh: () => Promise.resolve(), stop: () => undefined }
     })
     await expect(connect(impostor, 'view')).rejects.toThrow('the token was not sent')
   }
+})
+
+// This test comes last, because it invalidates the tokens of the others.
+test('a token works at once, even if its CA is new', async () => {
+  await world.succeed('POST /tsswarm/v1/api-ca/rotate')
+  const token = await world.createToken({ Role: 'view' })
+
+  const fingerprint = parseApiToken(token)?.fingerprint ?? ''
+  const socket = await connectPinned({ host: '127.0.0.1', port }, fingerprint)
+
+  expect(socket.destroyed).toBe(false)
+  socket.destroy()
 })

@@ -24,6 +24,13 @@ import { SwarmError } from '../../../../lib/errors.ts'
  */
 export type ServerTls = { readonly ca: string; readonly cert: string; readonly key: string }
 
+/** A subscription to a server's certificates. */
+export type TlsWatch = {
+  /** Delivers a new certificate now if one is due, instead of at the next periodic check. */
+  readonly refresh: () => Promise<void>
+  readonly stop: () => void
+}
+
 type TlsPort = {
   readonly host: string
   readonly port: number
@@ -44,7 +51,7 @@ export type ApiListener =
    */
   | (TlsPort & {
       readonly kind: 'tokens'
-      readonly watchTls: (onTls: (tls: ServerTls) => void) => () => void
+      readonly watchTls: (onTls: (tls: ServerTls) => void) => TlsWatch
     })
 
 export type ApiGate = {
@@ -52,7 +59,11 @@ export type ApiGate = {
   close(): Promise<void>
 }
 
-export type Listening = { readonly server: Server; readonly close: () => Promise<void> }
+export type Listening = {
+  readonly server: Server
+  readonly close: () => Promise<void>
+  readonly refresh?: TlsWatch['refresh']
+}
 
 const SOCKET_GROUP = 'tsswarm'
 const SOCKET_MODE = 0o660
@@ -131,10 +142,10 @@ export async function listen(
       const optional = { requestCert: true, rejectUnauthorized: false }
       const server = createTlsServer({ ...options, ...optional }, onRequest)
       const { close } = await listenTls(server, listener)
-      const stop = listener.watchTls((tls) =>
+      const { refresh, stop } = listener.watchTls((tls) =>
         server.setSecureContext({ ...tls, minVersion: 'TLSv1.2' }),
       )
-      return { server, close: () => close().finally(stop) }
+      return { server, refresh, close: () => close().finally(stop) }
     }
     default:
       return listener satisfies never

@@ -117,6 +117,9 @@ export function newApi({
     },
     ...{ audit, signer },
     findTokenAddress: () => tokenPort && formatTokenAddress(tokenPort, backend.local().addr),
+    refreshCertificates: async () => {
+      await Promise.all(servers.map((server) => server.refresh?.()))
+    },
   }
   const guard = new Guard(api)
   const app = newApp(api, guard)
