@@ -17,6 +17,7 @@ const read = (invokedAt: number, answeredAt: number, value: string) =>
     invokedAt,
     answeredAt,
     next: (state: string) => (state === value ? [state] : []),
+    isReadOnly: true,
   }) satisfies Operation<string>
 const swap = (invokedAt: number, answeredAt: number | undefined, from: string, to: string) =>
   ({
@@ -161,3 +162,14 @@ function hasOrder(left: readonly Operation<string>[], state: string): boolean {
       ),
   )
 }
+
+test('forty overlapping reads need no search through their orders', () => {
+  const reads = Array.from({ length: 40 }, (_, at) => ({
+    ...{ invokedAt: at, answeredAt: 100 + at, isReadOnly: true },
+    next: (state: string) => (state === 'a' ? [state] : []),
+  }))
+  const stale = { invokedAt: 50, answeredAt: 200, isReadOnly: true, next: () => [] }
+
+  expect(judge(reads, 'a', 1_000)).toEqual({ kind: 'linearizable' })
+  expect(judge([...reads, stale], 'a', 1_000)).toEqual({ kind: 'violated', at: 40 })
+})

@@ -8,7 +8,8 @@
  *
  * Equal configurations are merged. Configuration B is also dropped if it equals configuration A,
  * except that B has applied additional unanswered operations. Nothing is lost, because A can still
- * apply those operations later.
+ * apply those operations later. A read-only operation is applied as soon as it fits the state,
+ * because delaying it cannot help.
  */
 export type Operation<S extends string> = {
   readonly invokedAt: number
@@ -19,6 +20,8 @@ export type Operation<S extends string> = {
    * happened in this state.
    */
   readonly next: (state: S) => readonly S[]
+  /** Whether the operation never changes the object, like a read or a refused write. */
+  readonly isReadOnly?: boolean
 }
 
 export type Verdict =
@@ -94,7 +97,7 @@ function demand<S extends string>(
     readonly configurationsMax: number
   },
 ): readonly Configuration<S>[] | undefined {
-  const { operations, pending, configurationsMax } = search
+  const { configurationsMax } = search
   const seen = new Least<S>()
   const reached: Configuration<S>[] = []
   // The search queue, grouped by how many unanswered operations are assumed to have taken effect.
@@ -116,10 +119,26 @@ function demand<S extends string>(
         reached.push({ ...one, early: one.early.filter((at) => at !== wanted) })
         continue
       }
-      for (const at of pending) for (const next of after(one, at, operations[at])) push(next)
+      for (const next of listSuccessors(one, search)) push(next)
     }
   }
   return reached
+}
+
+/** Returns the configurations to search next, each with one more pending operation applied. */
+function listSuccessors<S extends string>(
+  one: Configuration<S>,
+  search: { readonly operations: readonly Operation<S>[]; readonly pending: ReadonlySet<number> },
+): readonly Configuration<S>[] {
+  const all: Configuration<S>[] = []
+  for (const at of search.pending) {
+    const operation = search.operations[at]
+    const results = after(one, at, operation)
+    const same = results.find(({ state }) => state === one.state)
+    if (operation?.isReadOnly === true && same !== undefined) return [same]
+    all.push(...results)
+  }
+  return all
 }
 
 /**

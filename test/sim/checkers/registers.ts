@@ -34,6 +34,7 @@ function operationsOf(register: Register, history: History): readonly Operation<
   return register.calls.map((call) => ({
     invokedAt: call.invokedAt,
     answeredAt: call.answeredAt,
+    isReadOnly: call.answer.kind !== 'done' && call.answer.kind !== 'unknown',
     next: (state) =>
       changedByCluster(state, history).flatMap((before) =>
         nextOf(register, call, { state: before, history }),
