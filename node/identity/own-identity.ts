@@ -8,6 +8,7 @@
 import type { Log } from '../../lib/log.ts'
 import type { CertificateClaims, Signer } from '../../manager/ca/signer.ts'
 import { isIssuedBy, readClaims } from '../io/certificate.ts'
+import { isNoSpace } from '../io/disk-space.ts'
 import type { MainLoop } from '../main-loop.ts'
 import { renewCertificate } from '../membership/join.ts'
 import {
@@ -63,6 +64,21 @@ export class OwnIdentity {
     const identity = this.#present
     if (identity !== undefined)
       this.save({ ...identity, record: { ...identity.record, ...change } })
+  }
+
+  /**
+   * Like `record`, for a change that the daemon detects again at every start. If the disk is full,
+   * the change applies only in memory, so that the daemon can still start.
+   */
+  recordIfRoom(change: Partial<NodeRecord>): void {
+    const identity = this.#present
+    if (identity === undefined) return
+    try {
+      this.record(change)
+    } catch (error) {
+      if (!isNoSpace(error)) throw error
+      this.#use({ ...identity, record: { ...identity.record, ...change } })
+    }
   }
 
   /**

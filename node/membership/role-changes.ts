@@ -111,7 +111,7 @@ export class RoleChanges {
     const before = identity.present?.record
     const change = before && findRelocation(before, config.advertiseAddr)
     if (change === undefined) return
-    identity.record(change)
+    identity.recordIfRoom(change)
     const { advertiseAddr: addr = before?.advertiseAddr } = change
     if (addr !== before?.advertiseAddr)
       log.info({ before: before?.advertiseAddr, addr }, 'this node has a new address')
